@@ -30,24 +30,9 @@ package enum ClusterEffect: Sendable {
 /// What only a shell can do: speak to peers, write to the disk. It carries these out in order.
 package enum ClusterRequest: Sendable {
     /// To this peer, if there is a connection; else it is lost, like anything on a network.
-    case send(ReplicaID, Message)
+    indirect case send(ReplicaID, Message)
 
-    // The disk. What is asked for one journal is done in order; `.stored(journal, through: mark)` tells that everything up to
-    // that mark is durable. A mark counts per journal.
-    case storePromise(JournalID, Promise, DiskMark)
-    /// Whole frames at this offset of the journal's file, which is created by the first.
-    case write(JournalID, offset: UInt64, [UInt8], DiskMark)
-    /// Cut the file to this length and sync the cut.
-    case cut(JournalID, to: UInt64, DiskMark)
-    /// Sync a tombstone in the place of the copy and the promise, then delete both.
-    case entomb(Tombstone, DiskMark)
-    case forgetTombstone(JournalID)
-    /// Mark the copy as one that is not whole, as start-up does.
-    case damaged(JournalID)
-    /// The copy has caught up: drop the mark that start-up left on the disk when it found it damaged.
-    case whole(JournalID)
-    /// Answered by `.read` with these bytes, or what there is of them.
-    case read(ReadRequest)
+    case disk(DiskRequest)
 
     // Connections.
     /// Connect to where this peer listens, and tell how that ended (`.knocked`).
@@ -67,13 +52,6 @@ package enum Predecessor: Hashable, Sendable {
     case gone
 }
 
-/// Counts what one journal has asked of the disk.
-package struct DiskMark: Hashable, Comparable, Sendable {
-    package var number: UInt64
-    package init(_ number: UInt64) { self.number = number }
-    package static func < (a: DiskMark, b: DiskMark) -> Bool { a.number < b.number }
-}
-
 /// Why an owner or claimant stopped.
 package enum LossReason: Hashable, Sendable {
     case leaseLapsed
@@ -83,22 +61,6 @@ package enum LossReason: Hashable, Sendable {
     case released
     case buried
     case claimFailed
-}
-
-/// Bytes of a journal that are wanted, and for whom. It comes back with them, and is judged again then: what stands in
-/// the file may have been cut meanwhile.
-package struct ReadRequest: Hashable, Sendable {
-    package enum Purpose: Hashable, Sendable {
-        case append(to: ReplicaID)
-        case fetch(by: ReplicaID)
-    }
-
-    package var journal: JournalID
-    package var epoch: UInt64
-    package var generation: UInt64
-    package var offset: UInt64
-    package var count: Int
-    package var purpose: Purpose
 }
 
 /// The time of one event, and what follows from it.
@@ -116,4 +78,6 @@ package struct ClusterTurn: Sendable {
     mutating func send(_ message: Message, to peer: ReplicaID) { ask(.send(peer, message)) }
 
     mutating func ask(_ request: ClusterRequest) { effects.append(.request(request)) }
+
+    mutating func ask(disk request: DiskRequest) { ask(.disk(request)) }
 }

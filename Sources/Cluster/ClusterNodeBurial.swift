@@ -89,7 +89,7 @@ extension ClusterNode {
         guard tombstones[journal]?.isSettled == true else { return }
         tombstones[journal] = nil
         recentlyBuried.insert(journal)
-        turn.ask(.forgetTombstone(journal))
+        turn.ask(disk: .forgetTombstone(journal))
     }
 
     mutating func askAboutTombstones(_ turn: inout ClusterTurn) {

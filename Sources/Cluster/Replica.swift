@@ -146,13 +146,13 @@ package struct Replica: Sendable {
 
     mutating func store(_ promise: Promise, _ turn: inout ClusterTurn) {
         promiseMark = nextMark()
-        turn.ask(.storePromise(journal, promise, promiseMark))
+        turn.ask(disk: .storePromise(journal, promise, promiseMark))
     }
 
     var isPromiseDurable: Bool { durable >= promiseMark }
 
     mutating func write(_ bytes: [UInt8], at offset: UInt64, _ turn: inout ClusterTurn) {
-        turn.ask(.write(journal, offset: offset, bytes, nextMark()))
+        turn.ask(disk: .write(journal, offset: offset, bytes, nextMark()))
     }
 
     mutating func cut(to offset: UInt64, _ turn: inout ClusterTurn) {
@@ -162,13 +162,13 @@ package struct Replica: Sendable {
         }
         guard offset < copy.end else { return }
         copy.cut(to: offset)
-        if !turn.settings.has(.noCut) { turn.ask(.cut(journal, to: offset, nextMark())) }
+        if !turn.settings.has(.noCut) { turn.ask(disk: .cut(journal, to: offset, nextMark())) }
         turn.effects.append(.unwound(journal, to: offset))
     }
 
     mutating func entomb(_ tombstone: Tombstone, _ turn: inout ClusterTurn) -> DiskMark {
         let mark = nextMark()
-        turn.ask(.entomb(tombstone, mark))
+        turn.ask(disk: .entomb(tombstone, mark))
         return mark
     }
 
@@ -201,7 +201,7 @@ package struct Replica: Sendable {
     mutating func becomeWhole(_ turn: inout ClusterTurn) {
         guard !copy.isWhole else { return }
         copy.isWhole = true
-        turn.ask(.whole(journal))
+        turn.ask(disk: .whole(journal))
     }
 
     // MARK: Time

@@ -85,7 +85,7 @@ extension Replica {
         // An empty copy would vote for whoever has an old set, with frames that this disk knew to be outdated.
         if !turn.settings.has(.removedVotes) {
             copy.isWhole = false
-            turn.ask(.damaged(journal))
+            turn.ask(disk: .damaged(journal))
         }
         committed = 0
         settled = 0
@@ -112,7 +112,7 @@ extension Replica {
             return turn.send(mismatch(at: fetch.previousOffset, fetch.epoch), to: claimant)
         }
         turn.ask(
-            .read(
+            disk: .read(
                 ReadRequest(
                     journal: journal, epoch: fetch.epoch, generation: copy.generation, offset: fetch.previousOffset,
                     count: Int(min(copy.end - fetch.previousOffset, turn.settings.chunk)),
@@ -143,6 +143,6 @@ extension Replica {
         }
         var longer = request
         longer.count = length
-        turn.ask(.read(longer))
+        turn.ask(disk: .read(longer))
     }
 }

@@ -85,7 +85,7 @@ extension Replica {
         ownership.peers[replica]?.isReading = true
         role = .owning(ownership)
         turn.ask(
-            .read(
+            disk: .read(
                 ReadRequest(
                     journal: journal, epoch: ownership.owner.epoch, generation: copy.generation, offset: progress.next,
                     count: Int(min(ownership.unsentOffset - progress.next, turn.settings.chunk)),

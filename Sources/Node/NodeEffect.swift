@@ -6,19 +6,9 @@ package import SMTP
 /// What a node wants done, to be carried out in order.
 package enum NodeEffect: Sendable {
     // Peers and the disk.
-    /// Each that is named so in `ClusterRequest` is answered by a `ClusterEvent`. What is asked for one journal is done in
-    /// order, reads among it: a read finds everything that was written before it.
     case cluster(ClusterRequest)
-    /// Read a journal's frames again, from its beginning up to this offset; answered by `.scanned` with the same number.
-    case scan(JournalID, scan: UInt64, upTo: UInt64)
-    /// Its messages live on in another journal: rename it to `*.damaged`.
-    case setAside(JournalID)
     /// Read up to `limit` bytes of a message's content.
     case readContent(Ticket, ContentReference, limit: Int)
-    /// Replace the records' file (at 0), or append to it there; answered by `.recordsStored`. One at a time.
-    case storeRecords([UInt8], at: UInt64, version: UInt64)
-    /// No build may start on this disk any more that can't read this version (`VersionGate`); answered by `.diskMarked`.
-    case markDisk(version: UInt32)
     /// Greet with these versions from now on: first all of these peers, on the connections that there are. Those with others end.
     case versionActive(ClosedRange<UInt32>, with: Set<ReplicaID>)
 

@@ -35,7 +35,8 @@ extension SimulatedDisk {
     ) {
         let done = random.number(0...operations.count)
         for operation in operations.prefix(done) { performForDeath(operation) }
-        guard done < operations.count, case .write(let journal, let offset, let bytes, _) = operations[done] else {
+        guard done < operations.count, case .request(.write(let journal, let offset, let bytes, _)) = operations[done]
+        else {
             return
         }
         let end = files[journal]?.bytes.count ?? 0

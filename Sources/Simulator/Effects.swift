@@ -9,16 +9,8 @@ extension Simulation {
     func carryOut(_ effect: NodeEffect, _ machine: Machine) {
         switch effect {
         case .cluster(let request): carryOut(request, machine)
-        case .scan(let journal, let scan, let end): machine.disk.ask(.scan(journal, number: scan, upTo: end))
-        case .setAside(let journal):
-            checkMayGo(journal, "set aside")
-            chronicles[journal]?.isSetAside = true
-            machine.disk.ask(.setAside(journal))
         case .readContent(let ticket, let content, let limit):
             machine.disk.ask(.content(ticket, content, limit: limit))
-        case .storeRecords(let bytes, let offset, let version):
-            machine.disk.ask(.records(bytes, at: offset, version: version))
-        case .markDisk(let version): machine.disk.ask(.mark(version: version))
         case .versionActive(let versions, let peers): speak(versions, with: peers, machine)
         case .answer(let ticket, let answer): submissionAnswered(ticket, answer, machine)
         case .streamDurable(let stream, let bytes): machine.streamDurable[stream]? += bytes
@@ -43,30 +35,32 @@ extension Simulation {
         case .send(let peer, let message):
             if case .release(let epochs) = message { released(epochs, machine) }
             send(message, to: peer, from: machine)
-        case .storePromise(let journal, let promise, let mark):
+        case .disk(let request):
+            check(request, machine)
+            machine.disk.ask(.request(request))
+        case .met(let peer): machine.disk.ask(.met(peer))
+        case .knock(let peer): knock(peer, by: machine)
+        case .stop(let reason): fail("\(machine.name) stops: \(reason)")
+        }
+    }
+
+    private func check(_ request: DiskRequest, _ machine: Machine) {
+        switch request {
+        case .storePromise(let journal, let promise, _):
             // A promise that a power loss took before it was synced was never given.
             let before = machine.disk.promised(journal)?.epoch ?? 0
             if promise.epoch < before {
                 fail("I2: \(machine.name) promises epoch \(promise.epoch) of \(journal.short) after \(before)")
             }
-            machine.disk.ask(.promise(journal, promise, mark))
-        case .write(let journal, let offset, let bytes, let mark):
-            readFrames(bytes, of: journal, at: offset, machine)
-            machine.disk.ask(.write(journal, offset: offset, bytes, mark))
-        case .cut(let journal, let end, let mark):
+        case .write(let journal, let offset, let bytes, _): readFrames(bytes, of: journal, at: offset, machine)
+        case .cut(let journal, let end, _):
             checkCut(journal, to: end, machine)
             forgetHolders(journal, from: end, machine.disk)
-            machine.disk.ask(.cut(journal, to: end, mark))
-        case .entomb(let tombstone, let mark):
-            committedRetirement(tombstone.journal, machine)
-            machine.disk.ask(.entomb(tombstone, mark))
-        case .forgetTombstone(let journal): machine.disk.ask(.forgetTombstone(journal))
-        case .damaged(let journal): machine.disk.ask(.damaged(journal))
-        case .whole(let journal): machine.disk.ask(.whole(journal))
-        case .read(let request): machine.disk.ask(.read(request))
-        case .met(let peer): machine.disk.ask(.met(peer))
-        case .knock(let peer): knock(peer, by: machine)
-        case .stop(let reason): fail("\(machine.name) stops: \(reason)")
+        case .entomb(let tombstone, _): committedRetirement(tombstone.journal, machine)
+        case .setAside(let journal):
+            checkMayGo(journal, "set aside")
+            chronicles[journal]?.isSetAside = true
+        case .forgetTombstone, .damaged, .whole, .read, .scan, .storeRecords, .markDisk: break
         }
     }
 

@@ -10,19 +10,8 @@ import Primitives
 /// some first part of it; a machine that loses power moreover loses any subset of the sectors that were not synced.
 final class SimulatedDisk {
     enum Operation {
-        case promise(JournalID, Promise, DiskMark)
-        case write(JournalID, offset: UInt64, [UInt8], DiskMark)
-        case cut(JournalID, to: UInt64, DiskMark)
-        case entomb(Tombstone, DiskMark)
-        case forgetTombstone(JournalID)
-        case damaged(JournalID)
-        case whole(JournalID)
-        case setAside(JournalID)
-        case read(ReadRequest)
-        case scan(JournalID, number: UInt64, upTo: UInt64)
+        case request(DiskRequest)
         case content(Ticket, ContentReference, limit: Int)
-        case records([UInt8], at: UInt64, version: UInt64)
-        case mark(version: UInt32)
         case met(ReplicaID)
     }
 
@@ -107,7 +96,7 @@ final class SimulatedDisk {
     /// The last promise that was asked for or kept.
     func promised(_ journal: JournalID) -> Promise? {
         for operation in (queue + (round ?? [])).reversed() {
-            if case .promise(journal, let promise, _) = operation { return promise }
+            if case .request(.storePromise(journal, let promise, _)) = operation { return promise }
         }
         return promises[journal]
     }
@@ -144,7 +133,7 @@ final class SimulatedDisk {
     private func queued(_ journal: JournalID, _ range: Range<Int>) -> [UInt8]? {
         var view = files[journal]?.bytes ?? []
         for operation in stalled + (round ?? []) + queue {
-            if case .write(journal, let offset, let bytes, _) = operation, Int(offset) <= view.count {
+            if case .request(.write(journal, let offset, let bytes, _)) = operation, Int(offset) <= view.count {
                 view.replaceSubrange(Int(offset)..., with: bytes)
             }
         }
@@ -202,14 +191,25 @@ extension SimulatedDisk {
     }
 
     private func lacksRoom(_ operation: Operation) -> Bool {
-        guard isFull, !hasReserve, case .write(let journal, let offset, let bytes, _) = operation else { return false }
+        guard isFull, !hasReserve, case .request(.write(let journal, let offset, let bytes, _)) = operation else {
+            return false
+        }
         return Int(offset) + bytes.count > files[journal]?.allocated ?? 0
     }
 
     private func perform(_ operation: Operation, _ answers: inout [NodeEvent]) {
         if let journal = operation.journal { changed.insert(journal) }
         switch operation {
-        case .promise(let journal, let promise, let mark):
+        case .request(let request): perform(request, &answers)
+        case .content(let ticket, let reference, let limit):
+            answers.append(.contentRead(ticket, content(reference, limit: limit)))
+        case .met(let peer): acquainted.insert(peer)
+        }
+    }
+
+    private func perform(_ request: DiskRequest, _ answers: inout [NodeEvent]) {
+        switch request {
+        case .storePromise(let journal, let promise, let mark):
             promises[journal] = promise
             answers.append(.cluster(.stored(journal, through: mark)))
         case .write(let journal, let offset, let bytes, let mark):
@@ -236,18 +236,15 @@ extension SimulatedDisk {
             let start = min(Int(request.offset), bytes.count)
             answers.append(.cluster(.read(request, Array(bytes[start..<min(start + request.count, bytes.count)]))))
         case .scan(let journal, let number, let end): scan(journal, number, upTo: end, &answers)
-        case .content(let ticket, let reference, let limit):
-            answers.append(.contentRead(ticket, content(reference, limit: limit)))
-        case .records(let bytes, let offset, let version):
+        case .storeRecords(let bytes, let offset, let version):
             if offset > 0, offset != UInt64(records?.count ?? 0) {
                 misused("the records are written at \(offset), and end at \(records?.count ?? 0)")
             }
             records = offset == 0 ? bytes : (records ?? []) + bytes
             answers.append(.recordsStored(version: version))
-        case .mark(let version):
+        case .markDisk(let version):
             self.version = version
             answers.append(.diskMarked(version: version))
-        case .met(let peer): acquainted.insert(peer)
         }
     }
 
@@ -341,20 +338,15 @@ extension SimulatedDisk.Operation {
     /// The journal in whose order it stands.
     var journal: JournalID? {
         switch self {
-        case .promise(let journal, _, _), .write(let journal, _, _, _), .cut(let journal, _, _),
-            .forgetTombstone(let journal), .damaged(let journal), .whole(let journal), .setAside(let journal),
-            .scan(let journal, _, _):
-            journal
-        case .entomb(let tombstone, _): tombstone.journal
-        case .read(let request): request.journal
+        case .request(let request): request.journal
         case .content(_, let reference, _): reference.journal
-        case .records, .mark, .met: nil
+        case .met: nil
         }
     }
 
     var isEffective: Bool {
         switch self {
-        case .read, .scan, .content: false
+        case .request(.read), .request(.scan), .content: false
         default: true
         }
     }

@@ -70,12 +70,7 @@ extension NodeEffect {
     var summary: String {
         switch self {
         case .cluster(let request): request.summary
-        case .scan(let journal, let scan, let end): "scan \(scan) of \(journal.short) up to \(end)"
-        case .storeRecords(let bytes, let offset, let version):
-            "store records, \(bytes.count) bytes at \(offset), version \(version)"
-        case .markDisk(let version): "mark the disk with version \(version)"
         case .versionActive(let versions, let peers): "version \(versions.lowerBound) is active, with \(peers.sorted())"
-        case .setAside(let journal): "set \(journal.short) aside"
         case .readContent(let ticket, let content, let limit):
             "read \(min(limit, Int(content.count))) bytes of \(content.journal.short) (\(ticket.number & 0xffff))"
         case .answer(let ticket, .queued(let id)): "250 for ticket \(ticket.number): \(id.short)"
@@ -106,11 +101,7 @@ extension NodeEffect {
     var fingerprint: UInt64 {
         switch self {
         case .cluster(let request): request.fingerprint
-        case .scan(let journal, let scan, _): 2 ^ journal.ulid.low ^ scan
-        case .storeRecords(let bytes, _, let version): 3 ^ version << 8 ^ UInt64(bytes.count) << 32
-        case .markDisk(let version): 4 ^ UInt64(version) << 8
         case .versionActive(let versions, _): 5 ^ UInt64(versions.lowerBound) << 8
-        case .setAside(let journal): 6 ^ journal.ulid.low
         case .readContent(let ticket, _, _): 7 ^ ticket.number << 8
         case .answer(let ticket, _): 8 ^ ticket.number << 8
         case .streamDurable(let stream, let bytes): 9 ^ stream.number << 8 ^ bytes << 32
@@ -203,16 +194,7 @@ extension ClusterRequest {
     var summary: String {
         switch self {
         case .send(let peer, let message): "to \(peer): \(message.summary)"
-        case .storePromise(let journal, let promise, let mark):
-            "promise \(journal.short) to \(promise.owner) in epoch \(promise.epoch), mark \(mark.number)"
-        case .write(let journal, let offset, let bytes, let mark):
-            "write \(bytes.count) bytes to \(journal.short) at \(offset), mark \(mark.number)"
-        case .cut(let journal, let end, _): "cut \(journal.short) to \(end)"
-        case .entomb(let tombstone, _): "entomb \(tombstone.journal.short)"
-        case .forgetTombstone(let journal): "forget the tombstone of \(journal.short)"
-        case .damaged(let journal): "\(journal.short) is not whole"
-        case .whole(let journal): "\(journal.short) is whole again"
-        case .read(let request): "read \(request.count) bytes of \(request.journal.short) at \(request.offset)"
+        case .disk(let request): request.summary
         case .knock(let peer): "knock at \(peer)"
         case .met(let peer): "met \(peer)"
         case .stop(let reason): "stop: \(reason)"
@@ -223,14 +205,7 @@ extension ClusterRequest {
     var fingerprint: UInt64 {
         switch self {
         case .send(let peer, let message): 30 ^ peer.disk.bits.low ^ message.number << 8
-        case .storePromise(let journal, let promise, _): 31 ^ journal.ulid.low ^ promise.epoch
-        case .write(let journal, let offset, let bytes, _): 32 ^ journal.ulid.low ^ offset ^ UInt64(bytes.count) << 32
-        case .cut(let journal, let end, _): 33 ^ journal.ulid.low ^ end
-        case .entomb(let tombstone, _): 34 ^ tombstone.journal.ulid.low
-        case .forgetTombstone(let journal): 35 ^ journal.ulid.low
-        case .whole(let journal): 36 ^ journal.ulid.low
-        case .damaged(let journal): 44 ^ journal.ulid.low
-        case .read(let request): 37 ^ request.journal.ulid.low ^ request.offset
+        case .disk(let request): request.fingerprint
         case .knock: 38
         case .met: 39
         case .stop: 40
@@ -299,6 +274,45 @@ extension ClaimAnswers.Item {
         case .refused(let journal, let epoch, let promised, let left):
             "refused \(journal.short) epoch \(epoch), promised \(promised) for \(left)"
         case .buried(let journal): "buried \(journal.short)"
+        }
+    }
+}
+
+extension DiskRequest {
+    fileprivate var summary: String {
+        switch self {
+        case .storePromise(let journal, let promise, let mark):
+            "promise \(journal.short) to \(promise.owner) in epoch \(promise.epoch), mark \(mark.number)"
+        case .write(let journal, let offset, let bytes, let mark):
+            "write \(bytes.count) bytes to \(journal.short) at \(offset), mark \(mark.number)"
+        case .cut(let journal, let end, _): "cut \(journal.short) to \(end)"
+        case .entomb(let tombstone, _): "entomb \(tombstone.journal.short)"
+        case .forgetTombstone(let journal): "forget the tombstone of \(journal.short)"
+        case .damaged(let journal): "\(journal.short) is not whole"
+        case .whole(let journal): "\(journal.short) is whole again"
+        case .read(let request): "read \(request.count) bytes of \(request.journal.short) at \(request.offset)"
+        case .scan(let journal, let scan, let end): "scan \(scan) of \(journal.short) up to \(end)"
+        case .storeRecords(let bytes, let offset, let version):
+            "store records, \(bytes.count) bytes at \(offset), version \(version)"
+        case .markDisk(let version): "mark the disk with version \(version)"
+        case .setAside(let journal): "set \(journal.short) aside"
+        }
+    }
+
+    fileprivate var fingerprint: UInt64 {
+        switch self {
+        case .storePromise(let journal, let promise, _): 31 ^ journal.ulid.low ^ promise.epoch
+        case .write(let journal, let offset, let bytes, _): 32 ^ journal.ulid.low ^ offset ^ UInt64(bytes.count) << 32
+        case .cut(let journal, let end, _): 33 ^ journal.ulid.low ^ end
+        case .entomb(let tombstone, _): 34 ^ tombstone.journal.ulid.low
+        case .forgetTombstone(let journal): 35 ^ journal.ulid.low
+        case .whole(let journal): 36 ^ journal.ulid.low
+        case .damaged(let journal): 44 ^ journal.ulid.low
+        case .read(let request): 37 ^ request.journal.ulid.low ^ request.offset
+        case .scan(let journal, let scan, _): 2 ^ journal.ulid.low ^ scan
+        case .storeRecords(let bytes, _, let version): 3 ^ version << 8 ^ UInt64(bytes.count) << 32
+        case .markDisk(let version): 4 ^ UInt64(version) << 8
+        case .setAside(let journal): 6 ^ journal.ulid.low
         }
     }
 }

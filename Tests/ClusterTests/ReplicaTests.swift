@@ -44,9 +44,7 @@ private struct Bench {
     /// What it sends because of this; the disk has done nothing yet.
     mutating func handle(_ event: ClusterEvent) -> [ClusterEffect] {
         let effects = node.handle(event, at: Instant(nanoseconds: milliseconds * 1_000_000))
-        for case .request(.storePromise(_, _, let mark)) in effects { self.mark = mark }
-        for case .request(.write(_, _, _, let mark)) in effects { self.mark = mark }
-        for case .request(.cut(_, _, let mark)) in effects { self.mark = mark }
+        for case .request(.disk(let request)) in effects { mark = request.mark ?? mark }
         return effects
     }
 

@@ -70,6 +70,15 @@ extension ClusterSimulation {
     private func carryOut(_ request: ClusterRequest, of node: SimulatedClusterNode) {
         switch request {
         case .send(let peer, let message): send(message, to: peer, from: node)
+        case .disk(let request): carryOut(request, of: node)
+        case .met(let peer): node.acquainted.insert(peer)
+        case .knock(let peer): knock(peer, by: node)
+        case .stop(let reason): invariants.fail("\(node.name) stops: \(reason)")
+        }
+    }
+
+    private func carryOut(_ request: DiskRequest, of node: SimulatedClusterNode) {
+        switch request {
         case .storePromise(let journal, let promise, let mark):
             tell("\(node.name) stores promise of \(journal.short): epoch \(promise.epoch) to \(promise.owner)")
             invariants.promised(promise, journal, by: node)
@@ -100,9 +109,7 @@ extension ClusterSimulation {
             schedule(
                 .read(node.index, request, incarnation: node.incarnation),
                 after: Int64.random(in: 50_000...2_000_000, using: &random))
-        case .met(let peer): node.acquainted.insert(peer)
-        case .knock(let peer): knock(peer, by: node)
-        case .stop(let reason): invariants.fail("\(node.name) stops: \(reason)")
+        case .scan, .setAside, .storeRecords, .markDisk: invariants.fail("the core asks for \(request)")
         }
     }
 

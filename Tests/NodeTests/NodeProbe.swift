@@ -359,29 +359,15 @@ final class NodeProbe {
     /// Up to where each mark's write reaches.
     private var ends: [JournalID: [DiskMark: UInt64]] = [:]
     private var records: [UInt8]?
-    private var stalled: [ClusterRequest] = []
+    private var stalled: [DiskRequest] = []
 
     // MARK: Effects
 
     private func carryOut(_ effect: NodeEffect) {
         switch effect {
-        case .cluster(let request): carryOut(request)
-        case .scan(let journal, let scan, let end):
-            let bytes = Array((files[journal] ?? []).prefix(Int(end)))
-            var found: [ScannedFrame] = []
-            _ = try? scanJournal(
-                journal, length: UInt64(bytes.count), afterDamage: .stop,
-                read: { offset, count in Array(bytes[Int(offset)..<min(bytes.count, Int(offset) + count)]) },
-                frame: { found.append($0) })
-            diskEvents.append(.scanned(journal, scan: scan, found, isLast: true))
-        case .setAside(let journal):
-            files[journal] = nil
-            setAside.append(journal)
-        case .storeRecords(let bytes, let offset, let version):
-            #expect(offset == 0 || offset == UInt64(records?.count ?? 0))
-            records = offset == 0 ? bytes : (records ?? []) + bytes
-            diskEvents.append(.recordsStored(version: version))
-        case .markDisk(let version): diskEvents.append(.diskMarked(version: version))
+        case .cluster(.disk(let request)): carryOut(request)
+        case .cluster(.stop(let reason)): Issue.record("the node stops: \(reason)")
+        case .cluster: break
         case .versionActive: break
         case .readContent(let ticket, let content, let limit):
             diskEvents.append(.contentRead(ticket, bytes(of: content, limit: limit)))
@@ -408,7 +394,7 @@ final class NodeProbe {
         }
     }
 
-    private func carryOut(_ request: ClusterRequest) {
+    private func carryOut(_ request: DiskRequest) {
         switch request {
         case .storePromise(let journal, let promise, let mark):
             promises[journal] = promise
@@ -437,8 +423,23 @@ final class NodeProbe {
             let start = min(Int(request.offset), file.count)
             let bytes = Array(file[start..<min(start + request.count, file.count)])
             diskEvents.append(.cluster(.read(request, bytes)))
-        case .forgetTombstone, .damaged, .whole, .send, .knock, .met: break
-        case .stop(let reason): Issue.record("the node stops: \(reason)")
+        case .scan(let journal, let scan, let end):
+            let bytes = Array((files[journal] ?? []).prefix(Int(end)))
+            var found: [ScannedFrame] = []
+            _ = try? scanJournal(
+                journal, length: UInt64(bytes.count), afterDamage: .stop,
+                read: { offset, count in Array(bytes[Int(offset)..<min(bytes.count, Int(offset) + count)]) },
+                frame: { found.append($0) })
+            diskEvents.append(.scanned(journal, scan: scan, found, isLast: true))
+        case .setAside(let journal):
+            files[journal] = nil
+            setAside.append(journal)
+        case .storeRecords(let bytes, let offset, let version):
+            #expect(offset == 0 || offset == UInt64(records?.count ?? 0))
+            records = offset == 0 ? bytes : (records ?? []) + bytes
+            diskEvents.append(.recordsStored(version: version))
+        case .markDisk(let version): diskEvents.append(.diskMarked(version: version))
+        case .forgetTombstone, .damaged, .whole: break
         }
     }
 

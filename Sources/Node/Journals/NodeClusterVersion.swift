@@ -65,7 +65,7 @@ extension Node {
         case .mark(let version):
             guard version > versionChange.marking else { return }
             versionChange.marking = version
-            effects.append(.markDisk(version: version))
+            effects.append(.cluster(.disk(.markDisk(version: version))))
         case .activate(let version):
             versions.activate(version)
             let ready = live.filter { announced(by: $0)?.lowerBound ?? 0 >= version || has(.versionUnready) }

@@ -40,7 +40,7 @@ extension Node {
         if !journals.contains(id) { journals[id] = HeldJournal(id) }
         journals[id]?.isSealed = false
         journals[id]?.hasRetire = false
-        effects.append(.scan(id, scan: journals.beginScan(of: id, upTo: end), upTo: end))
+        effects.append(.cluster(.disk(.scan(id, scan: journals.beginScan(of: id, upTo: end), upTo: end))))
     }
 
     mutating func scanned(

@@ -1,3 +1,4 @@
+internal import Cluster
 internal import Journal
 internal import Primitives
 internal import SMTP
@@ -151,6 +152,6 @@ extension Node {
         if journals.values.contains(where: \.awaitsTakeover) { return }
         journals[id] = nil
         damage.journals.removeAll { $0 == id }
-        effects.append(.setAside(id))
+        effects.append(.cluster(.disk(.setAside(id))))
     }
 }

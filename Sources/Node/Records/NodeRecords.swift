@@ -87,7 +87,7 @@ extension Node {
 
     private mutating func storeRecords(_ effects: inout [NodeEffect]) {
         guard let writing = records.fileToStore() else { return }
-        effects.append(.storeRecords(writing.bytes, at: writing.offset, version: writing.mark.number))
+        effects.append(.cluster(.disk(.storeRecords(writing.bytes, at: writing.offset, version: writing.mark.number))))
     }
 
     mutating func recordsStored(_ version: UInt64, _ now: Now, _ effects: inout [NodeEffect]) {

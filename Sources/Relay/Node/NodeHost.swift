@@ -164,11 +164,6 @@ package final class NodeHost: @unchecked Sendable {
     private func carryOut(_ effect: consuming NodeEffect) {
         switch effect {
         case .cluster(let request): carryOut(request)
-        case .scan(let journal, let scan, let end): diskJobs.append(.scan(journal, scan: scan, upTo: end))
-        case .setAside(let journal): diskJobs.append(.setAside(journal))
-        case .storeRecords(let records, let offset, let version):
-            diskJobs.append(.storeRecords(records, at: offset, version: version))
-        case .markDisk(let version): diskJobs.append(.markDisk(version: version))
         case .versionActive(let versions, let peers): versionActive(versions, with: peers)
         case .readContent(let ticket, let content, let limit): readContent(ticket, content, limit)
         case .answer(let ticket, let answer):

@@ -17,16 +17,7 @@ extension NodeHost {
     func carryOut(_ request: ClusterRequest) {
         switch request {
         case .send(let peer, let message): peers?.send(message, to: peer)
-        case .write(let journal, let offset, let bytes, let mark):
-            diskJobs.append(.write(journal, offset: offset, bytes, mark))
-        case .storePromise(let journal, let promise, let mark):
-            diskJobs.append(.storePromise(journal, promise, mark))
-        case .cut(let journal, let end, let mark): diskJobs.append(.cut(journal, to: end, mark))
-        case .entomb(let tombstone, let mark): diskJobs.append(.entomb(tombstone, mark))
-        case .forgetTombstone(let journal): diskJobs.append(.forgetTombstone(journal))
-        case .damaged(let journal): diskJobs.append(.damaged(journal))
-        case .whole(let journal): diskJobs.append(.whole(journal))
-        case .read(let request): diskJobs.append(.read(request))
+        case .disk(let request): diskJobs.append(.request(request))
         case .knock(let peer): peers?.knock(peer)
         case .met(let peer): met(peer)
         case .stop(let reason):

@@ -12,8 +12,8 @@ extension DiskThread {
     func updateLedger() throws(FileError) {
         var new = ledger
         var buried: [JournalID] = []
-        for job in step {
-            switch job {
+        for case .request(let request) in step {
+            switch request {
             case .storePromise(let journal, let promise, _): new.promises[journal] = promise
             case .damaged(let journal): new.damaged.insert(journal)
             case .whole(let journal): new.damaged.remove(journal)
@@ -70,7 +70,7 @@ extension DiskThread {
         try synchronizeDirectory(directory.journalsPath)
         files.set(journal, nil)
         made.remove(journal)
-        if burials.removeValue(forKey: journal) == true { queue.append(.forgetTombstone(journal)) }
+        if burials.removeValue(forKey: journal) == true { queue.append(.request(.forgetTombstone(journal))) }
     }
 
     /// What the process before left: journals that were buried and not removed yet, and its spare file.
@@ -93,12 +93,12 @@ extension DiskThread {
 
     func performSingly() throws(FileError) {
         // Of several only the newest matters.
-        let records = step.lastIndex { if case .storeRecords(_, at: 0, _) = $0 { true } else { false } } ?? 0
+        let records = step.lastIndex { if case .request(.storeRecords(_, at: 0, _)) = $0 { true } else { false } } ?? 0
         let acquainted = step.lastIndex { if case .storeAcquainted = $0 { true } else { false } }
         var late: [Job] = []
         for (index, job) in step.enumerated() {
             switch job {
-            case .storeRecords where index < records: continue
+            case .request(.storeRecords) where index < records: continue
             case .storeAcquainted where index != acquainted: continue
             default: break
             }
@@ -124,11 +124,22 @@ extension DiskThread {
 
     private func perform(_ job: Job) throws(FileError) {
         switch job {
+        case .request(let request): try perform(request)
+        case .whenWritten(_, let go): go()
+        case .storeAcquainted(let acquainted):
+            try withReserve { () throws(FileError) in try directory.store(acquainted) }
+        case .removed(let journal): try removed(journal)
+        case .notRemoved(let journal): unremoved.insert(journal)
+        case .spare(let isReady): spare = isReady ? .ready : .none
+        }
+    }
+
+    private func perform(_ request: DiskRequest) throws(FileError) {
+        switch request {
         case .cut(let journal, let length, let mark):
             try open[journal]?.cut(to: length)
             note(.cluster(.stored(journal, through: mark)))
         case .read(let request): read(request)
-        case .whenWritten(_, let go): go()
         case .scan(let journal, let scan, let end): self.scan(journal, scan, upTo: end)
         case .setAside(let journal): try setAside(journal)
         case .storeRecords(let records, let offset, let version):
@@ -137,11 +148,6 @@ extension DiskThread {
         case .markDisk(let version):
             try withReserve { () throws(FileError) in try directory.mark(version: version) }
             note(.diskMarked(version: version))
-        case .storeAcquainted(let acquainted):
-            try withReserve { () throws(FileError) in try directory.store(acquainted) }
-        case .removed(let journal): try removed(journal)
-        case .notRemoved(let journal): unremoved.insert(journal)
-        case .spare(let isReady): spare = isReady ? .ready : .none
         case .storePromise, .write, .entomb, .forgetTombstone, .damaged, .whole: break
         }
     }

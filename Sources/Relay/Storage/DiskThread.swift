@@ -215,11 +215,11 @@ final class DiskThread: @unchecked Sendable {
 
     /// What waits for room of a journal that is to be buried needs none any more.
     private func makeRoom() {
-        for case .entomb(let tombstone, _) in queue where stuck.contains(tombstone.journal) {
+        for case .request(.entomb(let tombstone, _)) in queue where stuck.contains(tombstone.journal) {
             let before = queue.count
             queue.removeAll { job in
                 switch job {
-                case .entomb, .whenWritten: false
+                case .request(.entomb), .whenWritten: false
                 default: job.journal == tombstone.journal
                 }
             }

@@ -1,3 +1,4 @@
+internal import Cluster
 internal import EventLoop
 internal import Glibc
 internal import Primitives
@@ -53,7 +54,7 @@ extension DiskThread {
     /// A short one, written and synced by one system call.
     private func writeSynced(_ run: Run) throws(FileError) {
         let file = try file(of: run)
-        if run.jobs.count == 1, case .write(_, let offset, let bytes, _) = step[run.jobs[0]] {
+        if run.jobs.count == 1, case .request(.write(_, let offset, let bytes, _)) = step[run.jobs[0]] {
             return try file.writeSynced(bytes, at: offset)
         }
         gather(run.jobs)
@@ -116,14 +117,14 @@ extension DiskThread {
     }
 
     private func size(_ job: Int) -> Int {
-        if case .write(_, _, let bytes, _) = step[job] { bytes.count } else { 0 }
+        if case .request(.write(_, _, let bytes, _)) = step[job] { bytes.count } else { 0 }
     }
 
     /// One copy makes one system call of many frames, and costs less than their vectors would.
     private func gather(_ jobs: some Sequence<Int>) {
         buffer.removeAll(keepingCapacity: true)
         for job in jobs {
-            if case .write(_, _, let bytes, _) = step[job] { buffer.append(contentsOf: bytes) }
+            if case .request(.write(_, _, let bytes, _)) = step[job] { buffer.append(contentsOf: bytes) }
         }
     }
 
@@ -131,7 +132,7 @@ extension DiskThread {
         var runs: [Run] = []
         var latest: [JournalID: Int] = [:]
         for index in step.indices {
-            guard case .write(let journal, let offset, let bytes, _) = step[index] else { continue }
+            guard case .request(.write(let journal, let offset, let bytes, _)) = step[index] else { continue }
             let end = offset + UInt64(bytes.count)
             if let run = latest[journal], runs[run].end == offset {
                 runs[run].end = end
@@ -150,7 +151,8 @@ extension DiskThread {
     private func createFiles() throws(FileError) {
         var new = made
         for job in step {
-            guard case .write(let journal, 0, _, _) = job, open[journal] == nil, !stuck.contains(journal) else {
+            guard case .request(.write(let journal, 0, _, _)) = job, open[journal] == nil, !stuck.contains(journal)
+            else {
                 continue
             }
             do throws(FileError) {

@@ -21,13 +21,13 @@ struct DiskThreadTests {
         for index in 0..<100 {
             let bytes = [UInt8](repeating: UInt8(index), count: 100 + index * 37)
             let mark = DiskMark(UInt64(index + 1))
-            jobs.append(.write(journal, offset: UInt64(expected.count), bytes, mark))
-            jobs.append(.write(other, offset: UInt64(index), [UInt8(index)], mark))
+            jobs.append(.request(.write(journal, offset: UInt64(expected.count), bytes, mark)))
+            jobs.append(.request(.write(other, offset: UInt64(index), [UInt8(index)], mark)))
             expected += bytes
         }
         // More than one buffer holds.
         let large = [UInt8](repeating: 0xaa, count: 3 << 20)
-        jobs.append(.write(journal, offset: UInt64(expected.count), large, DiskMark(101)))
+        jobs.append(.request(.write(journal, offset: UInt64(expected.count), large, DiskMark(101))))
         expected += large
         disk.thread.enqueue(&jobs)
         #expect(jobs.isEmpty)
@@ -48,10 +48,10 @@ struct DiskThreadTests {
         for index in 1...50 {
             let journal = JournalID(ULID(high: UInt64(index) << 20, low: 7))
             let promise = Promise(epoch: UInt64(index), owner: disk.directory.replica, lease: .seconds(2))
-            jobs.append(.storePromise(journal, promise, DiskMark(1)))
+            jobs.append(.request(.storePromise(journal, promise, DiskMark(1))))
             expected[journal] = promise
         }
-        jobs.append(.write(journal, offset: 0, [1], DiskMark(1)))
+        jobs.append(.request(.write(journal, offset: 0, [1], DiskMark(1))))
         disk.thread.enqueue(&jobs)
         try await disk.until("all are stored") { disk in
             expected.keys.allSatisfy { disk.stored($0) == 1 } && disk.stored(journal) == 1
@@ -76,9 +76,11 @@ struct DiskThreadTests {
             journal: journal, epoch: 3, generation: 0, offset: 0, count: 3,
             purpose: .append(to: disk.directory.replica))
         var jobs: [DiskThread.Job] = [
-            .write(journal, offset: 0, [1, 2, 3, 4], DiskMark(1)), .write(other, offset: 0, [7], DiskMark(1)),
-            .storePromise(journal, promise, DiskMark(2)), .cut(journal, to: 2, DiskMark(3)),
-            .write(other, offset: 1, [8], DiskMark(2)), .write(journal, offset: 2, [9], DiskMark(4)), .read(request),
+            .request(.write(journal, offset: 0, [1, 2, 3, 4], DiskMark(1))),
+            .request(.write(other, offset: 0, [7], DiskMark(1))),
+            .request(.storePromise(journal, promise, DiskMark(2))), .request(.cut(journal, to: 2, DiskMark(3))),
+            .request(.write(other, offset: 1, [8], DiskMark(2))),
+            .request(.write(journal, offset: 2, [9], DiskMark(4))), .request(.read(request)),
         ]
         disk.thread.enqueue(&jobs)
         try await disk.until("it was read") { $0.read(request) != nil }
@@ -97,12 +99,13 @@ struct DiskThreadTests {
         // More than one system call, and files that do not exist yet.
         let large = [UInt8](repeating: 5, count: 3 << 20)
         var jobs: [DiskThread.Job] = [
-            .write(other, offset: 0, large, DiskMark(1)), .write(journal, offset: 0, large, DiskMark(1)),
+            .request(.write(other, offset: 0, large, DiskMark(1))),
+            .request(.write(journal, offset: 0, large, DiskMark(1))),
             .whenWritten(journal) {
                 let isThere = files.read(journal, at: 0, count: large.count) == .success(large)
                 report([.recordsStored(version: isThere ? 1 : 0)])
             },
-            .write(journal, offset: UInt64(large.count), [6], DiskMark(2)),
+            .request(.write(journal, offset: UInt64(large.count), [6], DiskMark(2))),
         ]
         disk.thread.enqueue(&jobs)
         try await disk.until("it is let go") { !$0.recordsStored.isEmpty && $0.stored(journal) == 2 }
@@ -119,11 +122,11 @@ struct DiskThreadTests {
                 TakeoverRecord(owner: disk.directory.replica, time: WallTime(milliseconds: 1)))
             bytes += Frame.encode(record, epoch: UInt64(epoch), journal: journal, offset: UInt64(bytes.count))
         }
-        disk.thread.enqueue(.write(journal, offset: 0, bytes, DiskMark(1)))
-        disk.thread.enqueue(.scan(journal, scan: 5, upTo: UInt64(bytes.count)))
+        disk.thread.enqueue(.request(.write(journal, offset: 0, bytes, DiskMark(1))))
+        disk.thread.enqueue(.request(.scan(journal, scan: 5, upTo: UInt64(bytes.count))))
         try await disk.until("the last batch came") { $0.scanned(5).isLast }
         #expect(disk.scanned(5).frames.map(\.header.epoch) == Array(1...3000))
-        disk.thread.enqueue(.scan(other, scan: 6, upTo: 100))
+        disk.thread.enqueue(.request(.scan(other, scan: 6, upTo: 100)))
         try await disk.until("a missing file is told") { $0.scanned(6).isLast }
         #expect(disk.scanned(6).frames.isEmpty)
         disk.thread.stop()
@@ -137,8 +140,9 @@ struct DiskThreadTests {
         let peer = ReplicaID(node: "b", disk: DiskID(ULID(high: 5, low: 5)))
         let tombstone = Tombstone(journal: journal, disks: [me, peer], me: me)
         var jobs: [DiskThread.Job] = [
-            .storePromise(journal, promise, DiskMark(1)), .write(journal, offset: 0, [1, 2], DiskMark(2)),
-            .entomb(tombstone, DiskMark(3)),
+            .request(.storePromise(journal, promise, DiskMark(1))),
+            .request(.write(journal, offset: 0, [1, 2], DiskMark(2))),
+            .request(.entomb(tombstone, DiskMark(3))),
         ]
         disk.thread.enqueue(&jobs)
         try await disk.until("it is buried") { $0.stored(journal) == 3 }
@@ -148,7 +152,7 @@ struct DiskThreadTests {
         var ledger = try disk.directory.loadLedger()
         #expect(ledger.promises.isEmpty)
         #expect(ledger.tombstones == [journal: [me, peer]])
-        disk.thread.enqueue(.forgetTombstone(journal))
+        disk.thread.enqueue(.request(.forgetTombstone(journal)))
         try await disk.until("it is forgotten") { ((try? $0.directory.loadLedger()) ?? ledger).tombstones.isEmpty }
         disk.thread.stop()
         ledger = try disk.directory.loadLedger()
@@ -164,7 +168,7 @@ struct DiskThreadTests {
             let disk = try TestDisk(in: temporary)
             path = disk.directory.journalPath(journal)
             ledger.tombstones[journal] = [disk.directory.replica]
-            disk.thread.enqueue(.write(journal, offset: 0, [1], DiskMark(1)))
+            disk.thread.enqueue(.request(.write(journal, offset: 0, [1], DiskMark(1))))
             disk.thread.stop()
             try disk.directory.store(ledger)
         }
@@ -182,14 +186,16 @@ struct DiskThreadTests {
         let disk = try TestDisk(ledger: ledger)
         let promise = Promise(epoch: 3, owner: disk.directory.replica, lease: .seconds(2))
         var jobs: [DiskThread.Job] = [
-            .storePromise(journal, promise, DiskMark(1)), .write(journal, offset: 0, [1], DiskMark(2)),
-            .setAside(journal), .storeRecords([1], at: 0, version: 1), .storeRecords([2], at: 0, version: 2),
-            .whole(other),
+            .request(.storePromise(journal, promise, DiskMark(1))),
+            .request(.write(journal, offset: 0, [1], DiskMark(2))),
+            .request(.setAside(journal)), .request(.storeRecords([1], at: 0, version: 1)),
+            .request(.storeRecords([2], at: 0, version: 2)),
+            .request(.whole(other)),
             .storeAcquainted([Acquaintance(disk.directory.replica, address: "x:1")]),
         ]
         disk.thread.enqueue(&jobs)
         try await disk.until("the records are stored") { $0.recordsStored == [2] }
-        jobs = [.storeRecords([3, 4], at: 1, version: 3)]
+        jobs = [.request(.storeRecords([3, 4], at: 1, version: 3))]
         disk.thread.enqueue(&jobs)
         try await disk.until("a part is appended") { $0.recordsStored == [2, 3] }
         disk.thread.stop()
@@ -213,7 +219,7 @@ struct DiskThreadTests {
             let before = inode(spare)
             let journal = JournalID(ULID(high: number << 20, low: 1))
             number += 1
-            disk.thread.enqueue(.write(journal, offset: 0, [1], DiskMark(1)))
+            disk.thread.enqueue(.request(.write(journal, offset: 0, [1], DiskMark(1))))
             while disk.stored(journal) == nil { usleep(1000) }
             return before != nil && inode(disk.directory.journalPath(journal)) == before
         }
@@ -236,9 +242,14 @@ struct DiskThreadTests {
         for index in 0..<4 {
             let offset = UInt64(index) << 20
             jobs.append(
-                .write(journal, offset: offset, [UInt8](repeating: 1, count: 1 << 20), DiskMark(UInt64(index + 1))))
+                .request(
+                    .write(journal, offset: offset, [UInt8](repeating: 1, count: 1 << 20), DiskMark(UInt64(index + 1))))
+            )
         }
-        jobs += [.storePromise(other, promise, DiskMark(1)), .write(other, offset: 0, [1, 2, 3], DiskMark(2))]
+        jobs += [
+            .request(.storePromise(other, promise, DiskMark(1))),
+            .request(.write(other, offset: 0, [1, 2, 3], DiskMark(2))),
+        ]
         disk.thread.enqueue(&jobs)
         try await disk.until("it is reported") { $0.fulls > 0 }
         #expect(disk.stored(journal) == nil)

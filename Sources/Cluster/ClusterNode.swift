@@ -28,6 +28,7 @@ package struct ClusterNode: Sendable {
     /// Where something was appended since the last flush.
     private var unflushed: [JournalID] = []
     var mayClaim = true
+    private let layout = AddressOnly()
 
     package init(settings: ClusterSettings, at now: Instant) {
         self.settings = settings

@@ -24,6 +24,7 @@ extension ClusterNode {
     /// When `tick` is wanted next. `mutating`, as all that is asked in every turn: a replica that is only looked at is copied.
     package mutating func deadline(at now: Instant) -> Instant {
         var next = nextPulse
+        let settings = settings
         for watch in watches.values { if let deadline = watch.deadline { next = min(next, deadline) } }
         for journal in journals.keys {
             if let deadline = journals[journal]?.deadline(settings, now) { next = min(next, deadline) }

@@ -90,6 +90,9 @@ package struct Node: ~Copyable, Sendable {
 
     var statistics = Statistics()
 
+    /// Without it this module takes more than twice as long to compile.
+    private let layout = AddressOnly()
+
     package init(configuration: NodeConfiguration, at now: Now) {
         self.configuration = configuration
         random = SeededRandom(seed: configuration.seed)

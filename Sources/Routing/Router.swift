@@ -45,6 +45,7 @@ package struct Router: Sendable {
     var turns: Turns
     // Reused by each choice, so that none allocates.
     var candidates: [Turns.Candidate] = []
+    private let layout = AddressOnly()
 
     /// Names in routes must be those of upstreams; unknown ones are passed over (`config check` refuses them).
     ///

@@ -56,6 +56,7 @@ struct Lane: Sendable {
     var results = RecentResults()
     /// Counts the choices, so that with a single slot too retries get at most 7 of 10.
     private var turn = 0
+    private let layout = AddressOnly()
 
     init(_ upstream: Upstream) {
         self.upstream = upstream

@@ -85,6 +85,7 @@ package struct Limits: Sendable {
     var warmupStarts: [String: Int] = [:]
     var warmupsWritten: Set<String> = []
     var dayBases: [Int: Int] = [:]
+    private let layout = AddressOnly()
 
     /// - Parameters:
     ///   - me: This node, as `absorb` names others.

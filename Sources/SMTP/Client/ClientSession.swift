@@ -110,6 +110,7 @@ package struct ClientSession: ~Copyable, Sendable {
     var burst: [UInt8] = []
     private var lastDeadline = Deadline.none
     var heard = false
+    private let layout = AddressOnly()
 
     package init(_ configuration: Configuration) {
         self.configuration = configuration

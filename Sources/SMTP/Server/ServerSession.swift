@@ -72,6 +72,7 @@ package struct ServerSession: ~Copyable, Sendable {
     private var talksEarly = false
     /// Of the open transaction, once a linear search would be slow.
     private var manyRecipients: Set<[UInt8]> = []
+    private let layout = AddressOnly()
 
     package init(policy: ServerPolicy, client: ClientInfo) {
         self.policy = policy

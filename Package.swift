@@ -43,6 +43,7 @@ let package = Package(
         // The system's libraries, one each.
         .target(name: "CChecksum", linkerSettings: [.linkedLibrary("m")]),
         .target(name: "CLinux"),
+        .systemLibrary(name: "CByteScan"),
         .systemLibrary(name: "CTLS", pkgConfig: "libssl", providers: [.apt(["libssl-dev"])]),
         .systemLibrary(name: "CCrypto", pkgConfig: "libcrypto", providers: [.apt(["libssl-dev"])]),
         .systemLibrary(name: "CSASL", pkgConfig: "libgsasl", providers: [.apt(["libgsasl-dev"])]),
@@ -56,7 +57,7 @@ let package = Package(
 
         // Without I/O: no socket, file, clock or randomness.
         part("Primitives", ["CChecksum"]),
-        part("SMTP", ["Primitives", "CCrypto"]),
+        part("SMTP", ["Primitives", "CByteScan", "CCrypto"]),
         part("Journal", ["Primitives"]),
         part("Cluster", ["Primitives", "Journal"]),
         // The tables are in the program by way of CReplyTables.

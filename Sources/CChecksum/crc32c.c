@@ -22,13 +22,13 @@ static uint32_t portable(uint32_t crc, const uint8_t *bytes, size_t count) {
 #if defined(__x86_64__)
 __attribute__((target("sse4.2"))) static uint32_t hardware(uint32_t crc, const uint8_t *bytes, size_t count) {
     uint64_t state = crc;
-    for (; count >= 32; count -= 32, bytes += 32) {
-        uint64_t words[4];
-        memcpy(words, bytes, 32);
-        state = __builtin_ia32_crc32di(state, words[0]);
-        state = __builtin_ia32_crc32di(state, words[1]);
-        state = __builtin_ia32_crc32di(state, words[2]);
-        state = __builtin_ia32_crc32di(state, words[3]);
+    for (; count >= 256; count -= 256, bytes += 256) {
+#pragma clang loop unroll(full)
+        for (int offset = 0; offset < 256; offset += 8) {
+            uint64_t word;
+            memcpy(&word, bytes + offset, 8);
+            state = __builtin_ia32_crc32di(state, word);
+        }
     }
     for (; count >= 8; count -= 8, bytes += 8) {
         uint64_t word;

@@ -84,25 +84,30 @@ package struct FrameHeader: Hashable, Sendable {
     }
 
     static func headerChecksum(_ header: UnsafeRawBufferPointer, journal: JournalID, offset: UInt64) -> UInt32 {
-        var checksum = seeded(journal, offset)
-        checksum.update(UnsafeRawBufferPointer(rebasing: header[..<20]).bytes)
-        checksum.update(UnsafeRawBufferPointer(rebasing: header[24..<size]).bytes)
+        // In one piece: a call for each part would cost more than the sum itself.
+        func part<T: BitwiseCopyable>(_ offset: Int, _ type: T.Type) -> T {
+            header.loadUnaligned(fromByteOffset: offset, as: type)
+        }
+        let covered = (
+            seed(journal, offset), part(0, UInt64.self), part(8, UInt64.self), part(16, UInt32.self),
+            part(24, UInt32.self), part(28, UInt32.self)
+        )
+        var checksum = CRC32C()
+        withUnsafeBytes(of: covered) { checksum.update($0.bytes) }
         return checksum.value
     }
 
     /// Of the body of the frame at `offset` (the frame's, not the body's).
     static func bodyChecksum(_ body: UnsafeRawBufferPointer, journal: JournalID, offset: UInt64) -> UInt32 {
-        var checksum = seeded(journal, offset)
+        var checksum = CRC32C()
+        withUnsafeBytes(of: seed(journal, offset)) { checksum.update($0.bytes) }
         checksum.update(body.bytes)
         return checksum.value
     }
 
-    /// Begun with the 24 bytes (journal, offset).
-    private static func seeded(_ journal: JournalID, _ offset: UInt64) -> CRC32C {
-        var seed = (journal.ulid.high.littleEndian, journal.ulid.low.littleEndian, offset.littleEndian)
-        var checksum = CRC32C()
-        withUnsafeBytes(of: &seed) { checksum.update($0.bytes) }
-        return checksum
+    /// The 24 bytes that both checksums begin with.
+    private static func seed(_ journal: JournalID, _ offset: UInt64) -> (UInt64, UInt64, UInt64) {
+        (journal.ulid.high.littleEndian, journal.ulid.low.littleEndian, offset.littleEndian)
     }
 }
 

@@ -26,14 +26,14 @@ public struct Deque<Element> {
 
     /// Puts it behind all others.
     @inlinable public mutating func append(_ element: consuming Element) {
-        growIfFull()
+        if count == slots.count { grow() }
         slots[slot(count)] = element
         count += 1
     }
 
     /// Puts it before all others.
     @inlinable public mutating func prepend(_ element: consuming Element) {
-        growIfFull()
+        if count == slots.count { grow() }
         head = head == 0 ? slots.count - 1 : head - 1
         slots[head] = element
         count += 1
@@ -66,8 +66,7 @@ public struct Deque<Element> {
         return raw >= slots.count ? raw - slots.count : raw
     }
 
-    @inlinable mutating func growIfFull() {
-        guard count == slots.count else { return }
+    @inlinable mutating func grow() {
         let capacity = max(16, slots.count * 2)
         var larger: [Element?] = []
         larger.reserveCapacity(capacity)
@@ -125,6 +124,11 @@ public struct MinimumHeap<Element: Comparable> {
 extension MinimumHeap: Sendable where Element: Sendable {}
 
 extension [UInt8] {
+    /// `Array(_:)` copies a slice of raw memory byte by byte.
+    package init(copying bytes: Slice<UnsafeRawBufferPointer>) {
+        self = UnsafeRawBufferPointer(rebasing: bytes).withMemoryRebound(to: UInt8.self) { Array($0) }
+    }
+
     /// Before `append(addingCapacity:)`, which makes no more room than it is told: a long row of appends would copy all of it
     /// each time.
     @inlinable public mutating func makeRoom(for count: Int) {

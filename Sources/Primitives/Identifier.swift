@@ -50,17 +50,9 @@ public struct ULID: Hashable, Comparable, Sendable, CustomStringConvertible {
     package func write(to text: UnsafeMutablePointer<UInt8>) {
         // 26 characters of 5 bits are 130: the first holds only the top 3. The 13th has bits of both halves.
         let digits = crockfordDigits.utf8Start
-        var rest = low
-        for index in stride(from: 25, through: 14, by: -1) {
-            text[index] = digits[Int(truncatingIfNeeded: rest & 31)]
-            rest >>= 5
-        }
-        text[13] = digits[Int(truncatingIfNeeded: (rest | high << 4) & 31)]
-        rest = high >> 1
-        for index in stride(from: 12, through: 0, by: -1) {
-            text[index] = digits[Int(truncatingIfNeeded: rest & 31)]
-            rest >>= 5
-        }
+        for index in 0..<12 { text[25 - index] = digits[Int(truncatingIfNeeded: low &>> (5 * index) & 31)] }
+        text[13] = digits[Int(truncatingIfNeeded: (low >> 60 | high << 4) & 31)]
+        for index in 0..<13 { text[12 - index] = digits[Int(truncatingIfNeeded: high &>> (5 * index + 1) & 31)] }
     }
 
     /// Reads 26 characters, upper or lower case; nil for anything else.

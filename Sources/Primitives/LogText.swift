@@ -96,67 +96,44 @@ package struct LogText: ~Copyable {
         if format == .json { append(0x22) }
     }
 
+    @inline(__always)
     private mutating func beginField(_ key: StaticString, _ size: Int) {
-        room(size + key.utf8CodeUnitCount)
-        if format == .text {
-            append(0x20)
-            append(key)
-            append(0x3d)
-        } else {
-            append(#",""#)
-            append(key)
-            append(#"":"#)
-        }
+        let length = key.utf8CodeUnitCount
+        room(size + length)
+        guard format == .text else { return beginMember(key) }
+        let start = memory + count
+        count &+= length &+ 2
+        (start[0], start[length &+ 1]) = (0x20, 0x3d)
+        (start + 1).update(from: key.utf8Start, count: length)
+    }
+
+    private mutating func beginMember(_ key: StaticString) {
+        append(#",""#)
+        append(key)
+        append(#"":"#)
     }
 
     private mutating func add(_ key: StaticString, bytes value: UnsafeRawBufferPointer) {
         beginField(key, value.count)
-        let start = count
-        if format == .json || value.isEmpty { append(0x22) }
-        var index = 0
-        while value.count - index >= 8 {
-            let eight = value.loadUnaligned(fromByteOffset: index, as: UInt64.self)
-            if LogText.mayBeSpecial(eight) { break }
-            UnsafeMutableRawPointer(memory + count).storeBytes(of: eight, as: UInt64.self)
-            count += 8
-            index += 8
+        var isQuoted = format == .json || value.isEmpty
+        // Most values are one word of printable ASCII, which one pass shows.
+        let isUnusual = value.hasByte {
+            $0 | $0 &+ UInt64(repeating: 1) | $0.bytes(below: 0x23) | $0.bytes(equalTo: 0x3d) | $0.bytes(equalTo: 0x5c)
         }
-        while index < value.count {
-            let byte = value[index]
-            guard LogText.isPlain(byte), format == .json || byte != 0x20 && byte != 0x3d else {
-                count = start
-                return appendQuoted(value)
-            }
-            append(byte)
-            index += 1
+        if isUnusual {
+            guard value.isASCII, !value.hasControl,
+                !value.hasByte({ $0.bytes(equalTo: 0x22) | $0.bytes(equalTo: 0x5c) })
+            else { return appendEscaped(value) }
+            isQuoted = isQuoted || value.hasByte { $0.bytes(equalTo: 0x20) | $0.bytes(equalTo: 0x3d) }
         }
-        if format == .json || value.isEmpty { append(0x22) }
+        if isQuoted { append(0x22) }
+        UnsafeMutableRawBufferPointer(start: memory + count, count: value.count).copyMemory(from: value)
+        count += value.count
+        if isQuoted { append(0x22) }
     }
 
-    /// Printable ASCII that needs no escape between quotes.
-    @inline(__always)
-    private static func isPlain(_ byte: UInt8) -> Bool {
-        byte &- 0x20 < 0x5f && byte != 0x22 && byte != 0x5c
-    }
-
-    /// Whether one of eight bytes is not printable ASCII, or is a blank, a quotation mark, a backslash or an equals sign (Warren,
-    /// 'Hacker's Delight', §6-1: the test for a zero byte). It may take others for such, never the other way round.
-    @inline(__always)
-    private static func mayBeSpecial(_ bytes: UInt64) -> Bool {
-        let ones: UInt64 = 0x0101_0101_0101_0101
-        func zeros(_ value: UInt64) -> UInt64 { (value &- ones) & ~value }
-        let found =
-            zeros(bytes ^ 0x22 &* ones) | zeros(bytes ^ 0x5c &* ones) | zeros(bytes ^ 0x3d &* ones)
-            | bytes &- 0x21 &* ones | bytes &+ ones | bytes
-        return found & (0x80 &* ones) != 0
-    }
-
-    private mutating func appendQuoted(_ value: UnsafeRawBufferPointer) {
+    private mutating func appendEscaped(_ value: UnsafeRawBufferPointer) {
         append(0x22)
-        if value.allSatisfy({ LogText.isPlain($0) }) {
-            for byte in value { append(byte) }
-            return append(0x22)
-        }
         // What is not UTF-8 would make the whole line unreadable to JSON parsers: repair it first.
         let text = String(decoding: value, as: UTF8.self)
         // An escape has six characters.
@@ -191,8 +168,12 @@ package struct LogText: ~Copyable {
 
     // MARK: Bytes, for which there is room
 
+    @inline(__always)
     private mutating func room(_ size: Int) {
-        guard capacity - count < size + LogText.overhead else { return }
+        if capacity - count < size + LogText.overhead { grow(by: size) }
+    }
+
+    private mutating func grow(by size: Int) {
         capacity = max(2 * capacity, count + size + LogText.overhead)
         let larger = UnsafeMutablePointer<UInt8>.allocate(capacity: capacity)
         larger.update(from: memory, count: count)
@@ -206,12 +187,14 @@ package struct LogText: ~Copyable {
         count += 1
     }
 
+    @inline(__always)
     private mutating func append(_ text: StaticString) {
         (memory + count).update(from: text.utf8Start, count: text.utf8CodeUnitCount)
         count += text.utf8CodeUnitCount
     }
 
     private mutating func append(number: Int) {
+        if (0..<10).contains(number) { return append(0x30 + UInt8(number)) }
         if number < 0 { append(0x2d) }
         var rest = number.magnitude
         var size = 1
@@ -230,10 +213,12 @@ package struct LogText: ~Copyable {
         append(digits: value % 1000, 3)
     }
 
+    @inline(__always)
     private mutating func append(digits number: some BinaryInteger, _ size: Int) {
         var rest = UInt(number)
-        for position in stride(from: size - 1, through: 0, by: -1) {
-            memory[count + position] = 0x30 + UInt8(truncatingIfNeeded: rest % 10)
+        let start = memory + count
+        for position in (0..<size).reversed() {
+            start[position] = 0x30 + UInt8(truncatingIfNeeded: rest % 10)
             rest /= 10
         }
         count += size

@@ -1,3 +1,5 @@
+internal import Primitives
+
 /// A mailbox as it stands in an envelope, `local@domain`, without its angle brackets and without a source route.
 ///
 /// The one place that parses an address is `PathScanner` (RFC 5321 §4.1.2, RFC 6531 §3.3); `init(path:)` is its form
@@ -18,7 +20,7 @@ package struct Address: Hashable, Sendable, CustomStringConvertible {
 
     /// What `PathScanner` found in a command line.
     init(_ found: PathScanner.Mailbox, in line: UnsafeRawBufferPointer) {
-        bytes = Array(line[found.range])
+        bytes = Array(copying: line[found.range])
         atPlace = UInt32(found.at - found.range.lowerBound)
     }
 
@@ -26,11 +28,12 @@ package struct Address: Hashable, Sendable, CustomStringConvertible {
     var isBarePostmaster: Bool { bytes.count == 10 && bytes.withUnsafeBytes { hasWord("POSTMASTER", in: $0, at: 0) } }
     package var localPart: ArraySlice<UInt8> { bytes[..<at] }
     package var domain: ArraySlice<UInt8> { at < bytes.count ? bytes[(at + 1)...] : [] }
+    package var hasDomain: Bool { at + 1 < bytes.count }
     /// The domain in lower case ASCII, for comparison.
-    package var domainKey: String { String(decoding: domain, as: UTF8.self).lowercased() }
+    package var domainKey: String { String(lowercasing: domain) }
     package var description: String { String(decoding: bytes, as: UTF8.self) }
     /// Whether it needs SMTPUTF8 (RFC 6531).
-    package var isInternationalized: Bool { bytes.contains { $0 >= 0x80 } }
+    package var isInternationalized: Bool { !bytes.withUnsafeBytes { $0.isASCII } }
 }
 
 extension Address {

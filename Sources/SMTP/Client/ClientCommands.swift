@@ -116,9 +116,7 @@ extension TransactionRequest {
 extension Address {
     /// No control byte, and short enough for a command line (RFC 5321 §4.5.3.1 has 256; we relay what we accepted).
     fileprivate var isFitForCommand: Bool {
-        guard !bytes.isEmpty, bytes.count <= 900 else { return false }
-        for byte in bytes where byte < 0x20 || byte == 0x7f { return false }
-        return true
+        !bytes.isEmpty && bytes.count <= 900 && !bytes.withUnsafeBytes { $0.hasControl }
     }
 }
 

@@ -1,3 +1,4 @@
+internal import Primitives
 internal import Glibc
 
 /// Cuts a server's replies out of the bytes that arrive (RFC 5321 §4.2), one `Reply` at a time.
@@ -95,7 +96,8 @@ package struct ReplyParser: Sendable {
             if found == enhanced { words = UnsafeRawBufferPointer(rebasing: line[min(length + 1, line.count)...]) }
         }
         if lines > 0, text.count < Reply.maximumText { text.append(0x0a) }
-        text.append(contentsOf: UnsafeRawBufferPointer(rebasing: words.prefix(Reply.maximumText - text.count)))
+        let kept = words[..<min(words.count, Reply.maximumText - text.count)]
+        if lines == 0 { text = Array(copying: kept) } else { text += UnsafeRawBufferPointer(rebasing: kept) }
     }
 
     private mutating func finish() -> Reply {

@@ -1,4 +1,5 @@
-internal import Glibc
+internal import CByteScan
+internal import Primitives
 
 /// Takes the bytes of the DATA phase as they arrive, in any pieces, and finds the message's end (RFC 5321 §4.1.1.4, §4.5.2).
 ///
@@ -6,8 +7,8 @@ internal import Glibc
 /// message smuggle in another (CVE-2023-51764, -51765, -51766). So here a CR or LF alone is an ordinary byte while the
 /// message runs, and the message gets `550 5.6.11` at its end, because the next server could see an end in it.
 ///
-/// The content is kept as it goes over the wire, dot-stuffed, without the line of the final dot. Lines are found by
-/// `memchr`; CR, NUL and eight-bit bytes are counted in a second, vectorised pass.
+/// The content is kept as it goes over the wire, dot-stuffed, without the line of the final dot. One vectorised pass
+/// finds the ends of lines, NUL and eight-bit bytes.
 ///
 /// What comes by BDAT goes through the same rules: its dots are stuffed first, so that it has no final one.
 package struct ContentCollector: Sendable {
@@ -73,33 +74,22 @@ package struct ContentCollector: Sendable {
         _ bytes: UnsafeRawBufferPointer, into content: inout [UInt8]
     ) -> (consumed: Int, isComplete: Bool) {
         precondition(!isComplete, "the message has ended")
-        guard let base = bytes.baseAddress, bytes.count > 0 else { return (0, false) }
+        guard bytes.count > 0 else { return (0, false) }
         let withheld = withheldCount
-        var looksAtLines = header.isOpen || fields != nil
         var start = 0
         var position = 0
-        while let found = memchr(base + position, 0x0a, bytes.count - position) {
-            let lineFeed = UnsafeRawPointer(found) - base
-            position = lineFeed + 1
-            guard lineFeed > 0 ? bytes[lineFeed - 1] == 0x0d : endsWithCR else {
-                defects.insert(.bareLineEnding)
-                continue
-            }
+        while let end = nextLineEnd(in: bytes, from: position) {
+            position = end
             lines += 1
-            // A usual line of the body: nothing has to be known of it.
-            if !looksAtLines, lineLength == 0, bytes[start] != 0x2e, position - start <= ContentCollector.maximumLine {
-                start = position
-                continue
-            }
             if endLine(bytes, from: start, to: position) {
                 isComplete = true
                 break
             }
-            looksAtLines = header.isOpen || fields != nil
+            if !header.isOpen, fields == nil { position = skipUsualLines(bytes, from: position) }
             start = position
         }
         let consumed = isComplete ? position : bytes.count
-        count(UnsafeRawBufferPointer(rebasing: bytes[..<consumed]))
+        octets += UInt64(consumed)
         if isComplete {
             octets -= 3
         } else {
@@ -199,12 +189,55 @@ package struct ContentCollector: Sendable {
         if summary.receivedCount >= ContentCollector.maximumReceived { defects.insert(.loop) }
     }
 
-    private mutating func count(_ bytes: UnsafeRawBufferPointer) {
-        let found = ByteCensus(bytes)
-        octets += UInt64(bytes.count)
-        carriageReturns += UInt64(found.carriageReturns)
-        if found.hasEightBit { summary.hasEightBit = true }
-        if found.hasNull { defects.insert(.null) }
+    /// Counts lines of the body of which nothing else has to be known; returns where the first other one begins.
+    private mutating func skipUsualLines(_ bytes: UnsafeRawBufferPointer, from first: Int) -> Int {
+        let hasEightBit = summary.hasEightBit
+        var (start, count) = (first, UInt64(0))
+        while true {
+            let end = bytes.firstUnusual(from: start, orEightBit: !hasEightBit)
+            guard end < bytes.count - 1, bytes[end] == 0x0d, bytes[end + 1] == 0x0a, bytes[start] != 0x2e,
+                end &- start <= ContentCollector.maximumLine - 2
+            else { break }
+            start = end &+ 2
+            count &+= 1
+        }
+        lines += count
+        carriageReturns += count
+        return start
+    }
+
+    /// The position behind the next CRLF. Notes what it passes on the way.
+    @inline(__always)
+    private mutating func nextLineEnd(in bytes: UnsafeRawBufferPointer, from start: Int) -> Int? {
+        var position = start
+        while true {
+            let found = bytes.firstUnusual(from: position, orEightBit: !summary.hasEightBit)
+            if found == bytes.count { return nil }
+            position = found + 1
+            if bytes[found] == 0x0d {
+                carriageReturns += 1
+                if position < bytes.count, bytes[position] == 0x0a { return position + 1 }
+                continue
+            }
+            switch bytes[found] {
+            case 0x0a where found == 0 && endsWithCR: return position
+            case 0x0a: defects.insert(.bareLineEnding)
+            case 0: defects.insert(.null)
+            case 0x80...: summary.hasEightBit = true
+            default: break
+            }
+        }
+    }
+}
+
+extension UnsafeRawBufferPointer {
+    /// The position of the next byte that is CR or below it; `count` when there is none.
+    @inline(__always)
+    fileprivate func firstUnusual(from start: Int, orEightBit: Bool) -> Int {
+        // Two calls, as constant bounds need fewer instructions.
+        orEightBit
+            ? baton_first_outside(baseAddress, start, count, 0x0e, 0x7f)
+            : baton_first_outside(baseAddress, start, count, 0x0e, 0xff)
     }
 }
 

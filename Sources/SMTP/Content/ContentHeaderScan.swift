@@ -1,3 +1,5 @@
+internal import Primitives
+
 /// Notes what must be known of the header while it passes (RFC 5322 §2.2): no copy, but for a line that two reads share.
 struct HeaderScan {
     /// Of a line that two reads share so much is kept: more than the longest line that is allowed.
@@ -111,7 +113,7 @@ struct HeaderScan {
         while let last = text.last, isBlank(last) { text.removeLast() }
         guard !text.isEmpty else { return }
         awaitsMessageID = false
-        summary.messageID = Array(text)
+        summary.messageID = Array(copying: text)
     }
 }
 

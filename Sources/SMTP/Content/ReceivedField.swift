@@ -186,13 +186,7 @@ private struct FieldFolder {
 
     mutating func endPiece(_ output: inout TextSink) {
         if output.count - lineStart > 78, pieceStart > lineStart {
-            output.append("\r\n")
-            // The piece moves behind its line break.
-            for index in stride(from: output.count - 1, to: pieceStart + 1, by: -1) {
-                output[index] = output[index - 2]
-            }
-            output[pieceStart] = 0x0d
-            output[pieceStart + 1] = 0x0a
+            output.breakLine(at: pieceStart)
             lineStart = pieceStart + 2
         }
         pieceStart = output.count

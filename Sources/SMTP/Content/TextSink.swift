@@ -13,10 +13,12 @@ struct TextSink: ~Copyable {
         capacity = room.count
     }
 
-    /// What was written.
-    subscript(position: Int) -> UInt8 {
-        get { start[position] }
-        set { start[position] = newValue }
+    /// Puts CRLF before what was written from this position on.
+    mutating func breakLine(at position: Int) {
+        precondition(position <= count && capacity - count >= 2)
+        (start + position + 2).update(from: start + position, count: count - position)
+        (start[position], start[position + 1]) = (0x0d, 0x0a)
+        count += 2
     }
 
     @inline(__always)
@@ -34,6 +36,7 @@ struct TextSink: ~Copyable {
     @inline(__always)
     mutating func append(_ bytes: [UInt8]) { bytes.withUnsafeBytes { append($0) } }
 
+    @inline(__always)
     mutating func append(_ bytes: UnsafeRawBufferPointer) {
         precondition(bytes.count <= capacity - count)
         guard let source = bytes.baseAddress else { return }
@@ -42,8 +45,17 @@ struct TextSink: ~Copyable {
     }
 
     /// At least so many digits.
+    @inline(__always)
     mutating func append(decimal value: UInt64, width: Int = 1) {
         if value < 10, width == 1 { return append(0x30 + UInt8(truncatingIfNeeded: value)) }
+        if value < 100, width <= 2 {
+            append(0x30 + UInt8(value) / 10)
+            return append(0x30 + UInt8(value) % 10)
+        }
+        append(digitsOf: value, width: width)
+    }
+
+    private mutating func append(digitsOf value: UInt64, width: Int) {
         var digits = 1
         var rest = value / 10
         while rest > 0 || digits < width {
@@ -52,7 +64,7 @@ struct TextSink: ~Copyable {
         }
         precondition(digits <= capacity - count)
         rest = value
-        for position in stride(from: count + digits - 1, through: count, by: -1) {
+        for position in (count..<count + digits).reversed() {
             start[position] = 0x30 + UInt8(truncatingIfNeeded: rest % 10)
             rest /= 10
         }

@@ -22,6 +22,7 @@ func lowercased(_ byte: UInt8) -> UInt8 { byte &- 0x41 < 26 ? byte | 0x20 : byte
 func isBlank(_ byte: UInt8) -> Bool { byte == 0x20 || byte == 0x09 }
 
 /// Whether `line` has this word at `position`, in whatever case. `word` is in upper case.
+@inline(__always)
 func hasWord(_ word: StaticString, in line: UnsafeRawBufferPointer, at position: Int) -> Bool {
     let count = word.utf8CodeUnitCount
     guard line.count - position >= count else { return false }

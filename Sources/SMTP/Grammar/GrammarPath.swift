@@ -1,3 +1,5 @@
+internal import Primitives
+
 /// Why a path is no path. `text` is worded for the person whose program sent it.
 package enum PathError: Error, Hashable, Sendable {
     case missingOpeningBracket, missingClosingBracket, trailingText, nullPath
@@ -92,7 +94,7 @@ struct PathScanner {
                 throw peek == nil ? .missingClosingBracket : at == position ? .badLocalPart : .badDomain
             }
         }
-        let isInternationalized = line[range].contains { $0 >= 0x80 }
+        let isInternationalized = !UnsafeRawBufferPointer(rebasing: line[range]).isASCII
         if isInternationalized, !isCleanUTF8(line[range]) { throw .notUTF8 }
         return .mailbox(Mailbox(range: range, at: at, isInternationalized: isInternationalized))
     }

@@ -1,3 +1,5 @@
+internal import Primitives
+
 /// Makes 7-bit what is kept in wire form, piece by piece.
 package struct SevenBitContent: Sendable {
     /// What it may keep of a part to judge it by, in bytes.
@@ -38,7 +40,7 @@ package struct SevenBitContent: Sendable {
     }
 
     private mutating func stuffed(_ encoded: [UInt8]) -> [UInt8] {
-        if !hasEightBit { hasEightBit = encoded.withUnsafeBytes { ByteCensus($0).hasEightBit } }
+        if !hasEightBit { hasEightBit = encoded.withUnsafeBytes { !$0.isASCII } }
         var wire: [UInt8] = []
         wire.reserveCapacity(encoded.count + encoded.count / 64)
         encoded.withUnsafeBytes { stuffer.append($0, to: &wire) }

@@ -1,3 +1,4 @@
+internal import Primitives
 internal import Glibc
 
 /// Changes the transfer encoding of those parts of a message that can't go as they came, while it passes (RFC 2045 §6). All else
@@ -200,7 +201,7 @@ package struct TransferEncoder: Sendable {
         if bytes.last == 0x0a { column = 0 }
     }
 
-    private func isEightBit(_ bytes: UnsafeRawBufferPointer) -> Bool { ByteCensus(bytes).hasEightBit }
+    private func isEightBit(_ bytes: UnsafeRawBufferPointer) -> Bool { !bytes.isASCII }
 
     private mutating func endPart(_ output: inout [UInt8]) {
         switch place {

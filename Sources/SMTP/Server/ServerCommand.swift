@@ -54,10 +54,8 @@ struct ServerCommand {
 
     /// What is wrong with the line whatever the command is.
     var malformation: Reply? {
-        var bad = false
         // Control characters, CR and LF among them: none has a place in a command.
-        for byte in line where byte < 0x20 || byte == 0x7f { bad = bad || byte != 0x09 }
-        if bad { return .malformedLine }
+        if line.hasControl, line.contains(where: { $0 < 0x20 && $0 != 0x09 || $0 == 0x7f }) { return .malformedLine }
         if end > maximumLength { return .overlongLine }
         return nil
     }
@@ -126,7 +124,7 @@ extension ServerCommand {
         }
         let sender = mailbox.map { Address($0, in: line).completed(by: policy) }
         // A bare postmaster is a recipient only (RFC 5321 §4.1.1.3).
-        if let sender, sender.domain.isEmpty {
+        if let sender, !sender.hasDomain {
             return refused(policy.mayRelay ? .senderNeedsDomain : .malformedSender(.missingDomain))
         }
         var envelope = Envelope(reversePath: sender)
@@ -165,9 +163,9 @@ extension ServerCommand {
         }
         if mailbox.isInternationalized, !smtputf8 { return refused(.needsSMTPUTF8) }
         var address = Address(mailbox, in: line)
-        if address.domain.isEmpty, !address.isBarePostmaster {
+        if !address.hasDomain, !address.isBarePostmaster {
             address = address.completed(by: policy)
-            if address.domain.isEmpty { return refused(.recipientNeedsDomain) }
+            if !address.hasDomain { return refused(.recipientNeedsDomain) }
         }
         return .success(RecipientCommand(address: address, options: options))
     }
@@ -185,7 +183,7 @@ extension ServerCommand {
 extension Address {
     /// `ann` becomes `ann@example.com` where `smtp.domain` is set.
     fileprivate func completed(by policy: ServerPolicy) -> Address {
-        guard domain.isEmpty, !policy.domain.isEmpty else { return self }
+        guard !hasDomain, !policy.domain.isEmpty else { return self }
         return Address(parsed: bytes + [0x40] + policy.domain)
     }
 }

@@ -1,3 +1,5 @@
+internal import Primitives
+
 extension Reply {
     /// In octets, with code and CRLF (RFC 5321 §4.5.3.1.5).
     private static let maximumLine = 512
@@ -8,14 +10,16 @@ extension Reply {
     /// its end. Control characters within the text become `?`, so that no text can forge a reply.
     package func append(to output: inout [UInt8]) {
         text.withUnsafeBytes { text in
+            let hasControl = text.hasControl
             var position = 0
             repeat {
-                let end = Reply.endOfLine(in: text, from: position)
+                let isOneLine = !hasControl && text.count <= Reply.maximumLine - Reply.overhead
+                let end = isOneLine ? text.count : Reply.endOfLine(in: text, from: position)
                 let next = end < text.count && text[end] == 0x0a ? end + 1 : end
                 output.append(atMost: end - position + 2 * Reply.overhead) { output in
                     appendCode(isLast: next >= text.count, hasText: end > position, to: &output)
                     let line = UnsafeRawBufferPointer(rebasing: text[position..<end])
-                    if line.contains(where: Reply.isControl) {
+                    if hasControl {
                         for byte in line { output.append(Reply.isControl(byte) ? 0x3f : byte) }
                     } else {
                         output.append(line)
@@ -30,7 +34,8 @@ extension Reply {
     private static func isControl(_ byte: UInt8) -> Bool { byte < 0x20 || byte == 0x7f }
 
     private func appendCode(isLast: Bool, hasText: Bool, to output: inout TextSink) {
-        output.append(decimal: UInt64(clamping: code))
+        output.append(decimal: UInt64(clamping: code) / 100)
+        output.append(decimal: UInt64(clamping: code) % 100, width: 2)
         output.append(isLast ? 0x20 : 0x2d)
         guard let enhanced else { return }
         output.append(decimal: UInt64(enhanced.class))

@@ -43,6 +43,22 @@ func cuts(_ text: String) -> [[ArraySlice<UInt8>]] {
 
 @Suite("The content of a message (RFC 5321 §4.1.1.4, §4.5.2)")
 struct ContentCollectorTests {
+    @Test("an unusual byte is found wherever it stands among long lines", arguments: ["", "é"])
+    func unusualBytes(before: String) {
+        let head = Array("A: b\(before)\r\n\r\nfirst\r\n".utf8)
+        let refusals: [UInt8: String] = [0: "550 5.6.0", 0x0a: "550 5.6.11", 0x0d: "550 5.6.11"]
+        for position in 0..<70 {
+            for byte: UInt8 in [0, 0x09, 0x0a, 0x0d, 0x0e, 0x7f, 0x80, 0xff] {
+                var line = [UInt8](repeating: 0x78, count: 70)
+                line[position] = byte
+                // What is pipelined behind the message says nothing of it.
+                let collected = Collected([(head + line + "\r\nlast\r\n.\r\nMAIL é\0\n".utf8)[...]])
+                #expect(collected.refusal == refusals[byte], "\(byte) at \(position)")
+                #expect(collected.summary?.hasEightBit == (byte >= 0x80 || !before.isEmpty))
+            }
+        }
+    }
+
     @Test(
         "the content is kept in wire form, without the final dot's line, however it is cut",
         arguments: [

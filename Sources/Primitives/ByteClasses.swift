@@ -1,0 +1,42 @@
+/// Tests of all bytes of a text, eight at a time (Warren, 'Hacker's Delight', §6-1).
+extension UnsafeRawBufferPointer {
+    package var isASCII: Bool { !hasByte { $0 } }
+
+    /// Whether a byte is below 0x20, or is 0x7f.
+    package var hasControl: Bool { hasByte { $0.bytes(below: 0x20) | $0.bytes(equalTo: 0x7f) } }
+
+    /// - Parameter test: Sets the highest bit of some byte if one of the eight is meant. It may see a byte more than once.
+    @inline(__always)
+    func hasByte(_ test: (UInt64) -> UInt64) -> Bool {
+        let highestBits = UInt64(repeating: 0x80)
+        var offset = 0
+        while offset < count - 8 {
+            if test(loadUnaligned(fromByteOffset: offset, as: UInt64.self)) & highestBits != 0 { return true }
+            offset &+= 8
+        }
+        return !isEmpty && test(lastEight) & highestBits != 0
+    }
+
+    /// Of a shorter text all bytes, some of them twice.
+    @inline(__always)
+    private var lastEight: UInt64 {
+        if count >= 8 { return loadUnaligned(fromByteOffset: count - 8, as: UInt64.self) }
+        if count >= 4 {
+            return UInt64(loadUnaligned(as: UInt32.self)) << 32
+                | UInt64(loadUnaligned(fromByteOffset: count - 4, as: UInt32.self))
+        }
+        return UInt64(repeating: self[0]) << 16 | UInt64(self[count / 2]) << 8 | UInt64(self[count - 1])
+    }
+}
+
+extension UInt64 {
+    @inline(__always)
+    init(repeating byte: UInt8) { self = 0x0101_0101_0101_0101 &* UInt64(byte) }
+
+    /// For `hasByte`; the limit is at most 0x80.
+    @inline(__always)
+    func bytes(below limit: UInt8) -> UInt64 { (self &- UInt64(repeating: limit)) & ~self }
+
+    @inline(__always)
+    func bytes(equalTo byte: UInt8) -> UInt64 { (self ^ UInt64(repeating: byte)).bytes(below: 1) }
+}

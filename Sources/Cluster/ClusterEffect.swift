@@ -7,7 +7,7 @@ package enum ClusterEffect: Sendable {
 
     // For the node.
     /// This node owns the journal at this epoch: append `open` (when it is empty) or `takeover` now.
-    case won(JournalID, epoch: UInt64, isEmpty: Bool, from: Predecessor)
+    indirect case won(JournalID, epoch: UInt64, isEmpty: Bool, from: Predecessor)
     /// The first frame of the epoch is committed: accept, deliver.
     case active(JournalID, epoch: UInt64)
     /// Everything below this offset is committed.
@@ -20,11 +20,11 @@ package enum ClusterEffect: Sendable {
     case unwound(JournalID, to: UInt64)
     /// The journal is retired and its copy given up.
     case retired(JournalID)
-    case lateOutcome(LateOutcome)
+    indirect case lateOutcome(LateOutcome)
     /// Every process of this disk up to now is dead.
     case died(ReplicaID)
-    case asked(ReplicaID, Ask)
-    case answered(ReplicaID, Answer)
+    indirect case asked(ReplicaID, Ask)
+    indirect case answered(ReplicaID, Answer)
 }
 
 /// What only a shell can do: speak to peers, write to the disk. It carries these out in order.

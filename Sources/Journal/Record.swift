@@ -3,7 +3,7 @@ package import Primitives
 /// What one frame says (`queue.md`, 'Frames').
 package enum Record: Hashable, Sendable {
     // The journal's own life (`protocol.md`).
-    case open(OpenRecord)
+    indirect case open(OpenRecord)
     case takeover(TakeoverRecord)
     case replicas([ReplicaID])
     case seal
@@ -12,13 +12,13 @@ package enum Record: Hashable, Sendable {
     case body(StreamID, [UInt8])
     case abort(StreamID)
     // Mail.
-    case accept(AcceptRecord)
+    indirect case accept(AcceptRecord)
     case attempt(AttemptRecord)
     case outcome(OutcomeRecord)
-    case hold(CommandRecord)
-    case release(CommandRecord)
-    case cancel(CommandRecord)
-    case redirect(CommandRecord, upstream: String)
+    indirect case hold(CommandRecord)
+    indirect case release(CommandRecord)
+    indirect case cancel(CommandRecord)
+    indirect case redirect(CommandRecord, upstream: String)
     /// Kept and replicated, never understood; a journal that holds one is not claimed.
     case unknown(kind: UInt8)
 }
@@ -161,17 +161,11 @@ package struct OutcomeRecord: Hashable, Sendable {
     package var remote: String
     package var results: [RecipientResult]
     /// A bounce or a delay warning that this outcome causes: accepted by this very frame.
-    package var notice: AcceptRecord? {
-        get { notices.first }
-        set { notices = newValue.map { [$0] } ?? [] }
-    }
-    /// One at most. Few outcomes have it, and all would be several times as large.
-    private var notices: [AcceptRecord] = []
+    @Rare package var notice: AcceptRecord? = nil
 
     package init(
         message: MessageID, attempt: UInt32, time: WallTime, upstream: String, remote: String,
-        results: [RecipientResult],
-        notice: AcceptRecord? = nil
+        results: [RecipientResult]
     ) {
         self.message = message
         self.attempt = attempt
@@ -179,7 +173,6 @@ package struct OutcomeRecord: Hashable, Sendable {
         self.upstream = upstream
         self.remote = remote
         self.results = results
-        self.notice = notice
     }
 }
 

@@ -92,7 +92,7 @@ extension AcceptRecord {
         }
         sink.flag(AcceptTag.uncertain, isUncertain)
         for field in headerFields { sink.field(AcceptTag.headerField, field) }
-        options.write(to: &sink)
+        if !options.isEmpty { options.write(to: &sink) }
         for unknown in unknownFields { sink.field(unknown.tag, unknown.bytes) }
     }
 }

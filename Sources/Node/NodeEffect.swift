@@ -8,7 +8,7 @@ package enum NodeEffect: Sendable {
     // Peers and the disk.
     case cluster(ClusterRequest)
     /// Read up to `limit` bytes of a message's content.
-    case readContent(Ticket, ContentReference, limit: Int)
+    indirect case readContent(Ticket, ContentReference, limit: Int)
     /// Greet with these versions from now on: first all of these peers, on the connections that there are. Those with others end.
     case versionActive(ClosedRange<UInt32>, with: Set<ReplicaID>)
 
@@ -21,7 +21,7 @@ package enum NodeEffect: Sendable {
 
     // Upstreams.
     /// `domain`: the recipient domain that it is for, at an upstream that delivers directly.
-    case connect(ConnectionID, upstream: String, domain: DirectDomain?)
+    indirect case connect(ConnectionID, upstream: String, domain: DirectDomain?)
     /// Begin this transaction, or pipeline it behind the present one's final dot.
     case transact(ConnectionID, Transaction)
     /// Its attempt is committed: the dot may be written, if `Node.permitsFinalDot` still says so at that instant.
@@ -38,8 +38,8 @@ package enum NodeEffect: Sendable {
     /// A person gave this disk up: it is nobody that this node knows any more.
     case forgotten(ReplicaID)
     /// A question or command from another node's people, and an answer to one of this node's.
-    case asked(ReplicaID, Ask)
-    case answered(ReplicaID, Answer)
+    indirect case asked(ReplicaID, Ask)
+    indirect case answered(ReplicaID, Answer)
     case note(Note)
     /// Clients are to go elsewhere (421): idle ones at once, others after their message; answered by `.sessionsEnded`.
     case drainSessions
@@ -110,25 +110,25 @@ package enum Note: Sendable {
     case repeated(MessageID, client: String)
     case result(Result)
     case done(message: MessageID, sent: Int, bounced: Int, age: Duration)
-    case upstreamDown(String, reason: String, next: Duration)
+    indirect case upstreamDown(String, reason: String, next: Duration)
     case upstreamUp(String)
     /// It lets itself be reached, and took none of many transactions in a row.
     case upstreamRefusing(String, reply: String)
     /// A mailbox provider refuses this upstream: its mail goes by others, but for probes.
-    case upstreamBlocked(String, provider: String, reply: String)
+    indirect case upstreamBlocked(String, provider: String, reply: String)
     /// It is given back so many percent of its share there.
     case upstreamReturning(String, provider: String, percent: Int)
     case upstreamUnblocked(String, provider: String)
     /// It refuses nearly everything: its bounces are held.
     case bounceStorm(String, results: String)
-    case takeover(JournalID, epoch: UInt64, from: String, messages: Int, uncertain: Int, took: Duration)
+    indirect case takeover(JournalID, epoch: UInt64, from: String, messages: Int, uncertain: Int, took: Duration)
     /// The first delivery of what was taken over.
     case reclaimed(JournalID, after: Duration)
     /// This node owns the journal no more.
     case ownershipLost(JournalID, epoch: UInt64, LossReason)
     case handedOver(JournalID, epoch: UInt64)
     /// A lost copy was made again, on this disk.
-    case copyMade(JournalID, on: ReplicaID, bytes: ByteCount)
+    indirect case copyMade(JournalID, on: ReplicaID, bytes: ByteCount)
     case peerUp(ReplicaID)
     /// By its closed port (`isProved`), or by its silence.
     case peerDown(ReplicaID, isProved: Bool)
@@ -139,12 +139,12 @@ package enum Note: Sendable {
     case clockStepped(by: Duration)
     case bounceDropped(MessageID, reason: String)
     /// Put onto the list by the node itself.
-    case suppressed(Suppression)
+    indirect case suppressed(Suppression)
     /// By people; the address when it is one.
-    case suppressionsChanged(added: Int, removed: Int, address: String, by: String)
-    case ruled(MailRule)
+    indirect case suppressionsChanged(added: Int, removed: Int, address: String, by: String)
+    indirect case ruled(MailRule)
     /// Taken back, or its time is over.
-    case ruleEnded(MailRule)
+    indirect case ruleEnded(MailRule)
     case diskLow(free: ByteCount)
     case diskOK
 

@@ -37,12 +37,13 @@ package struct ConnectionFacts: Hashable, Sendable {
     }
 }
 
-/// What happens to a node. Each is handed to `Node.handle` with the time read after it happened.
+/// What happens to a node. Each is handed to `Node.handle` with the time read after it happened. Large cases are `indirect`, or
+/// every event would be as large.
 package enum NodeEvent: Sendable {
     // Peers and the disk.
     /// What came from a peer, what became of a connection, what the disk has done for a journal (`.stored`, `.read`). Of
     /// `ClusterEvent` the shell hands in these; the rest is the node's own.
-    case cluster(ClusterEvent)
+    indirect case cluster(ClusterEvent)
     /// Answers `.scan`, batch by batch in the order of the file; the last one says so. Fewer frames than were asked for
     /// mean that the file could not be read.
     case scanned(JournalID, scan: UInt64, [ScannedFrame], isLast: Bool)
@@ -68,11 +69,12 @@ package enum NodeEvent: Sendable {
 
     // Upstreams.
     /// `.connect` succeeded: greeting, EHLO and STARTTLS are done. `remote` is `host[address]:port`.
-    case connected(ConnectionID, Capabilities, remote: String, tls: String, ConnectionFacts = ConnectionFacts())
+    indirect case connected(
+        ConnectionID, Capabilities, remote: String, tls: String, ConnectionFacts = ConnectionFacts())
     /// `.connect` failed, at whatever stage before MAIL.
-    case connectionFailed(ConnectionID, UpstreamFailure)
+    indirect case connectionFailed(ConnectionID, UpstreamFailure)
     /// `.connect` for a domain failed, and the domain or its hosts are why. (`.connectionFailed`: nothing can be reached from here.)
-    case domainFailed(ConnectionID, DomainFailure)
+    indirect case domainFailed(ConnectionID, DomainFailure)
     /// The final dot of this connection's present transaction was written: the next may be handed to it.
     case dotSent(ConnectionID)
     /// A transaction ended; `result.id` is `Transaction.id`. Unless `connectionUsable`, the connection is closed by now.
@@ -81,15 +83,15 @@ package enum NodeEvent: Sendable {
     case connectionClosed(ConnectionID)
 
     /// The disk does not give back what was written to a journal; whose content was wanted, if it was a message's.
-    case unreadable(JournalID, MessageID?, reason: String)
+    indirect case unreadable(JournalID, MessageID?, reason: String)
 
     /// What was said of a message after the upstream's 250.
-    case feedback(FeedbackEvent)
+    indirect case feedback(FeedbackEvent)
 
     // People.
-    case command(Ticket, Command)
+    indirect case command(Ticket, Command)
     /// For the whole cluster (keys: `drain/NODE`, `upstream/NAME/off`): answered by `.recorded` once a majority of the known nodes has it.
-    case record(Ticket, key: String, value: [UInt8]?, expiry: WallTime?)
+    indirect case record(Ticket, key: String, value: [UInt8]?, expiry: WallTime?)
     /// The same of several at once, all or none: suppressions, rules. `by` is who asked, for the log.
     case records(Ticket, [RecordWrite], by: String)
     /// `baton node forget`: this node is gone for good; answered by `.recorded`.
@@ -103,7 +105,7 @@ package enum NodeEvent: Sendable {
     case describe(String, [UInt8])
     /// `baton upstreams reset`: forget what is held against this upstream (nil: all) at this provider (nil: everywhere).
     case resetTrust(upstream: String?, provider: String?)
-    case reconfigured(NodeConfiguration)
+    indirect case reconfigured(NodeConfiguration)
     /// Take no mail, begin no transaction, let those under way end, hand the journals over; `.drained` follows.
     case drain
     /// While draining: no client is in the middle of a message any more.

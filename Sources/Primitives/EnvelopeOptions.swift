@@ -21,17 +21,58 @@ package struct EnvelopeOptions: Hashable, Sendable {
         case until(WallTime)
     }
 
-    package var returned: Returned?
-    /// ENVID in xtext, as it came (RFC 3461 §4.4); empty for none.
-    package var envelopeID: [UInt8] = []
-    package var tls: TLS?
-    /// MT-PRIORITY, -9 to 9 (RFC 6710); nil when none was given, which means 0.
-    package var priority: Int8?
-    package var hold: Hold?
-    /// In the order of the recipients, up to the last one of whom something was said.
-    package private(set) var recipients: [RecipientOptions] = []
+    private struct Values: Hashable, Sendable {
+        var returned: Returned?
+        var envelopeID: [UInt8] = []
+        var tls: TLS?
+        var priority: Int8?
+        var hold: Hold?
+        var recipients: [RecipientOptions] = []
+    }
+
+    /// Nil when nothing is asked for.
+    @Rare private var values: Values? = nil
 
     package init() {}
+
+    package var isEmpty: Bool { !_values.isPresent }
+
+    package var returned: Returned? {
+        get { values?.returned }
+        set { change { $0.returned = newValue } }
+    }
+
+    /// ENVID in xtext, as it came (RFC 3461 §4.4); empty for none.
+    package var envelopeID: [UInt8] {
+        get { values?.envelopeID ?? [] }
+        set { change { $0.envelopeID = newValue } }
+    }
+
+    package var tls: TLS? {
+        get { values?.tls }
+        set { change { $0.tls = newValue } }
+    }
+
+    /// MT-PRIORITY, -9 to 9 (RFC 6710); nil when none was given, which means 0.
+    package var priority: Int8? {
+        get { values?.priority }
+        set { change { $0.priority = newValue } }
+    }
+
+    package var hold: Hold? {
+        get { values?.hold }
+        set { change { $0.hold = newValue } }
+    }
+
+    /// In the order of the recipients, up to the last one of whom something was said.
+    package var recipients: [RecipientOptions] { values?.recipients ?? [] }
+
+    private mutating func change(_ body: (inout Values) -> Void) {
+        // Taken out, so that its arrays have one owner while they grow.
+        var changed = values.take() ?? Values()
+        body(&changed)
+        if changed != Values() { values = changed }
+    }
 
     /// When a message that was accepted then may go; nil: at once.
     package func release(accepted: WallTime) -> WallTime? {
@@ -48,15 +89,17 @@ package struct EnvelopeOptions: Hashable, Sendable {
 
     package mutating func set(_ options: RecipientOptions, of index: Int) {
         guard options != RecipientOptions() || index < recipients.count else { return }
-        while recipients.count <= index { recipients.append(RecipientOptions()) }
-        recipients[index] = options
+        change {
+            while $0.recipients.count <= index { $0.recipients.append(RecipientOptions()) }
+            $0.recipients[index] = options
+        }
     }
 
     /// The same for some of the recipients, in this order.
     package func choosing(_ indices: some Sequence<Int>) -> EnvelopeOptions {
         guard !recipients.isEmpty else { return self }
         var chosen = self
-        chosen.recipients = []
+        chosen.change { $0.recipients = [] }
         for (position, index) in indices.enumerated() { chosen.set(recipient(index), of: position) }
         return chosen
     }

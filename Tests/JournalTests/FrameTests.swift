@@ -67,7 +67,8 @@ struct FrameTests {
         var notice = random.accept(inline: true)
         notice.content = .inline([UInt8]("a bounce".utf8))
         var outcome = OutcomeRecord(
-            message: notice.id, attempt: 1, time: notice.time, upstream: "u", remote: "", results: [], notice: notice)
+            message: notice.id, attempt: 1, time: notice.time, upstream: "u", remote: "", results: [])
+        outcome.notice = notice
         let bytes = Frame.encode(.outcome(outcome), epoch: 1, journal: testJournal, offset: 1000)
         outcome.notice?.content = .range(offset: 1000 + UInt64(bytes.count) - 8, count: 8)
         let read = try Frame.decodeRecord(

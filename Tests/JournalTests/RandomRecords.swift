@@ -27,10 +27,11 @@ struct RandomRecords {
                     message: id(), number: number32(), time: time(), upstream: text(),
                     recipients: many(5) { $0.number32() }))
         case .outcome:
-            return .outcome(
-                OutcomeRecord(
-                    message: id(), attempt: number32(), time: time(), upstream: text(), remote: text(),
-                    results: many(4) { $0.result() }, notice: random.chance(0.3) ? accept() : nil))
+            var outcome = OutcomeRecord(
+                message: id(), attempt: number32(), time: time(), upstream: text(), remote: text(),
+                results: many(4) { $0.result() })
+            if random.chance(0.3) { outcome.notice = accept() }
+            return .outcome(outcome)
         case .hold: return .hold(command())
         case .release: return .release(command())
         case .cancel: return .cancel(command())

@@ -13,7 +13,7 @@ enum Pending: Sendable {
     case piece(StreamID, bytes: UInt64)
     case attempt(ConnectionID, transaction: UInt64)
     case outcome(MessageKey, OutcomeRecord, DeliveryFacts, notice: MessageKey?, Asker?)
-    case command(MessageKey, Command.Verb, CommandRecord, Asker?)
+    indirect case command(MessageKey, Command.Verb, CommandRecord, Asker?)
     case nothing
 }
 

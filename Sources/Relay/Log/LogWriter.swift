@@ -16,9 +16,9 @@ package final class LogWriter: Sendable {
 
     package enum Entry: Sendable {
         case note(Note, WallTime)
-        case refused(client: String, stage: StaticString, reply: Reply, WallTime)
+        indirect case refused(client: String, stage: StaticString, reply: Reply, WallTime)
         /// Something that happened to the node, in words.
-        case event(StaticString, Level, [Field], WallTime)
+        indirect case event(StaticString, Level, [Field], WallTime)
     }
 
     package struct Field: Sendable {

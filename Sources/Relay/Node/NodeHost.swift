@@ -140,6 +140,7 @@ package final class NodeHost: @unchecked Sendable {
     }
 
     private func handleQueue() {
+        if queue.isEmpty { return }
         var next = 0
         while next < queue.count {
             node.handle(queue[next], at: Clock.now(), into: &effects)

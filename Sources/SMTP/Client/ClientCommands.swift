@@ -8,7 +8,8 @@ extension [UInt8] {
     }
 
     mutating func append(mail request: TransactionRequest, _ offers: Capabilities) {
-        append(atMost: (request.reversePath?.bytes.count ?? 0) + 80) { command in
+        // With room for the commands that usually follow.
+        append(atMost: (request.reversePath?.bytes.count ?? 0) + 160) { command in
             command.append("MAIL FROM:<")
             if let path = request.reversePath { command.append(path.bytes) }
             command.append(0x3e)
@@ -19,7 +20,7 @@ extension [UInt8] {
             if request.body == .eightBit, offers.eightBitMIME { command.append(" BODY=8BITMIME") }
             if request.needsSMTPUTF8, offers.smtputf8 { command.append(" SMTPUTF8") }
         }
-        append(request.options, offers)
+        if !request.options.isEmpty { append(request.options, offers) }
         append(text: "\r\n")
     }
 

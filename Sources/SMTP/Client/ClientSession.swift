@@ -77,12 +77,12 @@ package struct ClientSession: ~Copyable, Sendable {
         case startTLS
         /// The mechanism is to answer this challenge, in base64; nil: its initial response, if it has one.
         case authenticate(mechanism: String, challenge: String?)
-        case ready(Capabilities)
+        indirect case ready(Capabilities)
         /// Replaces the deadline before it, counted from now.
         case wait(Deadline)
         case finished(TransactionResult)
         /// The connection never became ready.
-        case failed(UpstreamFailure)
+        indirect case failed(UpstreamFailure)
         /// The last action: close, after what was written.
         case close
     }

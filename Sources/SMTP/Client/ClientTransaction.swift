@@ -237,7 +237,7 @@ struct ClientTransaction: Sendable {
         }
     }
 
-    consuming func result(usable: Bool, stale: Bool) -> TransactionResult {
+    func result(usable: Bool, stale: Bool) -> TransactionResult {
         TransactionResult(id: request.id, recipients: results, connectionUsable: usable, staleConnection: stale)
     }
 }

@@ -24,7 +24,7 @@ package struct ServerSession: ~Copyable, Sendable {
         /// The client's answer to the last `challenge`, in base64 as it came.
         case respond(String)
         /// Say `startOver` for the client that a proxy named, and greet it.
-        case startOver(ClientOverride)
+        indirect case startOver(ClientOverride)
         case collectMessage(Envelope, Reply)
         /// Read this chunk of the message; nothing is answered before.
         case collectChunk(Envelope, Chunk)

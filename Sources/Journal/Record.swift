@@ -72,36 +72,39 @@ package struct AcceptRecord: Hashable, Sendable {
     /// Nil is the null reverse-path.
     package var reversePath: [UInt8]?
     package var recipients: [[UInt8]]
-    package var isEightBit = false
-    package var isInternationalized = false
+    package var isEightBit: Bool
+    package var isInternationalized: Bool
     /// How many of the content's first bytes this relay put before the client's: `Received` and added header fields.
-    package var prefixCount: UInt64 = 0
+    package var prefixCount: UInt64
     package var content: Content
     /// Octets as the client sent them, before dot-stuffing and without the prefix.
     package var size: UInt64
     /// Nil: the same message sent again is another message.
     package var fingerprint: Fingerprint?
     /// The Message-ID field's value, for people who search.
-    package var messageIDField: [UInt8] = []
+    package var messageIDField: [UInt8]
     /// The fields of its header that routes look at, `name:value` with the name in lower case: at a takeover the content may
     /// be far away.
-    package var headerFields: [[UInt8]] = []
-    package var clientAddress = ""
-    package var helo: [UInt8] = []
-    package var user = ""
-    package var tls = ""
+    package var headerFields: [[UInt8]]
+    package var clientAddress: String
+    package var helo: [UInt8]
+    package var user: String
+    package var tls: String
     /// For a bounce or warning: the message that it speaks of.
     package var concerns: MessageID?
     /// Set when a message of a damaged journal was accepted again and may have been delivered already.
     package var isUncertain = false
     /// What the client asked for with its envelope.
-    package var options = EnvelopeOptions()
+    package var options: EnvelopeOptions
     /// Fields of newer versions, kept as they came.
     package var unknownFields: [UnknownField] = []
 
     package init(
-        id: MessageID, time: WallTime, reversePath: [UInt8]?, recipients: [[UInt8]], content: Content,
-        size: UInt64
+        id: MessageID, time: WallTime, reversePath: [UInt8]?, recipients: [[UInt8]], content: Content, size: UInt64,
+        isEightBit: Bool = false, isInternationalized: Bool = false, prefixCount: UInt64 = 0,
+        fingerprint: Fingerprint? = nil, messageIDField: [UInt8] = [], headerFields: [[UInt8]] = [],
+        clientAddress: String = "", helo: [UInt8] = [], user: String = "", tls: String = "",
+        options: EnvelopeOptions = EnvelopeOptions()
     ) {
         self.id = id
         self.time = time
@@ -109,6 +112,17 @@ package struct AcceptRecord: Hashable, Sendable {
         self.recipients = recipients
         self.content = content
         self.size = size
+        self.isEightBit = isEightBit
+        self.isInternationalized = isInternationalized
+        self.prefixCount = prefixCount
+        self.fingerprint = fingerprint
+        self.messageIDField = messageIDField
+        self.headerFields = headerFields
+        self.clientAddress = clientAddress
+        self.helo = helo
+        self.user = user
+        self.tls = tls
+        self.options = options
     }
 }
 

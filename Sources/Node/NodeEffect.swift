@@ -105,7 +105,7 @@ package struct ContentReference: Sendable {
 
 /// Something worth a line in the log or an event for people (`logs.md`, 'Log lines').
 package enum Note: Sendable {
-    case accepted(Accepted)
+    case accepted(Accepted, took: Duration)
     /// A client sent a message again that was taken before, and is answered with its id.
     case repeated(MessageID, client: String)
     case result(Result)
@@ -158,25 +158,23 @@ package enum Note: Sendable {
         package let messageIDField: [UInt8]
         package let size: UInt64
         package let recipients: Int
-        package let took: Duration
         /// A bounce or warning: the message it speaks of.
         package let concerns: MessageID?
+        /// How its client named it, if it did.
+        let key: Fingerprint?
 
-        init(
-            id: MessageID, client: String, helo: [UInt8], user: String, tls: String, from: [UInt8],
-            messageIDField: [UInt8], size: UInt64, recipients: Int, took: Duration, concerns: MessageID? = nil
-        ) {
-            self.id = id
-            self.client = client
-            self.helo = helo
-            self.user = user
-            self.tls = tls
-            self.from = from
-            self.messageIDField = messageIDField
-            self.size = size
-            self.recipients = recipients
-            self.took = took
-            self.concerns = concerns
+        init(_ record: borrowing AcceptRecord) {
+            id = record.id
+            client = record.clientAddress
+            helo = record.helo
+            user = record.user
+            tls = record.tls
+            from = record.reversePath ?? []
+            messageIDField = record.messageIDField
+            size = record.size
+            recipients = record.recipients.count
+            concerns = record.concerns
+            key = record.fingerprint?.kind == .key ? record.fingerprint : nil
         }
     }
 

@@ -117,8 +117,8 @@ package enum NodeEvent: Sendable {
     case tick
 }
 
-/// A message as a session hands it in.
-package struct Submission: Sendable {
+/// A message as a session hands it in. An object, so that it is not copied on its way.
+package final class Submission: Sendable {
     package enum Content: Sendable {
         /// Dot-stuffed wire form; at most `Node.inlineLimit` bytes.
         case inline([UInt8])
@@ -127,26 +127,27 @@ package struct Submission: Sendable {
     }
 
     /// From `Node.allotMessageID`, so that `Received` can name it.
-    package var id: MessageID
-    package var envelope: Envelope
-    package var prefix: [UInt8]
-    package var content: Content
+    package let id: MessageID
+    package let envelope: Envelope
+    package let prefix: [UInt8]
+    package let content: Content
     /// Octets as the client sent them, unstuffed.
-    package var size: UInt64
-    package var hasEightBit: Bool
-    package var messageIDField: [UInt8]
+    package let size: UInt64
+    package let hasEightBit: Bool
+    package let messageIDField: [UInt8]
     /// Those that routes look at (`Route.headerFields`), `name:value` with the name in lower case.
-    package var headerFields: [[UInt8]] = []
+    package let headerFields: [[UInt8]]
     /// Nil: sent again it is another message.
-    package var fingerprint: Fingerprint?
-    package var clientAddress: String
-    package var helo: [UInt8]
-    package var user: String
-    package var tls: String
+    package let fingerprint: Fingerprint?
+    package let clientAddress: String
+    package let helo: [UInt8]
+    package let user: String
+    package let tls: String
 
     package init(
         id: MessageID, envelope: Envelope, prefix: [UInt8], content: Content, size: UInt64, hasEightBit: Bool,
-        messageIDField: [UInt8] = [], clientAddress: String = "", helo: [UInt8] = [], user: String = "",
+        messageIDField: [UInt8] = [], headerFields: [[UInt8]] = [], fingerprint: Fingerprint? = nil,
+        clientAddress: String = "", helo: [UInt8] = [], user: String = "",
         tls: String = ""
     ) {
         self.id = id
@@ -157,9 +158,20 @@ package struct Submission: Sendable {
         self.hasEightBit = hasEightBit
         self.messageIDField = messageIDField
         self.clientAddress = clientAddress
+        self.headerFields = headerFields
+        self.fingerprint = fingerprint
         self.helo = helo
         self.user = user
         self.tls = tls
+    }
+
+    /// The same with other bytes.
+    package func replacing(prefix: [UInt8]? = nil, content: Content? = nil) -> Submission {
+        Submission(
+            id: id, envelope: envelope, prefix: prefix ?? self.prefix, content: content ?? self.content, size: size,
+            hasEightBit: hasEightBit,
+            messageIDField: messageIDField, headerFields: headerFields, fingerprint: fingerprint,
+            clientAddress: clientAddress, helo: helo, user: user, tls: tls)
     }
 }
 

@@ -85,6 +85,8 @@ struct RouteTable: Sendable {
         return found
     }
 
+    var hasConditions: Bool { !conditions.isEmpty }
+
     /// The route that a recipient's mail takes.
     func route(sender: Address?, recipient: Address, marks found: Router.Marks) -> Int {
         let last = present[present.count - 1]

@@ -162,6 +162,9 @@ package struct Router: Sendable {
     /// Which routes a message satisfies as far as they ask of it as a whole: found once, when it comes.
     package func marks(for facts: RouteFacts) -> Marks { table.marks(for: facts) }
 
+    /// Whether any route asks something of a message as a whole.
+    package var hasConditions: Bool { table.hasConditions }
+
     /// The number of the route that a recipient's mail takes.
     package func route(sender: Address?, recipient: Address, marks: Marks = 0) -> Int {
         table.route(sender: sender, recipient: recipient, marks: marks)

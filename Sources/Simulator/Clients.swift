@@ -133,15 +133,18 @@ extension Simulation {
         envelope.recipients = letter.recipients.map { Address(parsed: $0) }
         envelope.smtputf8 = envelope.recipients.contains { $0.isInternationalized }
         envelope.options = letter.options
-        var submission = Submission(
-            id: id, envelope: envelope, prefix: prefix, content: .inline(content), size: UInt64(content.count),
-            hasEightBit: letter.isEightBit, clientAddress: "192.0.2.7", helo: Array("client.example".utf8))
+        let size = UInt64(content.count)
+        var fingerprint: Fingerprint?
         if letter.hasKey {
-            submission.fingerprint = Fingerprint(envelope, key: Array("\(letter.token)".utf8), user: "")
+            fingerprint = Fingerprint(envelope, key: Array("\(letter.token)".utf8), user: "")
         } else if letter.isNamed {
-            submission.fingerprint = Fingerprint(
-                envelope, messageID: Array("<\(letter.token)@example.com>".utf8), size: submission.size, checksum: 0)
+            fingerprint = Fingerprint(
+                envelope, messageID: Array("<\(letter.token)@example.com>".utf8), size: size, checksum: 0)
         }
+        let submission = Submission(
+            id: id, envelope: envelope, prefix: prefix, content: .inline(content), size: size,
+            hasEightBit: letter.isEightBit,
+            fingerprint: fingerprint, clientAddress: "192.0.2.7", helo: Array("client.example".utf8))
         letter.ids.append(id)
         books.add(
             BookedMessage(
@@ -224,8 +227,7 @@ extension Simulation {
         }
         if start >= message.content.count {
             machine.streamDurable[message.stream] = nil
-            var whole = message.submission
-            whole.content = .streamed(message.stream)
+            let whole = message.submission.replacing(content: .streamed(message.stream))
             return handIn(whole, message.letter, machine)
         }
         let end = min(start + message.piece, message.content.count)

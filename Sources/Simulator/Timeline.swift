@@ -138,7 +138,7 @@ extension NodeEffect {
 extension Note {
     fileprivate var summary: String {
         switch self {
-        case .accepted(let accepted): "accepted \(accepted.id.short)"
+        case .accepted(let accepted, _): "accepted \(accepted.id.short)"
         case .repeated(let first, _): "sent again: \(first.short)"
         case .result(let result):
             "\(result.status.rawValue) \(result.id.short) to \(String(decoding: result.to, as: UTF8.self)) by \(result.upstream)"

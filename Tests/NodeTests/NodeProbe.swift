@@ -136,20 +136,20 @@ final class NodeProbe {
     @discardableResult
     func submit(
         from sender: String? = "s@a.example", to recipients: String..., content: String = "Subject: x\r\n\r\nhello\r\n",
-        change: (inout Submission) -> Void = { _ in }
+        change: (inout Draft) -> Void = { _ in }
     ) -> (id: MessageID, ticket: Ticket) {
         let id = node.allotMessageID(at: now)
         nextTicket += 1
         let all = recipients.isEmpty ? ["r@b.example"] : recipients
-        var submission = Submission(
+        var draft = Draft(
             id: id,
             envelope: Envelope(
                 reversePath: sender.map { Address(parsed: Array($0.utf8)) },
                 recipients: all.map { Address(parsed: Array($0.utf8)) }), prefix: Array("Received: here\r\n".utf8),
             content: .inline(Array(content.utf8)), size: UInt64(content.utf8.count), hasEightBit: false)
-        change(&submission)
+        change(&draft)
         let ticket = Ticket(nextTicket)
-        feed(.submitted(ticket, submission))
+        feed(.submitted(ticket, draft.submission))
         return (id, ticket)
     }
 
@@ -508,5 +508,27 @@ extension Upstream {
         var new = self
         change(&new)
         return new
+    }
+}
+
+/// A submission that a test may still change.
+struct Draft {
+    var id: MessageID
+    var envelope: Envelope
+    var prefix: [UInt8]
+    var content: Submission.Content
+    var size: UInt64
+    var hasEightBit: Bool
+    var messageIDField: [UInt8] = []
+    var headerFields: [[UInt8]] = []
+    var fingerprint: Fingerprint?
+    var clientAddress = ""
+    var user = ""
+
+    var submission: Submission {
+        Submission(
+            id: id, envelope: envelope, prefix: prefix, content: content, size: size, hasEightBit: hasEightBit,
+            messageIDField: messageIDField,
+            headerFields: headerFields, fingerprint: fingerprint, clientAddress: clientAddress, user: user)
     }
 }

@@ -5,9 +5,6 @@ package import SMTP
 
 /// Taking mail: admission, whole messages, long ones while they arrive.
 extension Node {
-    // `mutating`, as is all that each message asks of the node: what is handed to a function that changes nothing is copied, and a
-    // node takes 3 KiB.
-
     /// Nil: it may accept now. Otherwise the reply that MAIL and the final dot get; always a 4xx.
     package mutating func admission(at now: Now) -> Reply? {
         state == .draining || state == .drained ? drainingReply : room()
@@ -89,18 +86,12 @@ extension Node {
         var record = AcceptRecord(
             id: submission.id, time: now.wall, reversePath: submission.envelope.reversePath?.bytes,
             recipients: submission.envelope.recipients.map(\.bytes), content: .inline([]),
-            size: submission.size)
-        record.prefixCount = UInt64(submission.prefix.count)
-        record.isEightBit = submission.hasEightBit
-        record.isInternationalized = submission.envelope.smtputf8
-        record.messageIDField = submission.messageIDField
-        record.headerFields = submission.headerFields
-        record.fingerprint = submission.fingerprint
-        record.clientAddress = submission.clientAddress
-        record.helo = submission.helo
-        record.user = submission.user
-        record.tls = submission.tls
-        record.options = submission.envelope.options
+            size: submission.size, isEightBit: submission.hasEightBit,
+            isInternationalized: submission.envelope.smtputf8,
+            prefixCount: UInt64(submission.prefix.count), fingerprint: submission.fingerprint,
+            messageIDField: submission.messageIDField,
+            headerFields: submission.headerFields, clientAddress: submission.clientAddress, helo: submission.helo,
+            user: submission.user, tls: submission.tls, options: submission.envelope.options)
         let key: MessageKey
         switch submission.content {
         case .inline(let content):
@@ -128,7 +119,7 @@ extension Node {
         let end = journals.append(record, prefix: prefix, content: content, to: id)
         let run = ContentPiece(ofLast: prefix.count + content.count, before: end)
         let key = insert(Message(record, in: id, runs: [run], at: now), record)
-        journals.follow(id, by: .accepted(key, since: now.instant, Origin(record)))
+        journals.follow(id, by: .accepted(key, since: now.instant, Note.Accepted(record)))
         journals.noteAccept(of: key, in: id)
         return key
     }
@@ -143,20 +134,20 @@ extension Node {
         let pieces = [ContentPiece(ofLast: prefix.count, before: end)] + arriving.pieces
         record.content = .pieces(stream, pieces)
         let key = insert(Message(record, in: id, runs: pieces, at: now), record)
-        append(.accept(record), to: id, then: .accepted(key, since: now.instant, Origin(record)), now, &effects)
+        append(.accept(record), to: id, then: .accepted(key, since: now.instant, Note.Accepted(record)), now, &effects)
         return key
     }
 
     mutating func insert(_ message: consuming Message, _ record: AcceptRecord) -> MessageKey {
         let journal = message.journal
         let key = queue.insert(message)
-        queue[key].marks = router.marks(for: RouteFacts(record))
+        if router.hasConditions { queue[key].marks = router.marks(for: RouteFacts(record)) }
         journals.count(unfinished: 1, in: journal)
         return key
     }
 
     mutating func acceptCommitted(
-        _ key: MessageKey, since: Instant, _ origin: Origin, _ now: Now, _ effects: inout [NodeEffect]
+        _ key: MessageKey, since: Instant, _ note: Note.Accepted, _ now: Now, _ effects: inout [NodeEffect]
     ) {
         guard queue.contains(key) else { return }
         queue[key].isCommitted = true
@@ -168,11 +159,11 @@ extension Node {
         if let ticket = queue[key].ticket.take() {
             effects.append(.answer(ticket, .queued(queue[key].id)))
         }
-        if let name = origin.key { tellTaken(key, named: name, &effects) }
+        if let name = note.key { tellTaken(key, named: name, &effects) }
         while let first = arrivals.uncommitted.first, !queue.contains(first.key) || queue[first.key].isCommitted {
             _ = arrivals.uncommitted.popFirst()
         }
-        effects.append(.note(.accepted(queue[key].note(origin, took: now.instant - since))))
+        effects.append(.note(.accepted(note, took: now.instant - since)))
         // Moved out of a damaged journal: it may have been delivered by an attempt that was lost.
         if queue[key].isUncertain {
             decideUncertain(
@@ -211,21 +202,5 @@ extension RouteFacts {
     init(_ record: borrowing AcceptRecord) {
         self.init(
             user: record.user, client: record.clientAddress, size: record.size, headerFields: record.headerFields)
-    }
-}
-
-extension Origin {
-    init(_ record: borrowing AcceptRecord) {
-        self.init(client: record.clientAddress, helo: record.helo, user: record.user, tls: record.tls)
-        if record.fingerprint?.kind == .key { key = record.fingerprint }
-    }
-}
-
-extension Message {
-    fileprivate func note(_ origin: Origin, took: Duration) -> Note.Accepted {
-        Note.Accepted(
-            id: id, client: origin.client, helo: origin.helo, user: origin.user, tls: origin.tls,
-            from: reversePath?.bytes ?? [], messageIDField: messageIDField, size: size, recipients: recipients.count,
-            took: took, concerns: concerns)
     }
 }

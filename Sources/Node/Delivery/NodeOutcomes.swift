@@ -217,7 +217,9 @@ extension Node {
         let lane = lanes.firstIndex { $0.upstream.name == record.upstream }
         for result in record.results { note(result, of: key, record, facts, lane, now, &effects) }
         if let asker { effects.append(.commandAnswer(asker.ticket, asker.answer)) }
-        if let notice { acceptCommitted(notice, since: now.instant, Origin(), now, &effects) }
+        if let notice, let accept = record.notice {
+            acceptCommitted(notice, since: now.instant, Note.Accepted(accept), now, &effects)
+        }
         removeIfFinished(key, now, &effects)
     }
 

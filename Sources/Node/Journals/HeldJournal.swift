@@ -8,22 +8,13 @@ internal import SMTP
 enum Pending: Sendable {
     case opened
     case tookOver
-    case accepted(MessageKey, since: Instant, Origin)
+    case accepted(MessageKey, since: Instant, Note.Accepted)
     /// Pieces of a stream are on the disk.
     case piece(StreamID, bytes: UInt64)
     case attempt(ConnectionID, transaction: UInt64)
     case outcome(MessageKey, OutcomeRecord, DeliveryFacts, notice: MessageKey?, Asker?)
     indirect case command(MessageKey, Command.Verb, CommandRecord, Asker?)
     case nothing
-}
-
-/// Whence a message came, which only the log says; and how its client named it, if it did.
-struct Origin: Sendable {
-    var key: Fingerprint?
-    var client = ""
-    var helo: [UInt8] = []
-    var user = ""
-    var tls = ""
 }
 
 /// Who waits for a command, and what is answered once its frame is committed.

@@ -134,7 +134,7 @@ extension Node {
         switch pending {
         case .opened: opened(id, now, &effects)
         case .tookOver: tookOver(id, now, &effects)
-        case .accepted(let key, let since, let origin): acceptCommitted(key, since: since, origin, now, &effects)
+        case .accepted(let key, let since, let note): acceptCommitted(key, since: since, note, now, &effects)
         case .piece(let stream, let bytes): effects.append(.streamDurable(stream, bytes: bytes))
         case .attempt(let connection, let transaction):
             guard transactions.contains(SlabKey(number: transaction)) else { return }

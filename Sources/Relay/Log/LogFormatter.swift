@@ -32,7 +32,7 @@ struct LogFormatter: Sendable {
 
     private func append(_ note: Note, _ wall: WallTime, to text: inout LogText) {
         switch note {
-        case .accepted(let accepted): append(accepted, wall, to: &text)
+        case .accepted(let accepted, let took): append(accepted, took: took, wall, to: &text)
         case .result(let result): append(result, wall, to: &text)
         case .done(let message, let sent, let bounced, let age):
             text.begin("done", at: wall)
@@ -51,7 +51,7 @@ struct LogFormatter: Sendable {
         }
     }
 
-    private func append(_ accepted: Note.Accepted, _ wall: WallTime, to text: inout LogText) {
+    private func append(_ accepted: Note.Accepted, took: Duration, _ wall: WallTime, to text: inout LogText) {
         text.begin("accepted", at: wall)
         text.add("id", accepted.id.ulid)
         text.add("client", accepted.client)
@@ -64,7 +64,7 @@ struct LogFormatter: Sendable {
         text.add("recipients", accepted.recipients)
         if let concerns = accepted.concerns { text.add("concerns", concerns.ulid) }
         text.add("node", node)
-        text.add("ms", thousandths: accepted.took.nanoseconds / 1000)
+        text.add("ms", thousandths: took.nanoseconds / 1000)
         text.end()
     }
 

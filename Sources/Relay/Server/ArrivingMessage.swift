@@ -4,7 +4,7 @@ internal import SMTP
 
 /// A message while it comes in, by DATA or chunk by chunk: what of it is in memory, and what has gone to the disk already.
 /// It ends with `release`, whatever became of it.
-struct ArrivingMessage: ~Copyable {
+final class ArrivingMessage {
     /// Content is looked at in slices of this size at most, so that pieces stay below the limit of a frame.
     static let slice = 64 << 10
     /// A message that is longer than this goes to the disk while it arrives.
@@ -20,8 +20,8 @@ struct ArrivingMessage: ~Copyable {
         case imported
     }
 
-    var collector: ContentCollector
-    var content: [UInt8] = []
+    private var collector: ContentCollector
+    private var content: [UInt8] = []
     /// What DKIM signs of it; nil when nothing is signed.
     private(set) var digest: MessageDigest?
     /// Of one that is signed: nothing that a server on its way may lack changes it later (RFC 6376 §5.3).
@@ -41,7 +41,7 @@ struct ArrivingMessage: ~Copyable {
     private var held = 0
 
     init(
-        _ purpose: Purpose, _ collector: ContentCollector, _ envelope: Envelope, _ server: SMTPServer,
+        _ purpose: Purpose, _ collector: consuming ContentCollector, _ envelope: Envelope, _ server: SMTPServer,
         rewrite: Configuration.Rewrite? = nil
     ) {
         self.purpose = purpose
@@ -55,11 +55,20 @@ struct ArrivingMessage: ~Copyable {
         hold(content.capacity, server)
     }
 
+    /// Takes what follows DATA, up to the end of the message.
+    func feed(_ bytes: UnsafeRawBufferPointer) -> (consumed: Int, isComplete: Bool) {
+        collector.feed(bytes, into: &content)
+    }
+
+    func feed(chunk: UnsafeRawBufferPointer) { collector.feed(chunk: chunk, into: &content) }
+
+    func endChunks() { collector.finish(into: &content) }
+
     /// Why it is not going to be taken, if that is known by now.
     var refusal: Reply? { loss ?? collector.refusal }
 
     /// Lets go of what need not be kept in memory while more comes.
-    mutating func makeRoom(_ server: SMTPServer) async {
+    func makeRoom(_ server: SMTPServer) async {
         hold(content.capacity + (sevenBit == nil ? 0 : SevenBitContent.window), server)
         if collector.isRefused || loss != nil {
             content.removeAll()
@@ -83,10 +92,20 @@ struct ArrivingMessage: ~Copyable {
     }
 
     /// It has come to its end: where its content is, or why it is refused.
-    mutating func end(
+    func end(
         _ envelope: Envelope, user: String, _ host: NodeHost
     ) async -> Result<Submission.Content, Refusal> {
         if let refusal { return .failure(Refusal(reply: refusal)) }
+        complete(envelope, user: user, host)
+        if stream == nil {
+            guard content.count > Node.inlineLimit else { return .success(.inline(content)) }
+            stream = host.beginStream()
+        }
+        guard await send(content), let stream else { return .failure(Refusal(reply: .messageLost)) }
+        return .success(.streamed(stream.id))
+    }
+
+    private func complete(_ envelope: Envelope, user: String, _ host: NodeHost) {
         summary = collector.result
         if purpose == .mail || purpose == .request {
             fingerprint = recognition.finish(&content, envelope, &summary, user: user)
@@ -99,20 +118,14 @@ struct ArrivingMessage: ~Copyable {
             rewrite.apply(to: &summary.headerFields, wanted: host.server?.headerFields ?? [])
         }
         if stream == nil, summary.hasEightBit { beginEncoding(isWhole: true) }
-        if var encoding = sevenBit.take() {
+        if sevenBit != nil, var encoding = sevenBit.take() {
             content = encoding.append(content[...]) + encoding.finish()
             summary.hasEightBit = encoding.hasEightBit
         }
         digest?.append(content)
-        if stream == nil {
-            guard content.count > Node.inlineLimit else { return .success(.inline(content)) }
-            stream = host.beginStream()
-        }
-        guard await send(content), let stream else { return .failure(Refusal(reply: .messageLost)) }
-        return .success(.streamed(stream.id))
     }
 
-    private mutating func beginEncoding(isWhole: Bool) {
+    private func beginEncoding(isWhole: Bool) {
         guard digest?.isWanted(for: content) == true else { return }
         sevenBit = SevenBitContent(signing: content, isWhole: isWhole, smtputf8: smtputf8)
     }
@@ -131,16 +144,16 @@ struct ArrivingMessage: ~Copyable {
     struct Refusal: Error { var reply: Reply }
 
     /// What is on the disk already belongs to no message, unless it was submitted.
-    mutating func release(_ server: SMTPServer) {
+    func release(_ server: SMTPServer) {
         abortStream(server.host)
         hold(0, server)
     }
 
-    private mutating func abortStream(_ host: NodeHost) {
+    private func abortStream(_ host: NodeHost) {
         if let begun = stream.take() { host.abortStream(begun.id) }
     }
 
-    private mutating func hold(_ count: Int, _ server: SMTPServer) {
+    private func hold(_ count: Int, _ server: SMTPServer) {
         server.memory.content += count - held
         held = count
     }

@@ -40,16 +40,16 @@ extension SMTPServer {
         if imported.holdReason != nil { envelope.options.hold = .interval(60) }
         let collector = ContentCollector(
             maximumSize: settings.maximumMessageSize.bytes, headerFields: headerFields, smtputf8: true)
-        var message = ArrivingMessage(.imported, collector, envelope, self)
+        let message = ArrivingMessage(.imported, collector, envelope, self)
         defer { message.release(self) }
         var rest = imported.content[...]
         while !rest.isEmpty {
             let piece = rest.prefix(ArrivingMessage.slice)
-            piece.withUnsafeBytes { message.collector.feed(chunk: $0, into: &message.content) }
+            piece.withUnsafeBytes { message.feed(chunk: $0) }
             rest = rest.dropFirst(piece.count)
             await message.makeRoom(self)
         }
-        message.collector.finish(into: &message.content)
+        message.endChunks()
         let content: Submission.Content
         switch await message.end(envelope, user: imported.user, host) {
         case .failure(let refusal): return .refused(refusal.reply)

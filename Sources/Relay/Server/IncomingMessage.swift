@@ -6,52 +6,56 @@ internal import SMTP
 
 /// A message that has come whole, in whatever way: counted for its user, signed, and handed to the node.
 struct IncomingMessage {
-    let id: MessageID
-    var envelope: Envelope
-    let content: Submission.Content
-    /// `Received`, and what the message lacks.
-    var prefix: [UInt8] = []
-    let summary: ContentSummary
-    /// What DKIM signs of the content; nil when nothing is signed.
-    var digest: MessageDigest?
-    var fingerprint: Fingerprint?
-    /// Whence it came, as text.
-    var client: String
-    var helo: [UInt8] = []
-    var tls = ""
-    /// Who authenticated; empty for nobody.
-    var user = ""
-    /// A name in the users' file, whose limits it counts for.
-    var login: String?
+    private let submission: Submission
+    @Rare private var digest: MessageDigest?
+    private let login: String?
+
+    /// - Parameters:
+    ///   - prefix: `Received`, and what the message lacks.
+    ///   - digest: What DKIM signs of the content; nil when nothing is signed.
+    ///   - user: Who authenticated; empty for nobody.
+    ///   - login: A name in the users' file, whose limits it counts for.
+    init(
+        id: MessageID, envelope: Envelope, content: Submission.Content, prefix: [UInt8] = [],
+        summary: borrowing ContentSummary,
+        digest: MessageDigest? = nil, fingerprint: Fingerprint? = nil, client: String, helo: [UInt8] = [],
+        tls: String = "", user: String = "", login: String? = nil
+    ) {
+        submission = Submission(
+            id: id, envelope: envelope, prefix: prefix, content: content, size: summary.size,
+            hasEightBit: summary.hasEightBit,
+            messageIDField: summary.messageID, headerFields: summary.headerFields, fingerprint: fingerprint,
+            clientAddress: client, helo: helo, user: user, tls: tls)
+        self.login = login
+        _digest = Rare(wrappedValue: digest)
+    }
 
     /// Returns once it is committed or refused.
     ///
     /// - Parameter connection: Of a client that may hang up before it hears the answer.
     func submit(to host: NodeHost, at time: WallTime, from connection: Connection? = nil) async -> SubmissionAnswer {
-        if let answer = await countAnswer(host) {
-            host.abort(content)
+        if let login, let answer = await countAnswer(for: login, host) {
+            host.abort(submission.content)
             return answer
         }
-        var prefix = prefix
-        if let digest { prefix = await host.signer.signed(prefix, digest, id, at: time) }
-        var submission = Submission(
-            id: id, envelope: envelope, prefix: prefix, content: content, size: summary.size,
-            hasEightBit: summary.hasEightBit, messageIDField: summary.messageID, clientAddress: client, helo: helo,
-            user: user, tls: tls)
-        submission.headerFields = summary.headerFields
-        submission.fingerprint = fingerprint
-        return await host.submit(submission, from: connection)
+        return await host.submit(_digest.isPresent ? signed(by: host.signer, at: time) : submission, from: connection)
+    }
+
+    private func signed(by signer: Signer, at time: WallTime) async -> Submission {
+        guard let digest else { return submission }
+        return submission.replacing(prefix: await signer.signed(submission.prefix, digest, submission.id, at: time))
     }
 
     /// Counts it for its user; the answer, if there is one already.
-    private func countAnswer(_ host: NodeHost) async -> SubmissionAnswer? {
-        guard let login, let logins = host.logins else { return nil }
-        if logins.isLimited(login), let fingerprint,
-            let first = await host.first(of: fingerprint, envelope, user: user, client: client)
+    private func countAnswer(for login: String, _ host: NodeHost) async -> SubmissionAnswer? {
+        guard let logins = host.logins else { return nil }
+        if logins.isLimited(login), let fingerprint = submission.fingerprint,
+            let first = await host.first(
+                of: fingerprint, submission.envelope, user: submission.user, client: submission.clientAddress)
         {
             return .queued(first)
         }
-        return await logins.count(login, recipients: envelope.recipients.count).map { .refused($0) }
+        return await logins.count(login, recipients: submission.envelope.recipients.count).map { .refused($0) }
     }
 }
 
@@ -64,10 +68,9 @@ extension NodeHost {
         of fingerprint: Fingerprint, _ envelope: Envelope, user: String, client: String
     ) async -> MessageID? {
         // Streams are numbered from 1.
-        var submission = Submission(
+        let submission = Submission(
             id: allotMessageID(), envelope: envelope, prefix: [], content: .streamed(StreamID(0)), size: 0,
-            hasEightBit: false, clientAddress: client, user: user)
-        submission.fingerprint = fingerprint
+            hasEightBit: false, fingerprint: fingerprint, clientAddress: client, user: user)
         guard case .queued(let first) = await submit(submission) else { return nil }
         return first
     }

@@ -123,21 +123,21 @@ extension SMTPServer {
             user: mail.key.name, sender: envelope.reversePath, client: mail.client, recipients: envelope.recipients)
         let collector = ContentCollector(
             maximumSize: settings.maximumMessageSize.bytes, headerFields: headerFields, smtputf8: true)
-        var message = ArrivingMessage(.request, collector, envelope, self, rewrite: rewrite)
+        let message = ArrivingMessage(.request, collector, envelope, self, rewrite: rewrite)
         defer { message.release(self) }
         var piece = first
         while !piece.isEmpty {
             var rest = piece[...]
             while !rest.isEmpty {
                 let slice = rest.prefix(ArrivingMessage.slice)
-                slice.withUnsafeBytes { message.collector.feed(chunk: $0, into: &message.content) }
+                slice.withUnsafeBytes { message.feed(chunk: $0) }
                 rest = rest.dropFirst(slice.count)
                 await message.makeRoom(self)
             }
             // A short one was whole.
             piece = first.count < ArrivingMessage.slice ? [] : await host.reader.run(mail.next) ?? []
         }
-        message.collector.finish(into: &message.content)
+        message.endChunks()
         let content: Submission.Content
         switch await message.end(envelope, user: mail.key.name, host) {
         case .failure(let refusal): return RequestedMailAnswer(answer: .refused(refusal.reply), messageID: "")

@@ -36,7 +36,6 @@ final class SMTPSession {
     var isProxy = false
     var scanner: CommandLineScanner
     private var isWaitingForCommand = false
-    private var output: [UInt8] = []
     /// What has come so far of a message in chunks, between two of them.
     var chunked: ArrivingMessage?
     /// The present command, for the log.
@@ -81,7 +80,16 @@ final class SMTPSession {
             if listener.tls == .implicit { try await beginTLS() }
             try await awaitSilence()
             write(session.greeting)
-            while true { try await serveCommand() }
+            while true {
+                let errors = session.errors
+                guard let action = answerPresent() else {
+                    try await readCommand()
+                    continue
+                }
+                if session.errors > errors { await errorMade() }
+                try await perform(action)
+                if session.isIdle { forgetRecipients() }
+            }
         } catch {
             abandonChunks()
             await connection.finish(deadline: Clock.instant() + .seconds(2))
@@ -113,23 +121,15 @@ final class SMTPSession {
 
     // MARK: Commands
 
-    private func serveCommand() async throws {
+    /// Answers the commands that have come, up to the first that needs a wait: each step of a task costs more than a command.
+    private func answerPresent() -> ServerSession.Action? {
         let errors = session.errors
-        // Most are answered without a wait, and each step of a task costs more than a command.
         while let action = presentAction() {
-            guard case .reply(let reply, _) = action, session.errors == errors else {
-                return try await serve(action, errors)
-            }
+            guard case .reply(let reply, _) = action, session.errors == errors else { return action }
             answer(reply)
             if session.isIdle { forgetRecipients() }
         }
-        try await readCommand()
-    }
-
-    private func serve(_ action: ServerSession.Action, _ errors: Int) async throws {
-        if session.errors > errors { await errorMade() }
-        try await perform(action)
-        if session.isIdle { forgetRecipients() }
+        return nil
     }
 
     /// What the next line asks for.
@@ -333,9 +333,7 @@ final class SMTPSession {
     }
 
     func write(_ reply: Reply) {
-        output.removeAll(keepingCapacity: true)
-        reply.append(to: &output)
-        connection.write(output)
+        reply.writeLines { connection.write($0) }
     }
 
     /// A refusal that the session itself does not know of.

@@ -21,23 +21,23 @@ extension SMTPSession {
 
     /// Takes the message behind DATA.
     func collect(_ envelope: Envelope) async throws -> Reply {
-        var message = arriving(envelope)
+        let message = arriving(envelope)
         defer { message.release(server) }
         while true {
             if connection.input.isEmpty { try await readContent() }
-            if receive(&message) { break }
+            if receive(message) { break }
             await message.makeRoom(server)
         }
-        return await accept(&message, envelope)
+        return await accept(message, envelope)
     }
 
     /// Takes one chunk. Nil: it was taken, and more are to come.
     func collect(_ chunk: Chunk, _ envelope: Envelope) async throws -> Reply? {
-        var message = if let begun = chunked.take() { begun } else { arriving(envelope) }
+        let message = chunked.take() ?? arriving(envelope)
         let answer: Reply?
         do {
-            try await read(chunk, into: &message)
-            answer = chunk.isLast ? await accept(&message, envelope) : message.refusal
+            try await read(chunk, into: message)
+            answer = chunk.isLast ? await accept(message, envelope) : message.refusal
         } catch {
             message.release(server)
             throw error
@@ -45,25 +45,24 @@ extension SMTPSession {
         if chunk.isLast || answer != nil {
             message.release(server)
         } else {
-            chunked = consume message
+            chunked = message
         }
         return answer
     }
 
-    private func read(_ chunk: Chunk, into message: inout ArrivingMessage) async throws {
+    private func read(_ chunk: Chunk, into message: ArrivingMessage) async throws {
         var rest = chunk.count
         while rest > 0 {
             if connection.input.isEmpty { try await readContent() }
-            rest -= UInt64(receive(&message, upTo: rest))
+            rest -= UInt64(receive(message, upTo: rest))
             await message.makeRoom(server)
         }
-        if chunk.isLast { message.collector.finish(into: &message.content) }
+        if chunk.isLast { message.endChunks() }
     }
 
     /// The message whose chunks have come so far is not going to end.
     func abandonChunks() {
-        guard var message = chunked.take() else { return }
-        message.release(server)
+        chunked.take()?.release(server)
     }
 
     func skip(_ count: UInt64) async throws {
@@ -81,76 +80,74 @@ extension SMTPSession {
     }
 
     /// Gives the collector what has arrived; true when the message is complete.
-    private func receive(_ message: inout ArrivingMessage) -> Bool {
+    private func receive(_ message: ArrivingMessage) -> Bool {
         let (consumed, isComplete) = connection.input.withUnreadBytes { bytes in
             let slice = UnsafeRawBufferPointer(rebasing: bytes[..<min(bytes.count, ArrivingMessage.slice)])
-            return message.collector.feed(slice, into: &message.content)
+            return message.feed(slice)
         }
         connection.input.consume(consumed)
         return isComplete
     }
 
     /// The same within a chunk, of which so much is to come; how much it was.
-    private func receive(_ message: inout ArrivingMessage, upTo rest: UInt64) -> Int {
+    private func receive(_ message: ArrivingMessage, upTo rest: UInt64) -> Int {
         let consumed = connection.input.withUnreadBytes { bytes in
             let count = Int(min(rest, UInt64(min(bytes.count, ArrivingMessage.slice))))
-            message.collector.feed(chunk: UnsafeRawBufferPointer(rebasing: bytes[..<count]), into: &message.content)
+            message.feed(chunk: UnsafeRawBufferPointer(rebasing: bytes[..<count]))
             return count
         }
         connection.input.consume(consumed)
         return consumed
     }
 
-    private func accept(_ message: inout ArrivingMessage, _ envelope: Envelope) async -> Reply {
+    private func accept(_ message: ArrivingMessage, _ envelope: Envelope) async -> Reply {
         switch await message.end(envelope, user: user, server.host) {
         case .failure(let refusal): return refusal.reply
         case .success(.inline(let report)) where session.isForReports(envelope):
             return await server.process(report: report, envelope)
-        case .success(let content): return await submit(envelope, message, content)
+        case .success(let content):
+            let time = Clock.wall()
+            switch await incoming(message, envelope, content, at: time).submit(
+                to: server.host, at: time, from: connection)
+            {
+            case .queued(let id): return .queued(id)
+            case .refused(let reply): return reply
+            }
         }
     }
 
-    private func submit(
-        _ envelope: Envelope, _ message: borrowing ArrivingMessage, _ content: Submission.Content
-    ) async -> Reply {
+    private func incoming(
+        _ message: ArrivingMessage, _ envelope: Envelope, _ content: Submission.Content, at time: WallTime
+    ) -> IncomingMessage {
         var summary = message.summary
-        var present = summary
         if !server.settings.addMissingHeaders {
-            present.hasDate = true
-            present.hasMessageID = true
+            summary.hasDate = true
+            summary.hasMessageID = true
         }
         let id = server.host.allotMessageID()
-        let trace = ReceivedField(session: session, envelope: envelope, id: id.ulid, time: Clock.wall())
-        var envelope = server.addressed(envelope)
+        let trace = ReceivedField(session: session, envelope: envelope, id: id.ulid, time: time)
+        var prefix: [UInt8] = []
+        trace.appendPrefix(for: summary, to: &prefix)
+        summary.name(by: trace)
+        var envelope = envelope
+        server.addressPostmaster(in: &envelope)
         if envelope.reversePath != nil, let sender = rewrite(envelope)?.envelopeSender { envelope.reversePath = sender }
         // Many clients say it of every message. An address that needs it tells so itself.
         envelope.smtputf8 = summary.hasInternationalizedField
         if summary.isTLSOptional, envelope.options.tls == nil { envelope.options.tls = .optional }
-        if server.settings.addMissingHeaders { summary.name(by: trace) }
-        var incoming = IncomingMessage(
-            id: id, envelope: envelope, content: content, summary: summary, digest: message.digest,
-            fingerprint: message.fingerprint, client: clientName, helo: session.hello?.name ?? [], user: user,
-            login: login)
-        incoming.prefix.reserveCapacity(320)
-        trace.appendPrefix(for: present, to: &incoming.prefix)
-        if let tls = connection.tls { incoming.tls = tls.protocolVersion }
-        switch await incoming.submit(to: server.host, at: trace.time, from: connection) {
-        case .queued(let id): return .queued(id)
-        case .refused(let reply): return reply
-        }
+        return IncomingMessage(
+            id: id, envelope: envelope, content: content, prefix: prefix, summary: summary, digest: message.digest,
+            fingerprint: message.fingerprint, client: clientName, helo: session.hello?.name ?? [],
+            tls: connection.tls?.protocolVersion ?? "", user: user, login: login)
     }
 }
 
 extension SMTPServer {
     /// `postmaster` without a domain is whoever the configuration names (RFC 5321 §4.5.1).
-    fileprivate func addressed(_ envelope: Envelope) -> Envelope {
-        guard envelope.recipients.contains(where: { $0.domain.isEmpty }), !settings.postmaster.isEmpty else {
-            return envelope
-        }
-        var envelope = envelope
+    fileprivate func addressPostmaster(in envelope: inout Envelope) {
+        guard !envelope.recipients.allSatisfy(\.hasDomain), !settings.postmaster.isEmpty else { return }
         let postmaster = Address(parsed: Array(settings.postmaster.utf8))
-        envelope.recipients = envelope.recipients.map { $0.domain.isEmpty ? postmaster : $0 }
-        return envelope
+        envelope.recipients = envelope.recipients.map { $0.hasDomain ? $0 : postmaster }
     }
 }
 

@@ -11,7 +11,7 @@ internal import Primitives
 /// finds the ends of lines, NUL and eight-bit bytes.
 ///
 /// What comes by BDAT goes through the same rules: its dots are stuffed first, so that it has no final one.
-package struct ContentCollector: Sendable {
+package struct ContentCollector: ~Copyable, Sendable {
     /// With CRLF; a stuffed dot is not counted (RFC 5321 §4.5.3.1.6).
     package static let maximumLine = 1000
     /// `Received` fields that prove a loop (§6.3).
@@ -38,6 +38,7 @@ package struct ContentCollector: Sendable {
     private var encoder: TransferEncoder?
     /// So many octets more than came are the encoder's doing.
     private var added = 0
+    private let layout = AddressOnly()
 
     /// - Parameters:
     ///   - headerFields: Names in lower case of those whose values are wanted.
@@ -61,11 +62,7 @@ package struct ContentCollector: Sendable {
     /// What was found, once `feed` has said that the message is complete, or after `finish`.
     package var result: ContentSummary {
         precondition(isComplete, "the message has not ended")
-        var result = summary
-        result.size = size
-        result.refusal = refusal
-        result.hasInternationalizedField = fields?.hasFound ?? false
-        return result
+        return summary
     }
 
     /// Takes bytes up to the end of the message at most and appends those that are content. What is not consumed is the
@@ -181,12 +178,17 @@ package struct ContentCollector: Sendable {
 
     private var size: UInt64 { UInt64(Int64(octets - stuffedDots) - Int64(added)) }
 
+    /// And completes the summary, at the end of the message.
     private mutating func noteDefects() {
         if carriageReturns != lines + (endsWithCR ? 1 : 0) { defects.insert(.bareLineEnding) }
         // A line under way may turn out to be the final dot's, or its dot a stuffed one: 3 octets at most.
         if size > maximumSize, isComplete || size - maximumSize > 3 { defects.insert(.tooBig) }
         if lineLength > ContentCollector.maximumLine + 1 { defects.insert(.longLine) }
         if summary.receivedCount >= ContentCollector.maximumReceived { defects.insert(.loop) }
+        guard isComplete else { return }
+        summary.size = size
+        summary.refusal = refusal
+        summary.hasInternationalizedField = fields?.hasFound ?? false
     }
 
     /// Counts lines of the body of which nothing else has to be known; returns where the first other one begins.

@@ -7,7 +7,7 @@ struct TextSink: ~Copyable {
     private let capacity: Int
     private(set) var count = 0
 
-    fileprivate init(_ room: UnsafeMutableBufferPointer<UInt8>) {
+    init(_ room: UnsafeMutableBufferPointer<UInt8>) {
         guard let first = room.baseAddress else { preconditionFailure("room of no size") }
         start = first
         capacity = room.count

@@ -18,14 +18,14 @@ extension ServerSession {
     mutating func chunk(_ command: ServerCommand) -> Action {
         guard command.malformation == nil, let chunk = command.parseChunk() else { return close(.malformedChunk) }
         switch stage {
-        case .chunks(let envelope, let refusal):
+        case .chunks(let refusal):
             if chunk.count == 0, !chunk.isLast { return idle(refusal ?? .chunkOk(0)) }
             guard let refusal else { return .collectChunk(envelope, chunk) }
-            if chunk.isLast { stage = .ready }
+            if chunk.isLast { endTransaction() }
             return skip(chunk, .reply(refusal, mayWait: false))
-        case .transaction(let envelope) where !envelope.recipients.isEmpty:
-            endTransaction()
-            stage = .chunks(envelope, refusal: nil)
+        case .transaction where !envelope.recipients.isEmpty:
+            endRecipients()
+            stage = .chunks(refusal: nil)
             return .collectChunk(envelope, chunk)
         case .transaction: return skip(chunk, idle(.noRecipients))
         default:
@@ -37,13 +37,13 @@ extension ServerSession {
     /// The chunk after `collectChunk` was read, and was not the last: with nil the next one may come, else the message has
     /// failed, and each chunk that was sent behind is answered with this (RFC 3030 §2). After the last it is `messageEnded`.
     package mutating func chunkEnded(refusal: Reply?) {
-        guard case .chunks(let envelope, _) = stage else { return assertionFailure("no message comes in chunks") }
-        stage = .chunks(envelope, refusal: refusal)
+        guard case .chunks = stage else { return assertionFailure("no message comes in chunks") }
+        stage = .chunks(refusal: refusal)
     }
 
     /// Whether the message whose chunks have come so far may go on.
     package var awaitsChunk: Bool {
-        if case .chunks(_, refusal: nil) = stage { true } else { false }
+        if case .chunks(refusal: nil) = stage { true } else { false }
     }
 
     /// Reads past a chunk that is refused. Of such chunks a session may have as much as one message: more would let anybody

@@ -6,9 +6,11 @@ extension Reply {
     /// `250-` and the longest enhanced code, `5.999.999 `, and CRLF.
     private static let overhead = 16
 
-    /// Appends the reply as it goes over the wire: each line with the code and the enhanced code (RFC 2034 §4), CRLF at
+    package func append(to output: inout [UInt8]) { writeLines { output += $0 } }
+
+    /// The reply as it goes over the wire: each line with the code and the enhanced code (RFC 2034 §4), CRLF at
     /// its end. Control characters within the text become `?`, so that no text can forge a reply.
-    package func append(to output: inout [UInt8]) {
+    package func writeLines(_ write: (UnsafeRawBufferPointer) -> Void) {
         text.withUnsafeBytes { text in
             let hasControl = text.hasControl
             var position = 0
@@ -16,7 +18,8 @@ extension Reply {
                 let isOneLine = !hasControl && text.count <= Reply.maximumLine - Reply.overhead
                 let end = isOneLine ? text.count : Reply.endOfLine(in: text, from: position)
                 let next = end < text.count && text[end] == 0x0a ? end + 1 : end
-                output.append(atMost: end - position + 2 * Reply.overhead) { output in
+                withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 2 * Reply.maximumLine) { room in
+                    var output = TextSink(room)
                     appendCode(isLast: next >= text.count, hasText: end > position, to: &output)
                     let line = UnsafeRawBufferPointer(rebasing: text[position..<end])
                     if hasControl {
@@ -25,6 +28,7 @@ extension Reply {
                         output.append(line)
                     }
                     output.append("\r\n")
+                    write(UnsafeRawBufferPointer(start: room.baseAddress, count: output.count))
                 }
                 position = next
             } while position < text.count

@@ -39,10 +39,10 @@ package struct ServerSession: ~Copyable, Sendable {
     enum Stage: Hashable, Sendable {
         case connected
         case ready
-        case transaction(Envelope)
+        case transaction
         case content
         /// The message comes by BDAT; with a refusal it has failed, and what is left of it is passed over.
-        case chunks(Envelope, refusal: Reply?)
+        case chunks(refusal: Reply?)
         case handshake
         case authenticating
         case closed
@@ -59,6 +59,8 @@ package struct ServerSession: ~Copyable, Sendable {
     /// Accepted in this session.
     package private(set) var messages = 0
     var stage = Stage.connected
+    /// Of the open transaction. Not part of `stage`, so that it changes in place.
+    private(set) var envelope = Envelope(reversePath: nil)
     /// Of the client, since its last message.
     package private(set) var errors = 0
     private var idleCommands = 0
@@ -100,7 +102,7 @@ package struct ServerSession: ~Copyable, Sendable {
         reportRefusal: (Address) -> Reply? = { _ in .noSuchReportAddress }
     ) -> Action {
         assert(stage != .content && stage != .handshake && stage != .closed, "the shell reads no commands now")
-        if stage == .authenticating { return answer(line) }
+        if case .authenticating = stage { return answer(line) }
         let command = ServerCommand(line)
         if command.verb == .bdat { return chunk(command) }
         if isFollowed, hello?.isExtended != true { talksEarly = true }
@@ -141,6 +143,7 @@ package struct ServerSession: ~Copyable, Sendable {
     package mutating func messageEnded(_ reply: Reply) {
         assert(stage == .content || awaitsChunk)
         stage = .ready
+        endTransaction()
         if reply.isPositive {
             messages += 1
             errors = 0
@@ -326,14 +329,15 @@ extension ServerSession {
         switch command.parseMail(presentPolicy, isTLS: client.isTLS) {
         case .failure(let refused):
             return refused.isClientError ? fail(refused.reply) : idle(refused.reply, mayWait: true)
-        case .success(var envelope):
-            if let refusal = refusal(envelope.reversePath) {
+        case .success(let parsed):
+            if let refusal = refusal(parsed.reversePath) {
                 return refusal.code == 421 ? close(refusal) : idle(refusal, mayWait: true)
             }
+            envelope = parsed
             // Only who may send here may send before others (RFC 6710 §4.1).
             let isRaised = envelope.options.priority ?? 0 > 0 && !mayRelay
             if isRaised { envelope.options.priority = 0 }
-            stage = .transaction(envelope)
+            stage = .transaction
             return .reply(isRaised ? .senderOkWithoutPriority : .senderOk, mayWait: true)
         }
     }
@@ -341,7 +345,7 @@ extension ServerSession {
     private mutating func recipient(
         _ command: ServerCommand, refusal: (Address) -> Reply?, _ reportRefusal: (Address) -> Reply?
     ) -> Action {
-        guard case .transaction(var envelope) = stage else { return failWithoutMail() }
+        guard case .transaction = stage else { return failWithoutMail() }
         guard mayRelay || policy.reportDomain != nil else { return fail(relayRefusal) }
         let address: Address
         let options: RecipientOptions
@@ -349,8 +353,8 @@ extension ServerSession {
         case .failure(let refused): return fail(refused.reply)
         case .success(let parsed): (address, options) = (parsed.address, parsed.options)
         }
-        if isKnown(address, in: envelope) { return .reply(.recipientOk, mayWait: true) }
-        if policy.isForReports(address) || policy.isForReports(envelope) {
+        if isKnown(address) { return .reply(.recipientOk, mayWait: true) }
+        if policy.reportDomain != nil, policy.isForReports(address) || policy.isForReports(envelope) {
             // A report is about one transaction; it is no mail for anybody else.
             guard envelope.recipients.isEmpty else { return forgive(.tooManyRecipients) }
             if let refusal = reportRefusal(address) { return fail(refusal) }
@@ -365,17 +369,14 @@ extension ServerSession {
             // No error of the client's within a bound: it can't know the list.
             if let refusal = refusal(address) { return forgive(refusal) }
         }
-        // Without the copy in `stage` the append is in place.
-        stage = .ready
         envelope.recipients.append(address)
         envelope.options.set(options, of: envelope.recipients.count - 1)
-        stage = .transaction(envelope)
         if !manyRecipients.isEmpty { manyRecipients.insert(address.mailboxKey) }
         return .reply(.recipientOk, mayWait: true)
     }
 
     /// The same recipient named twice gets the message once.
-    private mutating func isKnown(_ address: Address, in envelope: Envelope) -> Bool {
+    private mutating func isKnown(_ address: Address) -> Bool {
         let linearLimit = 32
         if envelope.recipients.count < linearLimit {
             return envelope.recipients.contains { $0.isSameMailbox(as: address) }
@@ -385,11 +386,11 @@ extension ServerSession {
     }
 
     private mutating func data(_ command: ServerCommand) -> Action {
-        guard case .transaction(let envelope) = stage else { return failWithoutMail(mayWait: false) }
+        guard case .transaction = stage else { return failWithoutMail(mayWait: false) }
         guard !command.hasArgument else { return fail(.takesNoArgument) }
         guard !envelope.recipients.isEmpty else { return idle(.noRecipients) }
         if envelope.body == .binary { return fail(.binaryNeedsChunks) }
-        endTransaction()
+        endRecipients()
         stage = .content
         return .collectMessage(envelope, .startMail)
     }
@@ -403,6 +404,12 @@ extension ServerSession {
 
     mutating func endTransaction() {
         if isInTransaction { stage = .ready }
+        envelope = Envelope(reversePath: nil)
+        endRecipients()
+    }
+
+    /// No RCPT follows in this transaction.
+    mutating func endRecipients() {
         forgiven = 0
         if !manyRecipients.isEmpty { manyRecipients = [] }
     }

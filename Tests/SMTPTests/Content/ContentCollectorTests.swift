@@ -166,7 +166,7 @@ struct ContentCollectorTests {
         var content: [UInt8] = []
         let line = Array(repeating: UInt8(0x78), count: 98) + [13, 10]
         for _ in 0..<1000 { _ = line.withUnsafeBytes { collector.feed($0, into: &content) } }
-        #expect(collector.isRefused)
+        #expect(collector.isRefused == true)
         #expect(content.count <= 1003)
         let end = Array(".\r\n".utf8).withUnsafeBytes { collector.feed($0, into: &content) }
         #expect(end.isComplete)

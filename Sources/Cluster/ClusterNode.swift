@@ -176,7 +176,10 @@ package struct ClusterNode: Sendable {
 
     /// One probe, one claim, one answer and one release to each peer, whatever number of journals they are about.
     private func merged(_ effects: [ClusterEffect]) -> [ClusterEffect] {
-        guard effects.count > 1 else { return effects }
+        let mergeable = effects.count {
+            if case .request(.send(_, let message)) = $0 { message.mergeableSentAt != nil } else { false }
+        }
+        guard mergeable > 1 else { return effects }
         struct Place: Hashable {
             let peer: ReplicaID
             let kind: MessageKind

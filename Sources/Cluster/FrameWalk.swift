@@ -17,6 +17,7 @@ package struct FrameSummary: Hashable, Sendable {
 /// that was given back (zeros) travels like any other.
 package func walkFrames(_ bytes: [UInt8], of journal: JournalID, at offset: UInt64) -> [FrameSummary] {
     var frames: [FrameSummary] = []
+    frames.reserveCapacity(min(64, bytes.count / FrameHeader.size))
     var index = 0
     while bytes.count - index >= FrameHeader.size {
         let place = offset + UInt64(index)

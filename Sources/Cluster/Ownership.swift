@@ -23,8 +23,6 @@ struct Ownership: Sendable {
 
     var owner: JournalOwner
     var peers: [ReplicaID: Progress] = [:]
-    /// What a turn of a busy node appends, in bytes.
-    static let usualTurn = 32 << 10
     /// Frames appended in this turn, from `unsentOffset` to the journal's end.
     var unsent: [UInt8] = []
     var unsentOffset: UInt64

@@ -35,8 +35,9 @@ extension Replica {
         if ownership.peers.isEmpty {
             // There is nobody to send them to.
             ownership.unsentOffset = offset
+        } else if ownership.unsent.isEmpty {
+            ownership.unsent = bytes
         } else {
-            if ownership.unsent.isEmpty { ownership.unsent.reserveCapacity(Ownership.usualTurn) }
             ownership.unsent.append(contentsOf: bytes)
         }
         if copy.retiredEnd == copy.end, ownership.owner.phase == .active { ownership.owner.retire() }

@@ -15,24 +15,30 @@ package struct ReplicaTable: Sendable {
 
     package subscript(journal: JournalID) -> Replica? {
         unsafeAddress { UnsafePointer((index(of: journal).map { places[$0] } ?? absent).address) }
-        _modify {
-            if let index = index(of: journal) {
-                // Another value that was copied from this one keeps what it has.
-                if !isKnownUniquelyReferenced(&places[index]) { places[index] = Place(places[index].address.pointee) }
-                yield &places[index].address.pointee
-                if case nil = places[index].address.pointee {
-                    keys.remove(at: index)
-                    places.remove(at: index)
-                }
-            } else {
-                let place = Place(nil)
-                yield &place.address.pointee
-                if case nil = place.address.pointee { return }
-                let index = firstIndex(from: journal)
-                keys.insert(journal, at: index)
-                places.insert(place, at: index)
-            }
+        // One `yield`: an accessor with two is never inlined, and allocates its frame for each call.
+        @inline(__always) _modify {
+            let index = ownPlace(for: journal)
+            defer { removeIfEmpty(index) }
+            yield &places[index].address.pointee
         }
+    }
+
+    private mutating func ownPlace(for journal: JournalID) -> Int {
+        let index = firstIndex(from: journal)
+        if index == keys.count || keys[index] != journal {
+            keys.insert(journal, at: index)
+            places.insert(Place(nil), at: index)
+        } else if !isKnownUniquelyReferenced(&places[index]) {
+            // Another value that was copied from this one keeps what it has.
+            places[index] = Place(places[index].address.pointee)
+        }
+        return index
+    }
+
+    private mutating func removeIfEmpty(_ index: Int) {
+        guard case nil = places[index].address.pointee else { return }
+        keys.remove(at: index)
+        places.remove(at: index)
     }
 
     private func index(of journal: JournalID) -> Int? {

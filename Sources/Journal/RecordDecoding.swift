@@ -320,9 +320,9 @@ private struct RecordReader {
         return narrow
     }
 
-    private func bytes(_ range: Range<Int>) -> [UInt8] { range.isEmpty ? [] : Array(fields.bytes[range]) }
+    private func bytes(_ range: Range<Int>) -> [UInt8] { fields.bytes(in: range) }
 
-    private func text(_ range: Range<Int>) -> String { String(decoding: fields.bytes[range], as: UTF8.self) }
+    private func text(_ range: Range<Int>) -> String { fields.text(in: range) }
 }
 
 extension Frame {

@@ -80,7 +80,14 @@ public struct ByteReader: Sendable {
         return T(littleEndian: value)
     }
 
-    package mutating func readVariable() throws(MalformedBytes) -> UInt64 {
+    /// LEB128.
+    @inlinable @inline(__always) public mutating func readVariable() throws(MalformedBytes) -> UInt64 {
+        guard position < end, bytes[position] < 0x80 else { return try readLongVariable() }
+        position += 1
+        return UInt64(bytes[position - 1])
+    }
+
+    @usableFromInline mutating func readLongVariable() throws(MalformedBytes) -> UInt64 {
         var value: UInt64 = 0
         var shift: UInt64 = 0
         while true {
@@ -110,16 +117,20 @@ public struct ByteReader: Sendable {
     package mutating func readBytes(count: Int) throws(MalformedBytes) -> [UInt8] {
         guard count >= 0, count <= remaining else { throw MalformedBytes("a length is beyond the end") }
         defer { position += count }
-        return Array(bytes[position..<position + count])
+        return bytes(in: position..<position + count)
     }
 
     package mutating func readBytes() throws(MalformedBytes) -> [UInt8] {
-        let range = try readStringRange()
-        return range.isEmpty ? [] : Array(bytes[range])
+        bytes(in: try readStringRange())
+    }
+
+    package mutating func readText() throws(MalformedBytes) -> String { text(in: try readStringRange()) }
+
+    package func bytes(in range: Range<Int>) -> [UInt8] {
+        precondition(range.lowerBound >= 0 && range.upperBound <= end)
+        return range.isEmpty ? [] : bytes.withUnsafeBytes { Array(copying: $0[range]) }
     }
 
     /// UTF-8; invalid sequences are replaced.
-    package mutating func readText() throws(MalformedBytes) -> String {
-        String(decoding: bytes[try readStringRange()], as: UTF8.self)
-    }
+    package func text(in range: Range<Int>) -> String { String(decoding: bytes[range], as: UTF8.self) }
 }

@@ -40,8 +40,8 @@ struct Lane: Sendable {
     /// Begun on a used connection that turned out dead: these take a fresh one.
     private var fresh = Deque<JobKey>()
     private(set) var paced: [ProviderID: Paced] = [:]
-    /// What is in line here, by provider: limits are lent by it.
-    private(set) var demand: [ProviderID: Int] = [:]
+    /// What is in line here, by provider: limits are lent by it. So few are found sooner than hashed.
+    private(set) var demand: [(provider: ProviderID, count: Int)] = []
     /// Connections that may take a transaction, the latest used last.
     var idle: [ConnectionID] = []
     /// Connections whose final dot is out: the next transaction may be pipelined behind it.
@@ -158,7 +158,11 @@ struct Lane: Sendable {
     // MARK: Limits
 
     mutating func count(_ change: Int, of provider: ProviderID) {
-        demand[provider, default: 0] += change
+        if let index = demand.firstIndex(where: { $0.provider == provider }) {
+            demand[index].count += change
+        } else {
+            demand.append((provider, change))
+        }
     }
 
     /// Those of one provider, wherever they are in line.

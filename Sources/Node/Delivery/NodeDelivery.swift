@@ -231,22 +231,22 @@ extension Node {
     mutating func transactionEnded(
         _ id: ConnectionID, _ result: TransactionResult, _ now: Now, _ effects: inout [NodeEffect]
     ) {
-        guard connections.contains(id.key), let present = connections[id.key].present else { return }
+        guard connections.contains(id.key) else { return }
         let source = connections[id.key].source
         let lane = source.lane
-        let next = connections[id.key].next
-        if let next, result.id == next.id {
+        if connections[id.key].next?.id == result.id, let next = connections[id.key].next.take() {
             // Stopped before any of it was written: the present one goes on.
-            connections[id.key].next = nil
             return settle(next, source, results: result.recipients, isStale: result.staleConnection, now, &effects)
         }
-        guard result.id == present.id else { return }
+        guard connections[id.key].present?.id == result.id, let present = connections[id.key].present.take() else {
+            return
+        }
+        var next = connections[id.key].next.take()
         if result.connectionUsable {
-            connections[id.key].present = next
-            connections[id.key].next = nil
+            connections[id.key].present = next.take()
             connections[id.key].idleSince = now.instant
             lanes[lane].pipelinable.removeAll { $0 == id }
-            if next == nil {
+            if connections[id.key].present == nil {
                 if connections[id.key].used >= connections[id.key].messageLimit || state != .serving
                     || router.health[lane].isOff || router.health[lane].isRefusing && lanes[lane].open > 1
                     || lanes[lane].open > router.limits.connections(upstream: lane, at: now.instant)
@@ -261,7 +261,7 @@ extension Node {
         }
         lanes[lane].times.record(now.instant - present.began, at: now.instant)
         settle(present, source, results: result.recipients, isStale: result.staleConnection, now, &effects)
-        if !result.connectionUsable, let next {
+        if let next {
             endStale(next, source, "the connection ended before its turn", now, &effects)
         }
         pump(lane, now, &effects)

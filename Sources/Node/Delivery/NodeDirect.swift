@@ -202,11 +202,11 @@ extension Node {
             hearDestination(address, deferral: reply.isTransient ? reply : nil, key, now)
             let isFinal = reply.isPermanent && !configuration.softBounce
             let verdict: Verdict = isFinal ? .failed(reply) : .deferred(reply)
-            finish(
-                Settlement(
-                    message: queue.jobs[key].message, job: key, upstream: lanes[lane].upstream.name,
-                    remote: failure.remote,
-                    verdicts: queue.jobs[key].recipients.map { ($0, verdict) }), now, &effects)
+            var settlement = Settlement(
+                message: queue.jobs[key].message, job: key, upstream: lanes[lane].upstream.name,
+                remote: failure.remote,
+                verdicts: queue.jobs[key].recipients.map { ($0, verdict) })
+            finish(&settlement, now, &effects)
         }
         renewTurn(at: line, lane)
     }

@@ -160,7 +160,7 @@ extension Node {
                 message: key, job: nil, attempt: record.attempt, upstream: record.upstream, remote: record.remote,
                 verdicts: [(UInt32(recipient), verdict)])
             settlement.isReportedOn = record.results.contains { $0.isReportedOn }
-            finish(settlement, now, &effects)
+            finish(&settlement, now, &effects)
             guard queue.contains(key) else { return }
         }
     }

@@ -13,14 +13,13 @@ extension Node {
         for (recipient, verdict) in verdicts {
             if case .stillWaiting = verdict { settlement.continuing.append(recipient) }
         }
-        finish(settlement, now, &effects)
+        finish(&settlement, now, &effects)
     }
 
     // MARK: Into frames
 
     /// Fetches the header if someone has to be told, then writes.
-    mutating func finish(_ settlement: Settlement, _ now: Now, _ effects: inout [NodeEffect]) {
-        var settlement = settlement
+    mutating func finish(_ settlement: inout Settlement, _ now: Now, _ effects: inout [NodeEffect]) {
         expireLate(&settlement, now)
         settlement.isLate = lifetimes.isWarningDue(queue[settlement.message], now)
         settlement.needsNotice = needsNotice(settlement)
@@ -56,7 +55,7 @@ extension Node {
     }
 
     private mutating func expireLate(_ settlement: inout Settlement, _ now: Now) {
-        guard let job = settlement.job,
+        guard settlement.verdicts.contains(where: { $0.verdict.isDeferred }), let job = settlement.job,
             lifetimes.isOver(
                 queue[settlement.message], route: router.lifetime(route: queue.jobs[job].route),
                 begun: queue.jobs[job].begun,
@@ -99,10 +98,10 @@ extension Node {
         original: [UInt8], asker: Asker?, _ now: Now, _ effects: inout [NodeEffect]
     ) {
         let key = settlement.message
-        let report = settlement.needsNotice ? report(on: chunk, settlement, original: original, now, &effects) : nil
         var record = OutcomeRecord(
             message: queue[key].id, attempt: settlement.attempt, time: now.wall, upstream: settlement.upstream,
             remote: settlement.remote, results: [])
+        if settlement.needsNotice { record.notice = report(on: chunk, settlement, original: original, now, &effects) }
         record.results.reserveCapacity(chunk.count)
         for (recipient, verdict) in chunk {
             record.results.append(
@@ -111,12 +110,11 @@ extension Node {
                 record.results[record.results.count - 1].isReportedOn = true
             }
         }
-        record.notice = report
         queue[key].uncommitted += 1
         let journal = queue[key].journal
         var noticeKey: MessageKey?
         let end = journals.append(record, to: journal)
-        if let notice = report, case .inline(let content) = notice.content {
+        if settlement.needsNotice, let notice = record.notice, case .inline(let content) = notice.content {
             // The notice is the frame's last field, and its content the notice's.
             let run = ContentPiece(ofLast: content.count, before: end)
             noticeKey = insert(Message(notice, in: journal, runs: [run], at: now), notice)
@@ -129,7 +127,8 @@ extension Node {
         _ verdict: Verdict, to recipient: Int, of key: MessageKey, wait: Duration, isReplyCut: Bool, _ now: Now
     ) -> Journal.RecipientResult {
         let limit = isReplyCut ? 512 : Settlement.replyLimit
-        let text = Array(verdict.text.prefix(limit))
+        var text = verdict.text
+        if text.count > limit { text = Array(text[..<limit]) }
         let reply = verdict.reply
         var result = Journal.RecipientResult(
             recipient: UInt32(recipient), status: verdict.status, code: UInt16(clamping: reply?.code ?? 0),
@@ -214,7 +213,7 @@ extension Node {
         if journals.isReclaimed(queue[key].journal), record.results.contains(where: { $0.status == .delivered }) {
             noteReclaimed(queue[key].journal, now, &effects)
         }
-        let lane = lanes.firstIndex { $0.upstream.name == record.upstream }
+        let lane = lanes.indices.first { lanes[$0].upstream.name == record.upstream }
         for result in record.results { note(result, of: key, record, facts, lane, now, &effects) }
         if let asker { effects.append(.commandAnswer(asker.ticket, asker.answer)) }
         if let notice, let accept = record.notice {
@@ -282,8 +281,8 @@ extension Node {
         guard let message = queue.remove(key) else { return }
         var sent = 0
         var bounced = 0
-        for recipient in message.recipients {
-            switch recipient.state {
+        for index in message.recipients.indices {
+            switch message.recipients.state(index) {
             case .finished(.delivered): sent += 1
             case .finished(.failed), .finished(.expired): bounced += 1
             default: break

@@ -69,7 +69,7 @@ extension Node {
         if !isStale, let reason = reasonToRepeat(results, handed, lane) {
             settlement.verdicts = zip(handed.recipients, results).map { ($0, .notSent($1.reply, reason)) }
             settlement.continuing = handed.recipients
-            return finish(settlement, now, &effects)
+            return finish(&settlement, now, &effects)
         }
         hearDestinations(handed, results, isDirect: source.isDirect, now)
         var evidence = TransactionEvidence()
@@ -107,7 +107,7 @@ extension Node {
         if settlement.continuing.isEmpty, !evidence.refused.isEmpty {
             awaitUpstreams(key, queue.jobs[handed.job].tried, isAccess: evidence.isAccessRefused, now)
         }
-        finish(settlement, now, &effects)
+        finish(&settlement, now, &effects)
     }
 
     /// What is learnt of this refusal holds up this sender, and nobody who was not refused.

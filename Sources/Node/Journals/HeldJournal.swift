@@ -144,19 +144,17 @@ struct HeldJournal: Sendable {
     /// They go to the core, or to nobody any more.
     mutating func takeUnwritten() -> Unwritten {
         defer {
-            // The next turn is about as long.
-            let size = min(unwritten.count, HeldJournal.longestReserve)
-            unwritten = []
-            unwritten.reserveCapacity(size)
-            accepts.removeAll(keepingCapacity: true)
+            // A sealed journal takes only short frames, and there may be many such journals.
+            unwritten.removeAll(keepingCapacity: unwritten.capacity <= (isSealed ? 16 << 10 : 1 << 20))
+            accepts = []
             hasClusterFrames = false
         }
+        // A copy of the exact size, as it may stay in memory for long; the buffer then need not grow again.
         return Unwritten(
-            bytes: unwritten, start: end - UInt64(unwritten.count), accepts: accepts, hasClusterFrames: hasClusterFrames
+            bytes: unwritten.withUnsafeBytes { Array(copying: $0[...]) }, start: end - UInt64(unwritten.count),
+            accepts: accepts, hasClusterFrames: hasClusterFrames
         )
     }
-
-    private static let longestReserve = 512 << 10
 
     struct Unwritten {
         let bytes: [UInt8]

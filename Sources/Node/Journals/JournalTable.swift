@@ -118,7 +118,7 @@ struct JournalTable: Sendable {
         let before = held[key].unwritten.count
         encode(held[key].epoch, held[key].end, &held[key].unwritten)
         held[key].append(held[key].unwritten.count - before)
-        unwritten.append(id)
+        if unwritten.last != id { unwritten.append(id) }
         return held[key].end
     }
 

@@ -96,6 +96,7 @@ extension Node {
         }
         // What the core never had stands nowhere.
         if let unwritten = journals.takeUnwritten(of: id) { journals[id]?.end = unwritten.start }
+        journals[id]?.unwritten = []
         for stream in arrivals.end(in: id) { effects.append(.streamLost(stream)) }
         while let pending = journals[id]?.pending.popFirst() { void(pending, in: id, epoch, now, &effects) }
         _ = journals[id]?.ends.drain()

@@ -16,7 +16,7 @@ extension Node {
             guard let key = queue.key(of: attempt.message), queue[key].journal == id else { return }
             queue[key].attempts = max(queue[key].attempts, attempt.number)
             queue[key].isScheduled = false
-            for recipient in known(attempt.recipients, of: key) {
+            for recipient in attempt.recipients.lazy.map(Int.init) where recipient < queue[key].recipients.count {
                 queue[key].recipients[recipient].openAttempt = attempt.number
                 queue[key].recipients[recipient].upstream = attempt.upstream
             }

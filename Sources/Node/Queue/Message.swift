@@ -156,7 +156,7 @@ struct Message: ~Copyable, Sendable {
         firstRun = runs.first ?? ContentPiece(offset: 0, count: 0)
         isUncertain = accept.isUncertain
         unfinished = Int32(clamping: accept.recipients.count)
-        if runs.count > 1 || accept.concerns != nil || options != EnvelopeOptions() {
+        if runs.count > 1 || accept.concerns != nil || !options.isEmpty {
             exception = Exception()
             exception?.laterRuns = Array(runs.dropFirst())
             exception?.concerns = accept.concerns
@@ -175,7 +175,7 @@ struct Message: ~Copyable, Sendable {
     }
 
     /// Its bytes in wire form: prefix, then content.
-    var runs: [ContentPiece] { [firstRun] + (exception?.laterRuns ?? []) }
+    var runs: [ContentPiece] { exception.map { [firstRun] + $0.laterRuns } ?? [firstRun] }
 
     /// Of all runs, in bytes of wire form.
     var contentCount: UInt64 { (exception?.laterRuns ?? []).reduce(UInt64(firstRun.count)) { $0 + UInt64($1.count) } }
@@ -246,8 +246,8 @@ struct Message: ~Copyable, Sendable {
     var nextDue: Instant? {
         if let removal { return removal.at }
         var earliest: Instant?
-        for recipient in recipients {
-            if case .waiting(let due) = recipient.state, earliest.map({ due < $0 }) ?? true { earliest = due }
+        for index in recipients.indices {
+            if case .waiting(let due) = recipients.state(index), earliest.map({ due < $0 }) ?? true { earliest = due }
         }
         return earliest
     }

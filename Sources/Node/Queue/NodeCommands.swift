@@ -141,10 +141,9 @@ extension Node {
             // It stays pending until the outcome is written: the header may have to be read first, and no try may begin.
             queue[key].pendingCommand = pending
             let reason = command.reason.isEmpty ? "Returned by the postmaster" : command.reason
-            finish(
-                Settlement(
-                    message: key, job: nil, verdicts: left.map { (UInt32($0), .givenUp(reason)) }, asker: asker),
-                now, &effects)
+            var settlement = Settlement(
+                message: key, job: nil, verdicts: left.map { (UInt32($0), .givenUp(reason)) }, asker: asker)
+            finish(&settlement, now, &effects)
         case .retry, .release, .restore: break
         }
     }

@@ -54,11 +54,7 @@ extension Node {
         if queue[key].isScheduled, isHeldBack(key, now) { return queue.schedule(key) }
         decideWhatIsOpen(key, now, &effects)
         applyRules(to: key, now, &effects)
-        var due: [Int] = []
-        for position in queue[key].recipients.indices {
-            guard case .waiting(let at) = queue[key].recipients[position].state, at <= now.instant else { continue }
-            due.append(position)
-        }
+        var due = queue[key].recipients.due(at: now.instant)
         if router.hasWindows, !isAsked { waitForOpening(&due, of: key, now) }
         // It may have been looked at before its time.
         if !due.isEmpty { queue[key].awaited = 0 }
@@ -83,6 +79,16 @@ extension Node {
         of recipients: [Int], _ key: MessageKey, releasedBy: DestinationKey? = nil, _ now: Now,
         _ effects: inout [NodeEffect]
     ) {
+        // As nearly every message has.
+        if recipients.count == 1 {
+            let only = recipients[0]
+            let isRetry = releasedBy != nil || queue[key].isBacklog || queue[key].recipients[only].tries > 0
+            let way = wayOfTry(only, key, releasedBy, now)
+            let job = claimJob(
+                way, only == 0 ? [0] : [UInt32(only)], key, isRetry: isRetry, isCounted: releasedBy != nil, now.wall,
+                now)
+            return place(job, now, &effects)
+        }
         for job in claimJobs(of: recipients, key, releasedBy: releasedBy, begun: now.wall, now) {
             if queue.jobs.contains(job) { place(job, now, &effects) }
         }
@@ -93,13 +99,6 @@ extension Node {
         of recipients: [Int], _ key: MessageKey, releasedBy: DestinationKey? = nil, begun: WallTime, _ now: Now
     ) -> [JobKey] {
         var isRetry = releasedBy != nil || queue[key].isBacklog
-        // As nearly every message has.
-        if recipients.count == 1 {
-            if queue[key].recipients[recipients[0]].tries > 0 { isRetry = true }
-            let way = wayOfTry(recipients[0], key, releasedBy, now)
-            let isCounted = releasedBy != nil
-            return [claimJob(way, [UInt32(recipients[0])], key, isRetry: isRetry, isCounted: isCounted, begun, now)]
-        }
         var groups: [(way: WayOfTry, recipients: [UInt32])] = []
         for position in recipients {
             if queue[key].recipients[position].tries > 0 { isRetry = true }
@@ -147,15 +146,14 @@ extension Node {
     ) -> JobKey {
         let first = Int(recipients[0])
         let destination = queue[key].recipients[first].address.destinationKey
-        var job = Job(
-            message: key, recipients: recipients, route: way.route, provider: way.provider, isRetry: isRetry,
-            begun: begun, queued: now.instant, fairKey: FairKey(user: queue[key].user, destination: destination))
-        job.ways = ways
-        job.priority = queue[key].options.priority ?? 0
-        job.countedBy = way.counted
+        let job = Job(
+            message: key, recipients: recipients, route: way.route, ways: ways, provider: way.provider,
+            isRetry: isRetry,
+            begun: begun, queued: now.instant, fairKey: FairKey(user: queue[key].user, destination: destination),
+            priority: queue[key].options.priority ?? 0, countedBy: way.counted,
+            preferred: queue[key].recipients[first].returnsTo)
         if let counted = way.counted, !isCounted { destinations.began(counted) }
         queue[key].jobs += 1
-        job.preferred = queue[key].recipients[first].returnsTo
         for recipient in recipients { queue[key].recipients[Int(recipient)].returnsTo = -1 }
         let jobKey = queue.jobs.insert(job)
         queue.claim(jobKey)

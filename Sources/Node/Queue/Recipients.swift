@@ -5,20 +5,39 @@ internal import SMTP
 struct Recipients: MutableCollection, RandomAccessCollection, Sendable {
     /// Nobody's where there is none.
     private var first: Recipient
-    private var others: [Recipient] = []
+    private var others: [Recipient]
     private let isEmptyEnvelope: Bool
 
     init(_ addresses: [[UInt8]], until due: Instant) {
         isEmptyEnvelope = addresses.isEmpty
         first = Recipient(Address(parsed: addresses.first ?? []), until: due)
-        if addresses.count > 1 { others = addresses[1...].map { Recipient(Address(parsed: $0), until: due) } }
+        others = addresses.count > 1 ? addresses[1...].map { Recipient(Address(parsed: $0), until: due) } : []
     }
 
     var startIndex: Int { 0 }
     var endIndex: Int { isEmptyEnvelope ? 0 : 1 + others.count }
 
     subscript(index: Int) -> Recipient {
-        _read { if index == 0 { yield first } else { yield others[index - 1] } }
-        _modify { if index == 0 { yield &first } else { yield &others[index - 1] } }
+        @inline(__always) get { index == 0 ? first : others[index - 1] }
+        // One `yield`: an accessor with two is never inlined, and allocates its frame for each call.
+        @inline(__always) _modify {
+            if index != 0 { swapFirst(with: index) }
+            defer { if index != 0 { swapFirst(with: index) } }
+            yield &first
+        }
     }
+
+    @inline(never)
+    private mutating func swapFirst(with index: Int) { swap(&first, &others[index - 1]) }
+
+    /// Those whose next try may begin.
+    func due(at now: Instant) -> [Int] {
+        func isDue(_ index: Int) -> Bool { if case .waiting(let due) = state(index) { due <= now } else { false } }
+        // A literal is not allocated.
+        return count == 1 && isDue(0) ? [0] : indices.filter(isDue)
+    }
+
+    /// Without copying the recipient.
+    @inline(__always)
+    func state(_ index: Int) -> Recipient.State { index == 0 ? first.state : others[index - 1].state }
 }

@@ -101,6 +101,9 @@ struct ResultKind: Hashable, Sendable {
     var status: Note.Result.Status
     /// Of a refusal.
     var replyClass: ReplyClass?
+
+    /// The rest would be hashed as text, and has few values.
+    func hash(into hasher: inout Hasher) { hasher.combine(lane << 16 | Int(provider.number)) }
 }
 
 /// How many results of each kind an upstream ever had.

@@ -1,6 +1,6 @@
 internal import Primitives
 
-/// Writes text behind an array's bytes, into room that was made for all of it. An array's own `append` looks each time whether
+/// Writes text into room that was made for all of it. An array's own `append` looks each time whether
 /// there is room and whether it is shared, which costs several times what a short piece does.
 struct TextSink: ~Copyable {
     private let start: UnsafeMutablePointer<UInt8>

@@ -183,18 +183,13 @@ struct Lane: Sendable {
     mutating func pace(
         _ job: JobKey, of provider: ProviderID, for key: FairKey, priority: Int8, until: Instant
     ) -> Standing {
-        var line = paced[provider] ?? Paced(until: until)
-        let handle = line.queue.append(job, for: key, priority: priority)
-        paced[provider] = line
-        return .paced(provider, handle)
+        .paced(provider, paced[provider, default: Paced(until: until)].queue.append(job, for: key, priority: priority))
     }
 
     /// The limit is not free yet after all: it goes on to be the next one.
     mutating func paceFirst(_ job: JobKey, of provider: ProviderID, priority: Int8, until: Instant) -> Standing {
-        var line = paced[provider] ?? Paced(until: until)
-        let handle = line.queue.prepend(job, priority: priority)
-        line.until = until
-        paced[provider] = line
+        let handle = paced[provider, default: Paced(until: until)].queue.prepend(job, priority: priority)
+        paced[provider]?.until = until
         return .paced(provider, handle)
     }
 

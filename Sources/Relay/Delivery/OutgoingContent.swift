@@ -2,7 +2,7 @@ internal import EventLoop
 internal import SMTP
 
 /// Content on its way to an upstream, in the form that this one takes: most often that which it has already.
-struct OutgoingContent {
+final class OutgoingContent {
     private var sevenBit: SevenBitContent?
     private var chunks: ChunkWriter?
 
@@ -10,15 +10,15 @@ struct OutgoingContent {
     private var head: [UInt8]
 
     init(isSevenBit: Bool, isChunked: Bool, under head: [UInt8]) {
+        self.head = head
         if isSevenBit { sevenBit = SevenBitContent() }
         if isChunked { chunks = ChunkWriter() }
-        self.head = head
     }
 
     /// So many chunks were written.
     var chunkCount: Int { chunks?.count ?? 0 }
 
-    mutating func write(_ piece: ArraySlice<UInt8>, to connection: Connection) {
+    func write(_ piece: ArraySlice<UInt8>, to connection: Connection) {
         if !head.isEmpty {
             let first = head[...]
             head = []
@@ -28,11 +28,11 @@ struct OutgoingContent {
     }
 
     /// All of it was written, but for what waited for more.
-    mutating func finish(on connection: Connection) {
+    func finish(on connection: Connection) {
         if let rest = sevenBit?.finish() { send(rest[...], to: connection) }
     }
 
-    private mutating func send(_ piece: ArraySlice<UInt8>, to connection: Connection) {
+    private func send(_ piece: ArraySlice<UInt8>, to connection: Connection) {
         if let chunk = chunks?.chunk(piece) { connection.write(chunk) } else { connection.write(piece) }
     }
 }

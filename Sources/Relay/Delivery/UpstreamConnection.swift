@@ -357,8 +357,7 @@ final class UpstreamConnection {
         case .wait(let kind):
             deadline = route.upstream.timeouts.limit(kind).map { Clock.instant() + $0 } ?? .distantFuture
         case .finished(let result):
-            keepDialogue(result)
-            handed.removeAll { $0.transaction.request.id == result.id }
+            if let index = index(result.id) { keepDialogue(of: handed.remove(at: index).transaction, result) }
             if !result.connectionUsable { nodeKnows = true }
             deliveries.host.feed(.transactionEnded(id, result))
         case .failed(let failure): self.failure = failure
@@ -369,9 +368,8 @@ final class UpstreamConnection {
         }
     }
 
-    private func keepDialogue(_ result: TransactionResult) {
-        guard let words = dialogue.end(result.id), let index = index(result.id) else { return }
-        let transaction = handed[index].transaction
+    private func keepDialogue(of transaction: Transaction, _ result: TransactionResult) {
+        guard let words = dialogue.end(result.id) else { return }
         deliveries.dialogues.keep(
             words, of: transaction.message, attempt: transaction.attempt, at: upstream, opened?.remote ?? "",
             isSmooth: result.recipients.allSatisfy { if case .delivered = $0.outcome { true } else { false } })

@@ -17,7 +17,8 @@ extension UpstreamConnection {
 
     /// By which the upstream's events name the message.
     func head(of transaction: Transaction) -> [UInt8] {
-        Array((route.upstream.feedback?.form.field(naming: transaction.message) ?? "").utf8)
+        guard let feedback = route.upstream.feedback else { return [] }
+        return Array((feedback.form.field(naming: transaction.message) ?? "").utf8)
     }
 
     func sendContent(_ transaction: UInt64, waitsForDisk: Bool = true) {
@@ -28,23 +29,22 @@ extension UpstreamConnection {
             waitsForDisk && !handed[index].isCommitted && content.count <= UpstreamConnection.shortContent
             && content.isInMemory
         if handed[index].isContentDue { return }
-        var outgoing = OutgoingContent(
+        let outgoing = OutgoingContent(
             isSevenBit: becomesSevenBit(handed[index].transaction), isChunked: session.sendsChunks,
             under: head(of: handed[index].transaction))
         guard content.isInMemory else {
-            let begun = outgoing
             deliveries.host.loop.spawnLocal {
-                await self.streamContent(transaction, content, begun, connection)
+                await self.streamContent(transaction, content, outgoing, connection)
             }
             return
         }
         for run in content.runs {
             if let slice = content.inMemory(run) { outgoing.write(slice, to: connection) }
         }
-        contentSent(transaction, &outgoing, connection)
+        contentSent(transaction, outgoing, connection)
     }
 
-    private func contentSent(_ transaction: UInt64, _ outgoing: inout OutgoingContent, _ connection: Connection) {
+    private func contentSent(_ transaction: UInt64, _ outgoing: OutgoingContent, _ connection: Connection) {
         guard let index = index(transaction) else { return }
         outgoing.finish(on: connection)
         handed[index].isContentSent = true
@@ -66,7 +66,6 @@ extension UpstreamConnection {
     ) async {
         await deliveries.host.written(content)
         guard index(transaction) != nil else { return }
-        var outgoing = outgoing
         for run in content.runs {
             if let slice = content.inMemory(run) {
                 outgoing.write(slice, to: connection)
@@ -92,7 +91,7 @@ extension UpstreamConnection {
                 guard await flushed(connection) else { return }
             }
         }
-        contentSent(transaction, &outgoing, connection)
+        contentSent(transaction, outgoing, connection)
     }
 
     /// False when the upstream takes no more; whoever reads then learns of it too, or is told here.

@@ -35,7 +35,7 @@ struct DialogueRecorder {
     mutating func add(_ speaker: Dialogue.Speaker, _ bytes: UnsafeRawBufferPointer) {
         let room = DialogueRecorder.limit - (hasBegun ? words.count : opening.count)
         guard bytes.count > 0, room > 0 else { return }
-        let kept = UnsafeRawBufferPointer(rebasing: bytes.prefix(room))
+        let kept = UnsafeRawBufferPointer(rebasing: bytes[..<min(room, bytes.count)])
         if hasBegun {
             DialogueRecorder.write(speaker, kept, to: &words)
         } else {
@@ -67,10 +67,10 @@ struct DialogueRecorder {
     mutating func end(_ transaction: UInt64) -> Dialogues.Words? {
         guard let index = begun.firstIndex(where: { $0.transaction == transaction }) else { return nil }
         let place = begun.remove(at: index).place
-        let ended = place == 0 ? words : Array(words[place...])
+        let ended = words.withUnsafeBytes { Array(copying: $0[place...]) }
         // The next one's commands may have been sent already.
         let next = begun.first?.place ?? words.count
-        if next == words.count { words = [] } else { words.removeFirst(next) }
+        words.removeFirst(next)
         for index in begun.indices { begun[index].place -= next }
         return Dialogues.Words(opening: opening, transaction: ended)
     }

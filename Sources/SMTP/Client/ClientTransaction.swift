@@ -42,15 +42,12 @@ struct ClientTransaction: Sendable {
     private var offers = Capabilities()
     private var pipelined = false
     private var isChunked = false
-    private var results: [RecipientResult]
+    /// Empty while nothing is decided.
+    private var results: [RecipientResult] = []
     private var accepted = 0
     private var mailRefused = false
 
-    init(_ request: TransactionRequest) {
-        self.request = request
-        results = Array(
-            repeating: RecipientResult(.notSent(.undecided, nil), at: .mail), count: request.recipients.count)
-    }
+    init(_ request: TransactionRequest) { self.request = request }
 
     var stage: Stage {
         switch step {
@@ -70,7 +67,9 @@ struct ClientTransaction: Sendable {
     }
 
     /// The recipients that the upstream has taken, by their index in the request.
-    var acceptedRecipients: [Int] { results.indices.filter { results[$0].outcome == .notSent(.undecided, nil) } }
+    var acceptedRecipients: [Int] {
+        request.recipients.indices.filter { results.isEmpty || results[$0].outcome == .notSent(.undecided, nil) }
+    }
 
     /// Writes the first commands.
     mutating func open(
@@ -151,6 +150,7 @@ struct ClientTransaction: Sendable {
             guard !mailRefused else { return .ended(usable: false) }
             accepted += 1
         } else if !mailRefused {
+            if results.isEmpty { settle(RecipientResult(.notSent(.undecided, nil), at: .mail)) }
             results[index] = judge(recipient: reply)
         }
         if index + 1 < request.recipients.count {
@@ -232,6 +232,10 @@ struct ClientTransaction: Sendable {
     }
 
     private mutating func settle(_ result: RecipientResult) {
+        if results.isEmpty {
+            results = request.recipients.map { _ in result }
+            return
+        }
         for index in results.indices {
             if case .notSent(.undecided, _) = results[index].outcome { results[index] = result }
         }

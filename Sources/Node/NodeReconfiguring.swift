@@ -74,6 +74,7 @@ extension Node {
             }
         }
         lanes[lane].pipelinable = []
+        takeBackAhead(lane, &effects)
     }
 
     /// What waits in a lane may have another way now.

@@ -12,9 +12,17 @@ struct LaneConnection: Sendable {
         let recipients: [UInt32]
         let provider: ProviderID
         let isRetry: Bool
-        let began: Instant
+        var began: Instant
         let queued: Instant
         var isDotSent = false
+        /// It waits behind a transaction whose dot is not out yet: the upstream has seen nothing of it.
+        var isAhead = false
+
+        /// Its commands go out now, if they had to wait.
+        mutating func begin(at now: Instant) {
+            if isAhead { began = now }
+            isAhead = false
+        }
     }
 
     /// What the results of its transactions need of it, also once it has ended.
@@ -55,7 +63,7 @@ struct LaneConnection: Sendable {
 
 extension LaneConnection {
     /// Whether another transaction may travel behind the present one's dot.
-    var mayPipeline: Bool { next == nil && capabilities.pipelining }
+    var mayPipeline: Bool { next == nil && capabilities.pipelining && used < messageLimit }
 
     /// What this upstream lacks for this message to these recipients, as the reply that the sender would get; nil: nothing.
     @inline(__always)

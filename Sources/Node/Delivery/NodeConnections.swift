@@ -168,14 +168,21 @@ extension Node {
         guard connections.contains(id.key), connections[id.key].present?.isDotSent == false else { return }
         let lane = connections[id.key].lane
         connections[id.key].present?.isDotSent = true
-        guard connections[id.key].mayPipeline, lanes[lane].upstream.pipelining,
-            connections[id.key].used < connections[id.key].messageLimit
-        else { return }
+        connections[id.key].next?.begin(at: now.instant)
+        guard connections[id.key].mayPipeline, lanes[lane].upstream.pipelining else { return }
         if lanes[lane].domains == nil {
             lanes[lane].pipelinable.append(id)
             pump(lane, now, &effects)
         } else if lanes[lane].hasJobs(for: connections[id.key].domain) {
             hand(to: id, now, &effects)
+        }
+    }
+
+    /// No transaction is to begin at this upstream any more, not even one that its connection has already.
+    func takeBackAhead(_ lane: Int, _ effects: inout [NodeEffect]) {
+        connections.forEach { key, connection in
+            guard connection.lane == lane, let next = connection.next, next.isAhead else { return }
+            effects.append(.interrupt(ConnectionID(key), transaction: next.id))
         }
     }
 

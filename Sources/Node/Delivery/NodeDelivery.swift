@@ -69,7 +69,7 @@ extension Node {
         effects.append(.connect(ConnectionID(key), upstream: lanes[lane].upstream.name, domain: domain))
     }
 
-    /// Hands the next ready job to a connection that is idle or has sent its dot; gives the connection back if there is none.
+    /// Hands the next ready job to a connection that has room for it; gives the connection back if there is none.
     mutating func hand(to id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]) {
         guard connections.contains(id.key) else { return }
         let lane = connections[id.key].lane
@@ -103,7 +103,7 @@ extension Node {
         }
         if connections[id.key].present == nil {
             lanes[lane].idle.append(id)
-        } else {
+        } else if connections[id.key].present?.isDotSent == true {
             lanes[lane].pipelinable.append(id)
         }
     }
@@ -139,7 +139,8 @@ extension Node {
         if queue.jobs[key].isRetry { lanes[lane].busyRetries += 1 }
         let handed = LaneConnection.Handed(
             id: transaction, job: key, attempt: attempt, recipients: recipients, provider: queue.jobs[key].provider,
-            isRetry: queue.jobs[key].isRetry, began: now.instant, queued: queue.jobs[key].queued)
+            isRetry: queue.jobs[key].isRetry, began: now.instant, queued: queue.jobs[key].queued,
+            isAhead: connections[id.key].present?.isDotSent == false)
         if connections[id.key].present == nil {
             connections[id.key].present = handed
         } else {
@@ -242,7 +243,9 @@ extension Node {
             return
         }
         var next = connections[id.key].next.take()
+        let wasPipelined = next?.isAhead == false
         if result.connectionUsable {
+            next?.begin(at: now.instant)
             connections[id.key].present = next.take()
             connections[id.key].idleSince = now.instant
             lanes[lane].pipelinable.removeAll { $0 == id }
@@ -265,6 +268,22 @@ extension Node {
             endStale(next, source, "the connection ended before its turn", now, &effects)
         }
         pump(lane, now, &effects)
+        if wasPipelined, mayHandAhead(to: id, now) { hand(to: id, now, &effects) }
+    }
+
+    /// Whether a connection gets its next message as its present transaction begins, and not at the final dot: where the upstream is
+    /// faster than a commit, two attempts are then under way to the disks (`queue.md`, 'Uncertain').
+    private mutating func mayHandAhead(to id: ConnectionID, _ now: Now) -> Bool {
+        guard state == .serving, connections.contains(id.key), connections[id.key].mayPipeline,
+            connections[id.key].domain == nil, let present = connections[id.key].present,
+            !transactions[SlabKey(number: present.id)].isAttemptCommitted, queue.jobs.contains(present.job)
+        else { return false }
+        let lane = connections[id.key].lane
+        // No other connection would take it sooner, and it waits behind no long message.
+        return lanes[lane].reusableCount > lanes[lane].open && lanes[lane].upstream.pipelining
+            && queue[queue.jobs[present.job].message].contentCount <= Node.inlineLimit
+            && router.health[lane].isUsable && !router.health[lane].isRefusing
+            && lanes[lane].open <= router.limits.connections(upstream: lane, at: now.instant)
     }
 
     package mutating func permitsFinalDot(transaction: UInt64, at now: Now) -> Bool {

@@ -54,9 +54,9 @@ extension Node {
         guard queue.jobs.contains(handed.job) else { return }
         let key = queue.jobs[handed.job].message
         let isStopping = queue[key].pendingCommand != nil
-        // Once: a second dead connection is as good as a refusal.
-        let isStale = isStale && !queue.jobs[handed.job].hadStaleConnection
-        if isStale {
+        // Once: a second dead connection is as good as a refusal. One that only waited behind another has tried none.
+        let isStale = isStale && (handed.isAhead || !queue.jobs[handed.job].hadStaleConnection)
+        if isStale, !handed.isAhead {
             queue.jobs[handed.job].hadStaleConnection = true
             queue.jobs[handed.job].needsFreshConnection = true
         }

@@ -18,6 +18,7 @@ extension Node {
         describeSelf()
         run(.mayClaim(false), now, &effects)
         for key in lanes.indices.flatMap({ lanes[$0].idle }) { close(key, now, &effects) }
+        for lane in lanes.indices { takeBackAhead(lane, &effects) }
         effects.append(.drainSessions)
         handOver(now, &effects)
     }

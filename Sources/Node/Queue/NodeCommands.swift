@@ -253,6 +253,7 @@ extension Node {
     }
 
     mutating func enableUpstream(_ lane: Int, _ isEnabled: Bool, _ now: Now, _ effects: inout [NodeEffect]) {
+        if !isEnabled { takeBackAhead(lane, &effects) }
         router.health[lane].isDisabled = !isEnabled
         if isEnabled {
             router.health[lane].probeNow(at: now.instant)

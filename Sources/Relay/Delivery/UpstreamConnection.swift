@@ -349,6 +349,7 @@ final class UpstreamConnection {
         case .sendContent(let transaction): sendContent(transaction)
         case .writeDot:
             dialogue.add(session.endOfContent, isLogin: false)
+            dialogue.dotWritten()
             connection?.write(session.endOfContent)
             deliveries.host.feed(.dotSent(id))
         case .startTLS: wantsTLS = true

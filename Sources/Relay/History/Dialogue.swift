@@ -28,6 +28,8 @@ struct DialogueRecorder {
     /// Where the transactions begin in `words` that are not over, the oldest first.
     private var begun: [(transaction: UInt64, place: Int)] = []
     private var hasBegun = false
+    /// Of the oldest. Until then nothing that is said belongs to the next one.
+    private var isDotWritten = false
 
     /// A server that talks without end is not written down for ever.
     private static let limit = 32 << 10
@@ -63,9 +65,19 @@ struct DialogueRecorder {
         begun.append((transaction, words.count))
     }
 
+    /// A transaction that waited behind this dot begins here.
+    mutating func dotWritten() {
+        skipOldest()
+        isDotWritten = true
+    }
+
+    private mutating func skipOldest() { if !isDotWritten, begun.count > 1 { begun[1].place = words.count } }
+
     /// What was said since the transaction began; nil for one that did not.
     mutating func end(_ transaction: UInt64) -> Dialogues.Words? {
         guard let index = begun.firstIndex(where: { $0.transaction == transaction }) else { return nil }
+        skipOldest()
+        if index == 0 { isDotWritten = false }
         let place = begun.remove(at: index).place
         let ended = words.withUnsafeBytes { Array(copying: $0[place...]) }
         // The next one's commands may have been sent already.

@@ -95,6 +95,79 @@ struct DeliveryTests {
         #expect(probe.transactions.map(\.transaction.message) == ids)
     }
 
+    /// One connection has delivered the first of so many messages, and the attempt of the second is not committed yet.
+    private func waitingForDisk(messages: Int) throws -> (NodeProbe, [MessageID]) {
+        let probe = NodeProbe("up") { $0.upstreams[0].maximumConnections = 1 }.started()
+        let ids = (0..<messages).map { _ in probe.submit().id }
+        try probe.connect("up")
+        probe.diskAnswers = .onDemand
+        let first = try probe.transaction()
+        probe.dotSent(first)
+        probe.end(first, .delivered)
+        return (probe, ids)
+    }
+
+    @Test("an upstream that is faster than the disk gets two attempts committed at once, and never a third")
+    func handedAhead() throws {
+        let (probe, ids) = try waitingForDisk(messages: 8)
+        #expect(probe.runningTransactions.map(\.message) == [ids[1], ids[2]])
+        #expect(!probe.runningTransactions.contains { probe.permitsFinalDot($0) })
+        probe.answerDisk()
+        #expect(probe.runningTransactions.allSatisfy { probe.permitsFinalDot($0) })
+        let second = try probe.transaction()
+        probe.dotSent(second)
+        #expect(probe.runningCount == 2)
+        probe.end(second, .delivered)
+        #expect(probe.runningTransactions.map(\.message) == [ids[2]], "this one does not wait for the disk")
+    }
+
+    @Test("the last messages in line are left to whichever connection is free first")
+    func notHandedAhead() throws {
+        let (probe, ids) = try waitingForDisk(messages: 3)
+        #expect(probe.runningTransactions.map(\.message) == [ids[1]])
+    }
+
+    @Test("a message that was handed ahead to a connection that breaks takes the next one, and is not uncertain")
+    func brokenAhead() throws {
+        let (probe, ids) = try waitingForDisk(messages: 8)
+        probe.diskAnswers = .atOnce
+        let ahead = try probe.transaction(of: ids[2])
+        probe.end(try probe.transaction(), .notSent(.timedOut), usable: false)
+        probe.end(ahead, .notSent(.connectionLost("it ended")), usable: false, stale: true)
+        try probe.connect("up")
+        #expect(try probe.transaction(of: ids[2]).attempt == 2)
+        #expect(probe.message(ids[2])?.isUncertain == false)
+    }
+
+    @Test("an upstream that closes after some messages leaves none waiting for a connection of its own")
+    func closedAhead() throws {
+        let (probe, ids) = try waitingForDisk(messages: 8)
+        probe.diskAnswers = .atOnce
+        for transaction in probe.runningTransactions {
+            probe.end(transaction, .notSent(.closing), usable: false, stale: true)
+        }
+        try probe.connect("up")
+        probe.dotSent(try probe.transaction())
+        #expect(probe.runningTransactions.map(\.message) == [ids[1], ids[2]])
+    }
+
+    @Test("nothing is handed ahead behind a transaction that has not waited for the disk")
+    func slowUpstream() throws {
+        let probe = NodeProbe("up") { $0.upstreams[0].maximumConnections = 1 }.started()
+        for _ in 0..<8 { probe.submit() }
+        try probe.connect("up")
+        probe.end(try probe.transaction(), .delivered)
+        #expect(probe.runningCount == 1)
+    }
+
+    @Test("a drain, or switching its upstream off, takes back what was handed ahead", arguments: [false, true])
+    func takenBack(drains: Bool) throws {
+        let (probe, ids) = try waitingForDisk(messages: 8)
+        probe.diskAnswers = .atOnce
+        if drains { probe.feed(.drain) } else { probe.enable("up", false) }
+        #expect(probe.interrupted == [try probe.transaction(of: ids[2]).request.id])
+    }
+
     @Test("without PIPELINING the next transaction waits for the reply")
     func notPipelined() throws {
         let probe = NodeProbe("up") { $0.upstreams[0].maximumConnections = 1 }.started()

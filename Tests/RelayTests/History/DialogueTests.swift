@@ -27,6 +27,7 @@ struct DialogueTests {
         let (first, second) = (MessageID(ULID(high: 1, low: 1)), MessageID(ULID(high: 1, low: 2)))
         recorder.begin(1)
         say("MAIL FROM:<1>\r\nDATA", &recorder)
+        recorder.dotWritten()
         recorder.begin(2)
         say("MAIL FROM:<2>", &recorder)
         hear("250 one", &recorder)
@@ -45,6 +46,20 @@ struct DialogueTests {
             lines(dialogues.of(second)) == [
                 opening + ["baton: MAIL FROM:<2>", "upstream: 250 one", "upstream: 550 two"]
             ])
+    }
+
+    @Test("a message that waited behind a refused one has nothing of that one's dialogue")
+    func handedAhead() throws {
+        var recorder = DialogueRecorder()
+        var dialogues = Dialogues()
+        recorder.begin(1)
+        recorder.begin(2)
+        hear("550 <bob@example.net> unknown", &recorder)
+        _ = recorder.end(1)
+        say("RSET", &recorder)
+        let (id, words) = (MessageID(ULID(high: 1, low: 2)), recorder.end(2))
+        dialogues.keep(try #require(words), of: id, attempt: 1, at: "ses", "mx:25", isSmooth: true)
+        #expect(lines(dialogues.of(id)) == [["baton: RSET"]])
     }
 
     @Test("the oldest are forgotten first, and refusals stay while others pass")

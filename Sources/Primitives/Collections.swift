@@ -107,6 +107,8 @@ public struct MinimumHeap<Element: Comparable> {
     @inlinable public mutating func popFirst() -> Element? {
         guard let least = items.first else { return nil }
         let moved = items.removeLast()
+        // A backlog that is gone leaves no memory behind.
+        if items.capacity > 4096, items.count < items.capacity / 16 { items = items.map { $0 } }
         guard !items.isEmpty else { return least }
         items[0] = moved
         var parent = 0

@@ -21,8 +21,8 @@ struct MessageQueue: ~Copyable, Sendable {
 
     /// A message, in place. Its key must be valid.
     subscript(key: MessageKey) -> Message {
-        unsafeAddress { UnsafePointer(messages.address(key)) }
-        unsafeMutableAddress { messages.address(key) }
+        @inline(__always) unsafeAddress { UnsafePointer(messages.address(key)) }
+        @inline(__always) unsafeMutableAddress { messages.address(key) }
     }
 
     func forEach(_ body: (MessageKey, borrowing Message) -> Void) { messages.forEach(body) }

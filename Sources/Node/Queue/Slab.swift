@@ -13,17 +13,18 @@ extension SlabKey {
     }
 }
 
-/// Elements in reused slots of one block of memory; each is read and changed in place.
+/// Elements in reused slots; each is read and changed in place.
 ///
 /// An array's subscript copies what it reads, some twenty references of a message for one of its fields. So the elements lie
 /// in memory of our own, which addressors give access to. A slab of what can be copied is a value all the same: a change of one
 /// whose memory has another owner copies it first.
 struct Slab<Element: ~Copyable>: ~Copyable {
-    private var memory = SlabMemory<Element>(capacity: 16)
+    private var memory = SlabMemory<Element>()
     private var free: [UInt32] = []
 
     var count: Int { memory.used - free.count }
 
+    @inline(__always)
     func contains(_ key: SlabKey) -> Bool {
         // Live slots have odd generations, and so have keys.
         Int(key.slot) < memory.used && memory.generations[Int(key.slot)] == key.generation && key.generation & 1 == 1
@@ -31,6 +32,9 @@ struct Slab<Element: ~Copyable>: ~Copyable {
 
     /// How many places there are, empty ones too.
     var places: Int { memory.used }
+
+    /// Slots that take memory.
+    var allocatedPlaces: Int { memory.allocated }
 
     /// Of the present tenant of a slot that has one.
     func key(at slot: UInt32) -> SlabKey { SlabKey(slot: slot, generation: memory.generations[Int(slot)]) }
@@ -40,42 +44,34 @@ struct Slab<Element: ~Copyable>: ~Copyable {
 
     func forEach(in places: Range<Int>, _ body: (SlabKey, borrowing Element) -> Void) {
         for slot in places where memory.generations[slot] & 1 == 1 {
-            body(SlabKey(slot: UInt32(slot), generation: memory.generations[slot]), memory.elements[slot])
+            body(SlabKey(slot: UInt32(slot), generation: memory.generations[slot]), memory.address(slot).pointee)
         }
     }
 
+    @inline(__always)
     func address(_ key: SlabKey) -> UnsafeMutablePointer<Element> {
         precondition(contains(key), "a key outlived its element")
-        return memory.elements + Int(key.slot)
+        return memory.address(Int(key.slot))
     }
 
     private mutating func put(_ element: consuming Element) -> SlabKey {
-        let slot: Int
-        if let reused = free.popLast() {
-            slot = Int(reused)
-        } else {
-            if memory.used == memory.capacity { memory = SlabMemory(moving: memory, capacity: memory.capacity * 2) }
-            slot = memory.used
-            memory.used += 1
-        }
-        (memory.elements + slot).initialize(to: element)
-        memory.generations[slot] &+= 1
+        let slot = free.popLast().map(Int.init) ?? memory.addSlot()
+        memory.occupy(slot).initialize(to: element)
         return SlabKey(slot: UInt32(slot), generation: memory.generations[slot])
     }
 
     private mutating func extract(_ key: SlabKey) -> Element? {
         guard contains(key) else { return nil }
-        memory.generations[Int(key.slot)] &+= 1
         free.append(key.slot)
-        return (memory.elements + Int(key.slot)).move()
+        return memory.vacate(Int(key.slot)).move()
     }
 }
 
 extension Slab where Element: ~Copyable {
     /// The element, in place. Its key must be valid.
     subscript(key: SlabKey) -> Element {
-        unsafeAddress { UnsafePointer(address(key)) }
-        unsafeMutableAddress { address(key) }
+        @inline(__always) unsafeAddress { UnsafePointer(address(key)) }
+        @inline(__always) unsafeMutableAddress { address(key) }
     }
 
     mutating func insert(_ element: consuming Element) -> SlabKey { put(element) }
@@ -89,8 +85,8 @@ extension Slab: Copyable where Element: Copyable {}
 
 extension Slab where Element: Copyable {
     subscript(key: SlabKey) -> Element {
-        unsafeAddress { UnsafePointer(address(key)) }
-        unsafeMutableAddress { mutableAddress(key) }
+        @inline(__always) unsafeAddress { UnsafePointer(address(key)) }
+        @inline(__always) unsafeMutableAddress { mutableAddress(key) }
     }
 
     fileprivate mutating func mutableAddress(_ key: SlabKey) -> UnsafeMutablePointer<Element> {
@@ -138,47 +134,3 @@ struct PlacedArray<Element: Sendable>: MutableCollection, RandomAccessCollection
 
 // Sendable: the memory is reached through its slab alone, and a slab that shares it with another copies it before a change.
 extension Slab: @unchecked Sendable where Element: Sendable, Element: ~Copyable {}
-
-/// The block of memory of a slab. A slot whose generation is odd holds an element.
-private final class SlabMemory<Element: ~Copyable> {
-    let capacity: Int
-    let elements: UnsafeMutablePointer<Element>
-    let generations: UnsafeMutablePointer<UInt32>
-    /// Slots that were ever used, from the beginning.
-    var used = 0
-
-    init(capacity: Int) {
-        self.capacity = capacity
-        elements = .allocate(capacity: capacity)
-        generations = .allocate(capacity: capacity)
-        generations.initialize(repeating: 0, count: capacity)
-    }
-
-    /// The other has no element any more.
-    convenience init(moving other: SlabMemory, capacity: Int) {
-        self.init(capacity: capacity)
-        used = other.used
-        for slot in 0..<used {
-            generations[slot] = other.generations[slot]
-            if generations[slot] & 1 == 1 { (elements + slot).moveInitialize(from: other.elements + slot, count: 1) }
-        }
-        other.used = 0
-    }
-
-    deinit {
-        for slot in 0..<used where generations[slot] & 1 == 1 { (elements + slot).deinitialize(count: 1) }
-        elements.deallocate()
-        generations.deallocate()
-    }
-}
-
-extension SlabMemory where Element: Copyable {
-    convenience init(copying other: SlabMemory) {
-        self.init(capacity: other.capacity)
-        used = other.used
-        for slot in 0..<used {
-            generations[slot] = other.generations[slot]
-            if generations[slot] & 1 == 1 { (elements + slot).initialize(to: other.elements[slot]) }
-        }
-    }
-}

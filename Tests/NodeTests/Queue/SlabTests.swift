@@ -37,4 +37,17 @@ struct SlabTests {
         }
         #expect(seen == present.count)
     }
+
+    @Test("memory is freed while some elements stay, and old keys name nothing when it is used again")
+    func pages() {
+        var slab = Slab<[Int]>()
+        let keys = (0..<10_000).map { slab.insert([$0]) }
+        for key in keys where key != keys[5000] { slab.remove(key) }
+        #expect(slab.allocatedPlaces <= 512)
+        let copy = slab
+        let later = (0..<10_000).map { slab.insert([-$0]) }
+        #expect(keys.filter { slab.contains($0) } == [keys[5000]])
+        #expect(later.enumerated().allSatisfy { slab[$1] == [-$0] })
+        #expect(slab[keys[5000]] == [5000] && copy[keys[5000]] == [5000] && copy.count == 1)
+    }
 }

@@ -52,6 +52,7 @@ let package = Package(
         .systemLibrary(name: "CUnbound", providers: [.apt(["libunbound-dev"])]),
         .systemLibrary(name: "CSQLite", pkgConfig: "sqlite3", providers: [.apt(["libsqlite3-dev"])]),
         .systemLibrary(name: "CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
+        .systemLibrary(name: "CJemalloc", providers: [.apt(["libjemalloc-dev"])]),
         .systemLibrary(name: "CIDN2", providers: [.apt(["libidn2-dev"])]),
         .target(name: "CMicroHTTPD", linkerSettings: [.linkedLibrary("microhttpd")]),
 
@@ -94,7 +95,7 @@ let package = Package(
             name: "baton",
             dependencies: [
                 "Primitives", "SMTP", "Journal", "Cluster", "Node", "Routing", "EventLoop", "Authentication", "DNS",
-                "Relay", "Admin", "CLinux",
+                "Relay", "Admin", "CJemalloc", "CLinux",
             ],
             swiftSettings: lesser),
 

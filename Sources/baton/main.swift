@@ -1,9 +1,14 @@
+internal import CJemalloc
 internal import EventLoop
 internal import Glibc
 internal import Relay
 
 // Before any thread begins, or a thread without the mask would take the signal (only `serve` reads signals).
-if CommandLine.arguments.dropFirst().first == "serve" { Signals.block() }
+if CommandLine.arguments.dropFirst().first == "serve" {
+    Signals.block()
+    // If no thread can be started, unused memory is only returned later.
+    _ = baton_purge_in_background()
+}
 // A closed pipe or connection is an error of a write, not the end of the process.
 signal(SIGPIPE, SIG_IGN)
 

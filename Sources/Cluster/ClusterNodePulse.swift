@@ -142,7 +142,9 @@ extension Replica {
         case .claiming(let claim): return claim.deadline
         case .owning(let ownership):
             var next = ownership.owner.leaseEnd ?? .distantFuture
-            for progress in ownership.peers.values { next = min(next, progress.movedAt + settings.resendInterval) }
+            if let moved = ownership.peers.values.lazy.map(\.movedAt).min() {
+                next = min(next, moved + settings.resendInterval)
+            }
             if let joining = ownership.owner.joining, let progress = ownership.peers[joining.replica],
                 !progress.isReading, progress.next < ownership.unsentOffset, ownership.pausedUntil > now
             {

@@ -26,7 +26,7 @@ package struct Replica: Sendable {
 
     /// What waits for the disk.
     enum Consequence: Sendable {
-        case send(ReplicaID, Message)
+        indirect case send(ReplicaID, Message)
         case ownPromise(epoch: UInt64)
         case ownBytes(epoch: UInt64, end: UInt64)
         case caughtUp(generation: UInt64)

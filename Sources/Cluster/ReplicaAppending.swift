@@ -74,7 +74,7 @@ extension Replica {
         let tail = first.offset == offset ? bytes : Array(bytes[Int(first.offset - offset)...])
         copy.append(missing, in: tail, at: first.offset)
         write(tail, at: first.offset, &turn)
-        turn.effects.append(.replicated(journal, offset: first.offset, tail, Array(missing)))
+        turn.effects.append(.replicated(journal, offset: first.offset, tail, present == 0 ? frames : Array(missing)))
     }
 
     /// This disk is no replica any more, and the change that made it so is committed: the bytes go. There is no tombstone,

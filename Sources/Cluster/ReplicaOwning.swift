@@ -58,23 +58,28 @@ extension Replica {
         guard case .owning(var ownership) = role, !ownership.unsent.isEmpty else { return }
         role = .follower
         let end = ownership.owner.end
-        for (replica, progress) in ownership.peers.sorted(by: { $0.key < $1.key }) {
+        var behind: [ReplicaID] = []
+        for (replica, var progress) in ownership.peers.sorted(by: { $0.key < $1.key }) {
             guard progress.next == ownership.unsentOffset, !progress.isReading,
                 end - progress.base <= Ownership.window
-            else { continue }
+            else {
+                behind.append(replica)
+                continue
+            }
             let append = Append(
                 journal: journal, epoch: ownership.owner.epoch, lease: ownership.owner.lease,
                 previousOffset: ownership.unsentOffset, previousEpoch: ownership.unsentPreviousEpoch,
                 committed: ownership.owner.committed, ownerEnd: end, bytes: ownership.unsent)
             turn.send(.append(append), to: replica)
-            ownership.peers[replica]?.next = end
-            ownership.peers[replica]?.told = append.committed
+            progress.next = end
+            progress.told = append.committed
+            ownership.peers[replica] = progress
         }
         ownership.unsent = []
         ownership.unsentOffset = end
         ownership.unsentPreviousEpoch = copy.lastEpoch
         role = .owning(ownership)
-        for replica in ownership.peers.keys.sorted() { pump(replica, &turn) }
+        for replica in behind { pump(replica, &turn) }
     }
 
     /// Reads for a replica that is behind; tells one that is not what is committed, at times.
@@ -133,16 +138,18 @@ extension Replica {
             durable.epoch == ownership.owner.epoch || turn.settings.has(.oldAcknowledgements)
         else { return }
         role = .follower  // Not two references to what is changed.
+        var isBehind = false
         if var progress = ownership.peers[replica] {
             progress.base = max(progress.base, durable.end)
             progress.next = max(progress.next, durable.end)
             progress.movedAt = turn.now
             progress.isUnsure = false
             ownership.peers[replica] = progress
+            isBehind = progress.next < ownership.unsentOffset
         }
         role = .owning(ownership)
         count(replica, upTo: durable.end, &turn)
-        pump(replica, &turn)
+        if isBehind { pump(replica, &turn) }
     }
 
     mutating func ownBytesDurable(_ epoch: UInt64, upTo end: UInt64, _ turn: inout ClusterTurn) {
@@ -167,7 +174,7 @@ extension Replica {
 
     /// `retire` is committed in this owner's epoch or an earlier one, and the epoch is this node's own.
     var isRetired: Bool {
-        guard let owner, owner.phase == .active || owner.phase == .retiring, let retired = copy.retiredEnd else {
+        guard let retired = copy.retiredEnd, let owner, owner.phase == .active || owner.phase == .retiring else {
             return false
         }
         return retired <= owner.committed

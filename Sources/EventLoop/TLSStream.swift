@@ -29,6 +29,8 @@ package final class TLSStream {
     private(set) var info: TLSInfo?
     /// A read came to need a write (a key update).
     private(set) var readWaitsForRoom = false
+    /// The last read stopped for another reason than an empty socket, which the next one has to report.
+    private var isReadPending = false
     /// OpenSSL's number for why the last call failed, or 0.
     private(set) var failureReason: Int32 = 0
 
@@ -165,15 +167,19 @@ package final class TLSStream {
         var total = 0
         // A record a call; several small ones may be waiting already.
         while total < room.count {
-            ERR_clear_error()
+            // OpenSSL would allocate its buffer only to find that there is nothing.
+            if isDrained { return total > 0 ? .moved(total) : .wouldBlock }
+            clearErrors()
             let count = SSL_read(
                 ssl, room.baseAddress.map { $0 + total }, Int32(min(room.count - total, Int(Int32.max))))
             if count > 0 {
                 total += Int(count)
                 continue
             }
+            let error = SSL_get_error(ssl, count)
+            isReadPending = error != SSL_ERROR_WANT_READ
             if total > 0 { break }  // whatever it is comes again at the next call
-            switch SSL_get_error(ssl, count) {
+            switch error {
             case SSL_ERROR_WANT_READ: return .wouldBlock
             case SSL_ERROR_WANT_WRITE:
                 readWaitsForRoom = true
@@ -185,8 +191,13 @@ package final class TLSStream {
         return .moved(total)
     }
 
+    /// Neither the socket nor OpenSSL has anything to tell: no bytes (SSL_pending(3)), no end and no error.
+    private var isDrained: Bool {
+        wire.pointee.readable == 0 && wire.pointee.ahead_count == 0 && !isReadPending && SSL_has_pending(ssl) == 0
+    }
+
     package func write(_ bytes: UnsafeRawBufferPointer) -> Connection.Step {
-        ERR_clear_error()
+        clearErrors()
         let count = SSL_write(ssl, bytes.baseAddress, Int32(min(bytes.count, Int(Int32.max))))
         if count > 0 { return .moved(Int(count)) }
         switch SSL_get_error(ssl, count) {
@@ -195,6 +206,9 @@ package final class TLSStream {
         default: return .failed(failure("the stream broke off"))
         }
     }
+
+    /// `SSL_get_error` needs an empty queue. It nearly always is, and to look costs a tenth of clearing it.
+    private func clearErrors() { if ERR_peek_error() != 0 { ERR_clear_error() } }
 
     /// Tells the peer that nothing more comes (`close_notify`).
     func sayGoodbye() {

@@ -130,15 +130,13 @@ extension DiskThread {
 
     private func runs() -> [Run] {
         var runs: [Run] = []
-        var latest: [JournalID: Int] = [:]
         for index in step.indices {
             guard case .request(.write(let journal, let offset, let bytes, _)) = step[index] else { continue }
             let end = offset + UInt64(bytes.count)
-            if let run = latest[journal], runs[run].end == offset {
+            if let run = runs.lastIndex(where: { $0.journal == journal }), runs[run].end == offset {
                 runs[run].end = end
                 runs[run].jobs.append(index)
             } else {
-                latest[journal] = runs.count
                 runs.append(Run(journal: journal, start: offset, end: end, jobs: [index]))
             }
         }

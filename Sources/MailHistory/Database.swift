@@ -47,6 +47,18 @@ final class Database {
     /// One that runs often: its user keeps it, so that it need not be found by its text.
     struct Statement {
         fileprivate let handle: OpaquePointer
+
+        /// To a parameter, counted from 1. It stays bound until another value is.
+        @inline(__always)
+        func bind(_ index: Int32, _ value: Value) {
+            switch value {
+            case .null: sqlite3_bind_null(handle, index)
+            case .integer(let number): sqlite3_bind_int64(handle, index, number)
+            case .text(var text): text.withUTF8 { _ = baton_bind_text(handle, index, $0.baseAddress, Int32($0.count)) }
+            case .blob(let bytes):
+                bytes.withUnsafeBytes { _ = baton_bind_blob(handle, index, $0.baseAddress, Int32($0.count)) }
+            }
+        }
     }
 
     enum Mode { case create, write, read }
@@ -91,18 +103,19 @@ final class Database {
 
     /// Runs one statement, which is prepared once, and visits its rows.
     func run(_ sql: String, _ values: [Value] = [], row visit: (Row) -> Void = { _ in }) throws(DatabaseError) {
-        try run(statement(sql), values, row: visit)
+        let prepared = try statement(sql)
+        assert(values.count == sqlite3_bind_parameter_count(prepared.handle), "a value for each parameter")
+        for index in values.indices { prepared.bind(Int32(index + 1), values[index]) }
+        try run(prepared, row: visit)
     }
 
     /// Valid as long as the database.
     func statement(_ sql: String) throws(DatabaseError) -> Statement { Statement(handle: try prepare(sql)) }
 
-    func run(_ prepared: Statement, _ values: [Value], row visit: (Row) -> Void = { _ in }) throws(DatabaseError) {
+    /// With the values that are bound to it.
+    func run(_ prepared: Statement, row visit: (Row) -> Void = { _ in }) throws(DatabaseError) {
         let statement = prepared.handle
-        // What was bound before stays bound.
-        assert(values.count == sqlite3_bind_parameter_count(statement), "a value for each parameter")
         defer { sqlite3_reset(statement) }
-        for index in values.indices { bind(values[index], Int32(index + 1), statement) }
         while true {
             switch sqlite3_step(statement) {
             case SQLITE_ROW: visit(Row(statement: statement))
@@ -148,16 +161,6 @@ final class Database {
         guard sqlite3_prepare_v2(handle, sql, -1, &statement, nil) == SQLITE_OK, let statement else { throw failure }
         prepared[sql] = statement
         return statement
-    }
-
-    private func bind(_ value: Value, _ index: Int32, _ statement: OpaquePointer) {
-        switch value {
-        case .null: sqlite3_bind_null(statement, index)
-        case .integer(let number): sqlite3_bind_int64(statement, index, number)
-        case .text(var text): text.withUTF8 { _ = baton_bind_text(statement, index, $0.baseAddress, Int32($0.count)) }
-        case .blob(let bytes):
-            bytes.withUnsafeBytes { _ = baton_bind_blob(statement, index, $0.baseAddress, Int32($0.count)) }
-        }
     }
 
     private var failure: DatabaseError {

@@ -14,6 +14,8 @@ final class DayFile {
         /// The node that opened it, then the other replicas.
         var nodes: [String]
         var isChanged = false
+        /// What is counted and not written yet.
+        var sums: [SumKey: Sums] = [:]
 
         init(key: Int64, frames: UInt64, nodes: [String]) {
             self.key = key
@@ -27,12 +29,18 @@ final class DayFile {
         var recipient: UInt32
     }
 
-    private struct Entry {
+    /// An object, so that its row is changed and written where it is.
+    private final class Entry {
         var row: MailRow
-        var journal: Int64
+        var journal: Int64 = 0
         /// The file does not have it yet.
         var isNew: Bool
         var isChanged = false
+
+        init(_ row: MailRow, isNew: Bool) {
+            self.row = row
+            self.isNew = isNew
+        }
     }
 
     /// Rows that may still change are kept in memory up to so many, so that their outcomes need not look for them in the file.
@@ -42,23 +50,23 @@ final class DayFile {
     private let database: Database
     private let insert: Database.Statement
     private let update: Database.Statement
+    private let select: Database.Statement
+    private let insertName: Database.Statement
     /// Cache of the table `names`: a text that many rows share is stored once, and the rows have its key.
     private var names: [String: Int64] = [:]
     private var journals: [JournalID: JournalEntry] = [:]
     /// The journal whose frame is being read.
     private var present: (id: JournalID, entry: JournalEntry)?
-    /// The highest key of a row: what is above it is not in the file.
+    /// The highest key in the file.
     private var newest = Int64.min
     /// Reading and writing are one transaction: each query by itself would lock the file anew.
     private var isInTransaction = false
     /// So many commits had nothing for it.
     private(set) var idleCommits = 0
 
-    private var rows: [Entry] = []
-    private var places: [RowID: Int] = [:]
-    /// What is not written yet: the keys and places of rows, and sums by journal.
-    private var changed: [(key: Int64, place: Int)] = []
-    private var sums: [Int64: [SumKey: Sums]] = [:]
+    private var rows: [RowID: Entry] = [:]
+    /// The rows that are not written yet.
+    private var changed: [(key: Int64, entry: Entry)] = []
 
     static func name(of day: Int) -> String {
         let time = WallTime(milliseconds: Int64(day) * RowKey.day)
@@ -81,7 +89,9 @@ final class DayFile {
             """)
         try database.execute(DayFile.schema)
         insert = try database.statement(DayFile.insertion)
-        update = try database.statement(DayFile.change)
+        update = try database.statement(DayFile.alteration)
+        select = try database.statement("SELECT \(MailRow.columns) FROM mail WHERE key = ?")
+        insertName = try database.statement("INSERT OR IGNORE INTO names (text) VALUES (?)")
         var newest: Int64?
         try database.run("SELECT max(key) FROM mail") { if !$0.isNull(0) { newest = $0.integer(0) } }
         self.newest = newest ?? .min
@@ -159,13 +169,13 @@ final class DayFile {
     // MARK: Rows
 
     func row(_ id: MessageID, _ recipient: UInt32) throws(DatabaseError) -> MailRow? {
-        if let place = places[RowID(id: id, recipient: recipient)] { return rows[place].row }
+        if let entry = rows[RowID(id: id, recipient: recipient)] { return entry.row }
         guard RowKey(id, recipient).value <= newest else { return nil }
         for place in 0..<RowKey.places {
             var found: MailRow?
             var isOther = false
-            let key = RowKey(id, recipient, place: place).value
-            try database.run("SELECT \(MailRow.columns) FROM mail WHERE key = ?", [.integer(key)]) { row in
+            select.bind(1, .integer(RowKey(id, recipient, place: place).value))
+            try database.run(select) { row in
                 isOther = row.blob(0) != id.ulid.bytes
                 if !isOther { found = MailRow(row, recipient: recipient) }
             }
@@ -178,27 +188,33 @@ final class DayFile {
         return nil
     }
 
-    func put(_ row: MailRow, isNew: Bool = false) {
-        let id = RowID(id: row.id, recipient: row.recipient)
-        let key = RowKey(row.id, row.recipient).value
-        let journal = present?.entry.key ?? 0
-        let place = places[id] ?? rows.count
-        if place == rows.count {
-            places[id] = place
-            rows.append(Entry(row: row, journal: journal, isNew: isNew))
-        } else {
-            rows[place].row = row
-            rows[place].journal = journal
-        }
-        if isNew { newest = max(newest, key) }
-        guard !rows[place].isChanged else { return }
-        rows[place].isChanged = true
-        changed.append((key, place))
+    /// One that `row` did not find.
+    func add(_ row: MailRow) { noteChange(of: keep(row, isNew: true)) }
+
+    /// Changes a row, if there is one. `body` says whether it is to be written.
+    func change(_ id: MessageID, _ recipient: UInt32, _ body: (inout MailRow) -> Bool) throws(DatabaseError) {
+        var entry = rows[RowID(id: id, recipient: recipient)]
+        if entry == nil, let stored = try row(id, recipient) { entry = keep(stored, isNew: false) }
+        if let entry, body(&entry.row) { noteChange(of: entry) }
+    }
+
+    private func keep(_ row: MailRow, isNew: Bool) -> Entry {
+        let entry = Entry(row, isNew: isNew)
+        rows[RowID(id: row.id, recipient: row.recipient)] = entry
+        return entry
+    }
+
+    private func noteChange(of entry: Entry) {
+        entry.journal = present?.entry.key ?? 0
+        guard !entry.isChanged else { return }
+        entry.isChanged = true
+        changed.append((RowKey(entry.row.id, entry.row.recipient).value, entry))
     }
 
     /// Adds to what is counted under a key.
     func count(_ key: SumKey, _ change: (inout Sums) -> Void) {
-        change(&sums[present?.entry.key ?? 0, default: [:]][key, default: Sums()])
+        guard let journal = present?.entry else { preconditionFailure("counted before a frame began") }
+        change(&journal.sums[key, default: Sums()])
     }
 
     var pendingRows: Int { changed.count }
@@ -214,9 +230,11 @@ final class DayFile {
         idleCommits = 0
         // In the order of their keys, as the file has them.
         changed.sort { $0.key < $1.key }
-        for (_, place) in changed { try write(rows[place]) }
-        for (journal, counted) in sums { for (key, sums) in counted { try write(sums, key, journal) } }
+        for (_, entry) in changed { try write(entry) }
+        if let last = changed.last { newest = max(newest, last.key) }
         for entry in journals.values where entry.isChanged {
+            for (key, sums) in entry.sums { try write(sums, key, entry.key) }
+            entry.sums = [:]
             entry.isChanged = false
             try database.run(
                 "UPDATE journals SET frames = ?, nodes = ? WHERE key = ?",
@@ -224,53 +242,61 @@ final class DayFile {
         }
         try database.run("COMMIT")
         isInTransaction = false
-        if !changed.isEmpty { keepUnfinished() }
-        (changed, sums) = ([], [:])
+        changed = []
+        keepUnfinished()
         if names.count > 50_000 { names = [:] }
     }
 
     private func keepUnfinished() {
-        var unfinished = rows.filter { !$0.row.state.isFinal }
-        if unfinished.count > DayFile.keptRows { unfinished = [] }
-        places.removeAll(keepingCapacity: true)
-        for place in unfinished.indices {
-            unfinished[place].isNew = false
-            unfinished[place].isChanged = false
-            places[RowID(id: unfinished[place].row.id, recipient: unfinished[place].row.recipient)] = place
-        }
-        rows = unfinished
+        let unfinished = rows.filter { !$0.value.row.state.isFinal }
+        rows.removeAll(keepingCapacity: true)
+        if unfinished.count <= DayFile.keptRows { for (id, entry) in unfinished { rows[id] = entry } }
     }
 
     private func write(_ entry: Entry) throws(DatabaseError) {
+        defer { (entry.isNew, entry.isChanged) = (false, false) }
+        let statement = entry.isNew ? insert : update
+        // As both statements number them.
+        statement.bind(2, .blob(entry.row.id.ulid.bytes))
+        statement.bind(3, .integer(entry.journal))
         let row = entry.row
-        let id = Database.Value.blob(row.id.ulid.bytes)
-        // As both statements name them.
-        var values: [Database.Value] = [
-            .null, id, .integer(entry.journal), .integer(Int64(row.state.rawValue)),
-            row.upstream.isEmpty ? .null : try key(of: row.upstream), .integer(row.delay.milliseconds),
-            row.code == 0 ? .null : .integer(Int64(row.code)), .optional(row.reply), .integer(Int64(row.tries)),
-            row.wasDeferred ? .integer(1) : .null, row.isComplaint ? .integer(1) : .null,
-        ]
-        if entry.isNew {
-            values += [
-                try key(of: row.domain), .text(row.local), try key(of: row.sender),
-                row.user.isEmpty ? .null : try key(of: row.user), .integer(Int64(row.size)), .optional(row.messageID),
-                row.messageID.isEmpty ? .null : .integer(hash(ofMessageID: row.messageID)), .optional(row.subject),
-                row.isReport ? .integer(1) : .null,
-            ]
-        }
+        try bindOutcome(of: row, to: statement)
+        if entry.isNew { try bindEnvelope(of: row, to: statement) }
         // The row with such a key may belong to another message.
         for place in 0..<RowKey.places {
-            let key = RowKey(row.id, row.recipient, place: place).value
-            values[0] = .integer(key)
-            try database.run(entry.isNew ? insert : update, values)
+            let key = RowKey(entry.row.id, entry.row.recipient, place: place).value
+            statement.bind(1, .integer(key))
+            try database.run(statement)
             guard database.changes > 0 else { continue }
-            if entry.isNew, !row.subject.isEmpty {
+            if entry.isNew, !entry.row.subject.isEmpty {
                 try database.run(
-                    "INSERT INTO subjects (rowid, subject) VALUES (?, ?)", [.integer(key), .text(row.subject)])
+                    "INSERT INTO subjects (rowid, subject) VALUES (?, ?)", [.integer(key), .text(entry.row.subject)])
             }
             return
         }
+    }
+
+    private func bindOutcome(of row: MailRow, to statement: Database.Statement) throws(DatabaseError) {
+        statement.bind(4, .integer(Int64(row.state.rawValue)))
+        statement.bind(5, row.upstream.isEmpty ? .null : try key(of: row.upstream))
+        statement.bind(6, .integer(row.delay.milliseconds))
+        statement.bind(7, row.code == 0 ? .null : .integer(Int64(row.code)))
+        statement.bind(8, .optional(row.reply))
+        statement.bind(9, .integer(Int64(row.tries)))
+        statement.bind(10, row.wasDeferred ? .integer(1) : .null)
+        statement.bind(11, row.isComplaint ? .integer(1) : .null)
+    }
+
+    private func bindEnvelope(of row: MailRow, to statement: Database.Statement) throws(DatabaseError) {
+        statement.bind(12, try key(of: row.domain))
+        statement.bind(13, .text(row.local))
+        statement.bind(14, try key(of: row.sender))
+        statement.bind(15, row.user.isEmpty ? .null : try key(of: row.user))
+        statement.bind(16, .integer(Int64(row.size)))
+        statement.bind(17, .optional(row.messageID))
+        statement.bind(18, row.messageID.isEmpty ? .null : .integer(hash(ofMessageID: row.messageID)))
+        statement.bind(19, .optional(row.subject))
+        statement.bind(20, row.isReport ? .integer(1) : .null)
     }
 
     private static let insertion = """
@@ -280,7 +306,7 @@ final class DayFile {
         ON CONFLICT (key) DO NOTHING
         """
 
-    private static let change = """
+    private static let alteration = """
         UPDATE mail SET journal = ?3, state = ?4, upstream = ?5, delay = ?6, code = ?7, reply = ?8, tries = ?9,
             was_deferred = ?10, is_complaint = ?11
         WHERE key = ?1 AND id = ?2
@@ -309,7 +335,7 @@ final class DayFile {
     func complained(_ message: MessageID, _ address: String, provider: (String) -> String) throws(DatabaseError) {
         try commit()
         // What is changed here is not changed there.
-        (rows, places) = ([], [:])
+        rows = [:]
         var recipient: UInt32 = 0
         while let row = try row(message, recipient) {
             recipient += 1
@@ -337,14 +363,15 @@ final class DayFile {
 
     private func key(of text: String) throws(DatabaseError) -> Database.Value {
         if let known = names[text] { return .integer(known) }
-        var key: Int64?
-        try database.run("SELECT key FROM names WHERE text = ?", [.text(text)]) { key = $0.integer(0) }
-        if key == nil {
-            try database.run("INSERT INTO names (text) VALUES (?)", [.text(text)])
-            key = database.lastKey
+        // Most that are not in the cache are new.
+        insertName.bind(1, .text(text))
+        try database.run(insertName)
+        var key = database.lastKey
+        if database.changes == 0 {
+            try database.run("SELECT key FROM names WHERE text = ?", [.text(text)]) { key = $0.integer(0) }
         }
         names[text] = key
-        return key.map { .integer($0) } ?? .null
+        return .integer(key)
     }
 
     private func text(of key: Int64) -> String {
@@ -374,6 +401,7 @@ extension ULID {
 /// Finds a Message-ID without a long index; two with the same hash are told apart by their text.
 func hash(ofMessageID text: String) -> Int64 {
     var checksum = CRC32C()
-    checksum.update(Array(text.utf8))
+    var text = text
+    text.withUTF8 { checksum.update(UnsafeRawBufferPointer($0).bytes) }
     return Int64(checksum.value)
 }

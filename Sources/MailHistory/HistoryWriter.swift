@@ -168,42 +168,47 @@ package final class HistoryWriter {
         let messageID = String(decoding: accept.messageIDField.prefix(255), as: UTF8.self)
         for (index, recipient) in accept.recipients.enumerated() {
             // A message that was moved out of a damaged journal was already counted under that one.
-            if let known = try day.row(accept.id, UInt32(index)) {
-                day.put(known)
+            if try day.row(accept.id, UInt32(index)) != nil {
+                try day.change(accept.id, UInt32(index)) { _ in true }
                 continue
             }
             let at = recipient.lastIndex(of: 0x40) ?? recipient.endIndex
-            var row = MailRow(
+            let row = MailRow(
                 id: accept.id, recipient: UInt32(index), local: String(lowercasing: recipient[..<at]),
                 domain: String(lowercasing: recipient[at...].dropFirst()), sender: sender,
-                user: accept.user, size: accept.size, messageID: messageID, changed: accept.id.ulid.time)
-            row.subject = subject
-            row.isReport = accept.concerns != nil
-            day.put(row, isNew: true)
+                user: accept.user, size: accept.size, messageID: messageID, subject: subject,
+                changed: accept.id.ulid.time, isReport: accept.concerns != nil)
+            day.add(row)
             if !row.isReport { day.count(key(row)) { $0.accepted += 1 } }
         }
     }
 
     private func ended(_ result: RecipientResult, _ outcome: OutcomeRecord, in day: DayFile) throws(DatabaseError) {
-        guard var row = try day.row(outcome.message, result.recipient), !row.state.isFinal else { return }
-        let isFirstDeferral = !row.wasDeferred
-        row.upstream = outcome.upstream.isEmpty ? row.upstream : outcome.upstream
-        row.changed = max(outcome.time, row.accepted)
-        row.code = Int(result.code)
-        row.tries = max(row.tries, result.tries)
-        // Replies quote the address, and this one was erased.
-        let text = row.local == MailHistory.erased ? "" : String(decoding: result.reply.prefix(300), as: UTF8.self)
-        row.reply = result.enhanced.isEmpty ? text : "\(result.enhanced) \(text)"
-        switch result.status {
-        case .delivered: row.state = .delivered
-        case .failed: row.state = result.isSuppressed ? .suppressed : .bounced
-        case .expired: row.state = .expired
-        case .deferred, .notSent, .unanswered:
-            row.state = result.isHeld ? .held : .deferred
-            row.wasDeferred = true
+        try day.change(outcome.message, result.recipient) { row in
+            guard !row.state.isFinal else { return false }
+            let isFirstDeferral = !row.wasDeferred
+            row.upstream = outcome.upstream.isEmpty ? row.upstream : outcome.upstream
+            row.changed = max(outcome.time, row.accepted)
+            row.code = Int(result.code)
+            row.tries = max(row.tries, result.tries)
+            // Replies quote the address, and this one was erased.
+            let text = row.local == MailHistory.erased ? [] : result.reply.prefix(300)
+            row.reply = String(unsafeUninitializedCapacity: result.enhanced.utf8.count + 1 + text.count) { reply in
+                let start = result.enhanced.isEmpty ? 0 : reply.initialize(fromContentsOf: result.enhanced.utf8) + 1
+                if start > 0 { reply[start - 1] = 0x20 }
+                return reply[start...].initialize(fromContentsOf: text)
+            }
+            switch result.status {
+            case .delivered: row.state = .delivered
+            case .failed: row.state = result.isSuppressed ? .suppressed : .bounced
+            case .expired: row.state = .expired
+            case .deferred, .notSent, .unanswered:
+                row.state = result.isHeld ? .held : .deferred
+                row.wasDeferred = true
+            }
+            count(row, isFirstDeferral: isFirstDeferral, in: day)
+            return true
         }
-        day.put(row)
-        count(row, isFirstDeferral: isFirstDeferral, in: day)
     }
 
     private func change(
@@ -217,17 +222,18 @@ package final class HistoryWriter {
             }
         }
         for recipient in recipients {
-            guard var row = try day.row(command.message, recipient) else { continue }
-            let isRestored = row.state == .cancelled && (state == .waiting || state == .held)
-            guard !row.state.isFinal || isRestored else { continue }
-            if isRestored { uncount(row, in: day) }
-            row.state = state == .waiting && row.wasDeferred ? .deferred : state
-            row.changed = max(command.time, row.accepted)
-            if state != .waiting {
-                row.reply = command.reason.isEmpty ? "by \(command.by)" : "by \(command.by): \(command.reason)"
+            try day.change(command.message, recipient) { row in
+                let isRestored = row.state == .cancelled && (state == .waiting || state == .held)
+                guard !row.state.isFinal || isRestored else { return false }
+                if isRestored { uncount(row, in: day) }
+                row.state = state == .waiting && row.wasDeferred ? .deferred : state
+                row.changed = max(command.time, row.accepted)
+                if state != .waiting {
+                    row.reply = command.reason.isEmpty ? "by \(command.by)" : "by \(command.by): \(command.reason)"
+                }
+                if state == .cancelled { count(row, isFirstDeferral: false, in: day) }
+                return true
             }
-            day.put(row)
-            if state == .cancelled { count(row, isFirstDeferral: false, in: day) }
         }
     }
 

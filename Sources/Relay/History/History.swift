@@ -105,7 +105,6 @@ private struct Extract {
         case .body, .abort, .unknown: return
         default: break
         }
-        bytes.append(
-            contentsOf: Frame.encode(record, epoch: frame.header.epoch, journal: journal, offset: UInt64(bytes.count)))
+        Frame.append(record, epoch: frame.header.epoch, journal: journal, offset: UInt64(bytes.count), to: &bytes)
     }
 }

@@ -63,7 +63,7 @@ package struct Node: ~Copyable, Sendable {
 
     // The ways out.
     var router: Router
-    var lanes: PlacedArray<Lane>
+    var lanes: Lanes
     var connections = Slab<LaneConnection>()
     /// Transactions under way: whether the attempt is committed, and where it stands.
     var transactions = Slab<TransactionState>()
@@ -111,7 +111,7 @@ package struct Node: ~Copyable, Sendable {
             bounceUpstreams: configuration.bounces.upstreams, settings: configuration.routing,
             classifier: configuration.classifier, me: configuration.replica.description,
             start: configuration.incarnation)
-        lanes = PlacedArray(configuration.upstreams.map { Lane($0) })
+        lanes = Lanes(configuration.upstreams)
         stalled = StalledMessages(upstreams: configuration.upstreams.count)
         clockOffset = now.wall.milliseconds - now.instant.nanoseconds / 1_000_000
         lifetimes = Lifetimes(configuration, expiryAllowedFrom: now.instant)
@@ -192,7 +192,7 @@ package struct Node: ~Copyable, Sendable {
         }
     }
 
-    /// The latest time for the next `.tick`. `mutating`, as all that is asked in every turn: a lane that is only looked at is copied.
+    /// The latest time for the next `.tick`. `mutating`, as all that is asked in every turn: a replica that is only looked at is copied.
     package mutating func nextDeadline() -> Instant? {
         var next: Instant?
         func consider(_ at: Instant?) {

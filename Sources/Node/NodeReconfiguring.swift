@@ -58,7 +58,7 @@ extension Node {
     }
 
     private mutating func addLane(_ upstream: Upstream) {
-        lanes.append(Lane(upstream))
+        lanes.append(upstream)
         stalled.addUpstream()
     }
 

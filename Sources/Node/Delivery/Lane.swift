@@ -4,7 +4,7 @@ internal import Routing
 /// The way to one upstream: what is ready to go there, and the connections that take it.
 ///
 /// First tries and retries wait apart, each by priority, and fairly between users and between destinations.
-struct Lane: Sendable {
+struct Lane: ~Copyable, Sendable {
     /// Where a ready job stands.
     enum Standing: Hashable, Sendable {
         case none
@@ -76,11 +76,11 @@ struct Lane: Sendable {
     var maximumRecipients: Int { max(1, min(upstream.maximumRecipients, recipientLimit, refusedCount / 2)) }
     /// What a connection may take now.
     var readyCount: Int { domains?.jobCount ?? (first.count + retries.count + fresh.count) }
-    /// And what waits for a limit. Asked for each message, and `mutating` because a lane that is only looked at is copied.
-    mutating func countLine() -> Int {
+    /// And what waits for a limit.
+    func countLine() -> Int {
         paced.isEmpty ? readyCount : paced.values.reduce(readyCount) { $0 + $1.queue.count }
     }
-    mutating func hasReady() -> Bool { readyCount > 0 }
+    func hasReady() -> Bool { readyCount > 0 }
     var freshCount: Int { fresh.count }
     /// What a connection may take that was used before.
     var reusableCount: Int { first.count + retries.count }
@@ -208,7 +208,7 @@ struct Lane: Sendable {
     }
 
     /// When a limit is to be asked again first.
-    mutating func nextPaced() -> Instant? { paced.isEmpty ? nil : paced.values.map(\.until).min() }
+    func nextPaced() -> Instant? { paced.isEmpty ? nil : paced.values.map(\.until).min() }
 
     mutating func remove(_ job: JobKey, at standing: Standing) {
         switch standing {

@@ -213,7 +213,7 @@ extension Node {
         if journals.isReclaimed(queue[key].journal), record.results.contains(where: { $0.status == .delivered }) {
             noteReclaimed(queue[key].journal, now, &effects)
         }
-        let lane = lanes.indices.first { lanes[$0].upstream.name == record.upstream }
+        let lane = lanes.index(of: record.upstream)
         for result in record.results { note(result, of: key, record, facts, lane, now, &effects) }
         if let asker { effects.append(.commandAnswer(asker.ticket, asker.answer)) }
         if let notice, let accept = record.notice {

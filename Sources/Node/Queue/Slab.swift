@@ -89,7 +89,7 @@ extension Slab where Element: Copyable {
         @inline(__always) unsafeMutableAddress { mutableAddress(key) }
     }
 
-    fileprivate mutating func mutableAddress(_ key: SlabKey) -> UnsafeMutablePointer<Element> {
+    private mutating func mutableAddress(_ key: SlabKey) -> UnsafeMutablePointer<Element> {
         makeUnique()
         return address(key)
     }
@@ -108,28 +108,6 @@ extension Slab where Element: Copyable {
     private mutating func makeUnique() {
         if !isKnownUniquelyReferenced(&memory) { memory = SlabMemory(copying: memory) }
     }
-}
-
-/// An array of few large elements: each is read and changed in place, as in a slab.
-struct PlacedArray<Element: Sendable>: MutableCollection, RandomAccessCollection, Sendable {
-    private var slab = Slab<Element>()
-    let startIndex = 0
-    private(set) var endIndex = 0
-
-    init(_ elements: some Sequence<Element>) { for element in elements { append(element) } }
-
-    mutating func append(_ element: Element) {
-        _ = slab.insert(element)
-        endIndex += 1
-    }
-
-    subscript(index: Int) -> Element {
-        unsafeAddress { UnsafePointer(slab.address(PlacedArray.key(index))) }
-        unsafeMutableAddress { slab.mutableAddress(PlacedArray.key(index)) }
-    }
-
-    /// None is ever removed.
-    private static func key(_ index: Int) -> SlabKey { SlabKey(slot: UInt32(index), generation: 1) }
 }
 
 // Sendable: the memory is reached through its slab alone, and a slab that shares it with another copies it before a change.

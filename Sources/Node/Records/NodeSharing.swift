@@ -68,7 +68,7 @@ extension Node {
                 clients.absorb(from: name, record.value)
             } else if record.key.hasPrefix(SharedKey.health) {
                 let upstream = record.key.dropFirst(SharedKey.health.count)
-                guard let lane = lanes.firstIndex(where: { $0.upstream.name == upstream }) else { continue }
+                guard let lane = lanes.index(of: String(upstream)) else { continue }
                 router.health[lane].absorb(from: name, value: record.value, at: now.instant)
             }
         }

@@ -282,7 +282,7 @@ extension Node {
         // No other connection would take it sooner, and it waits behind no long message.
         return lanes[lane].reusableCount > lanes[lane].open && lanes[lane].upstream.pipelining
             && queue[queue.jobs[present.job].message].contentCount <= Node.inlineLimit
-            && router.health[lane].isUsable && !router.health[lane].isRefusing
+            && router.isOpen(lane, at: now.instant).isUsable && !router.health[lane].isRefusing
             && lanes[lane].open <= router.limits.connections(upstream: lane, at: now.instant)
     }
 

@@ -133,7 +133,7 @@ extension Node {
         var result = Journal.RecipientResult(
             recipient: UInt32(recipient), status: verdict.status, code: UInt16(clamping: reply?.code ?? 0),
             enhanced: reply?.enhanced?.description ?? "", reply: text,
-            tries: queue[key].recipients[recipient].tries)
+            tries: queue[key].recipients.read(recipient) { $0.tries })
         queue[key].recipients[recipient].openAttempt = 0
         queue[key].recipients[recipient].redirect = ""
         switch verdict {
@@ -164,7 +164,7 @@ extension Node {
             result.due = now.wall
             result.tries = max(result.tries, 1) - 1
         }
-        if !queue[key].recipients[recipient].isFinished {
+        if !queue[key].recipients.state(recipient).isFinished {
             let line = reply?.description ?? String(decoding: text, as: UTF8.self)
             queue[key].recipients[recipient].lastReply = String(line.prefix(256))
         }
@@ -249,7 +249,7 @@ extension Node {
             lanes[lane].recent.add(kind, at: now.instant)
             lanes[lane].totals.add(status)
         }
-        let recipient = queue[key].recipients[Int(result.recipient)].address
+        let recipient = queue[key].recipients.read(Int(result.recipient)) { $0.address }
         let provider = facts.provider ?? router.providers.provider(of: recipient.domainKey)
         let replyClass = result.code >= 400 ? self.replyClass(of: result, key, provider) : nil
         statistics.add(ResultKind(lane: lane ?? -1, provider: provider, status: status, replyClass: replyClass))

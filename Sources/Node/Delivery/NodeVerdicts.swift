@@ -77,7 +77,9 @@ extension Node {
             switch result.outcome {
             case .delivered(let reply):
                 evidence.delivered += 1
-                if queue[key].recipients[Int(recipient)].accessRefused != nil { evidence.hasAccessAgain = true }
+                if queue[key].recipients.read(Int(recipient), { $0.accessRefused != nil }) {
+                    evidence.hasAccessAgain = true
+                }
                 lanes[lane].results.add(isStrange: false, at: now.instant)
                 settlement.verdicts.append((recipient, .delivered(reply)))
             case .unanswered(let reason): settlement.verdicts.append((recipient, .unanswered(reason)))

@@ -20,6 +20,8 @@ struct Recipient: Sendable {
         /// It waits for a person.
         case held
         case finished(Finish)
+
+        var isFinished: Bool { if case .finished = self { true } else { false } }
     }
 
     enum Finish: String, Hashable, Sendable { case delivered, failed, expired, cancelled }
@@ -41,9 +43,7 @@ struct Recipient: Sendable {
         state = .waiting(until: due)
     }
 
-    var isFinished: Bool {
-        if case .finished = state { true } else { false }
-    }
+    var isFinished: Bool { state.isFinished }
 }
 
 extension Recipient {
@@ -205,7 +205,8 @@ struct Message: ~Copyable, Sendable {
         _ id: UInt64, attempt: UInt32, to chosen: [UInt32], content: ContentReference, senderOfReports: Address? = nil
     ) -> Transaction {
         let request = TransactionRequest(
-            id: id, reversePath: reversePath ?? senderOfReports, recipients: chosen.map { recipients[Int($0)].address },
+            id: id, reversePath: reversePath ?? senderOfReports,
+            recipients: chosen.map { recipients.read(Int($0)) { $0.address } },
             size: contentCount,
             body: isEightBit ? .eightBit : .sevenBit, smtputf8: isInternationalized,
             options: options.recipients.isEmpty ? options : options.choosing(chosen.lazy.map { Int($0) }))
@@ -228,7 +229,7 @@ struct Message: ~Copyable, Sendable {
     }
 
     mutating func finish(_ recipient: Int, _ finish: Recipient.Finish) {
-        guard !recipients[recipient].isFinished else { return }
+        guard !recipients.state(recipient).isFinished else { return }
         recipients[recipient].state = .finished(finish)
         recipients[recipient].openAttempt = 0
         unfinished -= 1

@@ -82,7 +82,7 @@ extension Node {
         // As nearly every message has.
         if recipients.count == 1 {
             let only = recipients[0]
-            let isRetry = releasedBy != nil || queue[key].isBacklog || queue[key].recipients[only].tries > 0
+            let isRetry = releasedBy != nil || queue[key].isBacklog || queue[key].recipients.read(only) { $0.tries > 0 }
             let way = wayOfTry(only, key, releasedBy, now)
             let job = claimJob(
                 way, only == 0 ? [0] : [UInt32(only)], key, isRetry: isRetry, isCounted: releasedBy != nil, now.wall,
@@ -128,7 +128,6 @@ extension Node {
     private mutating func wayOfTry(
         _ position: Int, _ key: MessageKey, _ releasedBy: DestinationKey?, _ now: Now
     ) -> WayOfTry {
-        // Arguments are read first: a call of `self` that reads them itself would be made on a copy of the whole node.
         let recipient = queue[key].recipients[position]
         let address = recipient.address
         let (sender, marks) = (queue[key].reversePath, queue[key].marks)
@@ -145,13 +144,13 @@ extension Node {
         _ now: Now
     ) -> JobKey {
         let first = Int(recipients[0])
-        let destination = queue[key].recipients[first].address.destinationKey
+        let destination = queue[key].recipients.read(first) { $0.address }.destinationKey
         let job = Job(
             message: key, recipients: recipients, route: way.route, ways: ways, provider: way.provider,
             isRetry: isRetry,
             begun: begun, queued: now.instant, fairKey: FairKey(user: queue[key].user, destination: destination),
             priority: queue[key].options.priority ?? 0, countedBy: way.counted,
-            preferred: queue[key].recipients[first].returnsTo)
+            preferred: queue[key].recipients.read(first) { $0.returnsTo })
         if let counted = way.counted, !isCounted { destinations.began(counted) }
         queue[key].jobs += 1
         for recipient in recipients { queue[key].recipients[Int(recipient)].returnsTo = -1 }

@@ -30,14 +30,19 @@ struct Recipients: MutableCollection, RandomAccessCollection, Sendable {
     @inline(never)
     private mutating func swapFirst(with index: Int) { swap(&first, &others[index - 1]) }
 
-    /// Those whose next try may begin.
-    func due(at now: Instant) -> [Int] {
+    /// Those whose next try may begin. `mutating`, or all would be copied for the call.
+    mutating func due(at now: Instant) -> [Int] {
         func isDue(_ index: Int) -> Bool { if case .waiting(let due) = state(index) { due <= now } else { false } }
         // A literal is not allocated.
         return count == 1 && isDue(0) ? [0] : indices.filter(isDue)
     }
 
-    /// Without copying the recipient.
+    /// Something of one recipient, without the copy that the subscript makes.
     @inline(__always)
-    func state(_ index: Int) -> Recipient.State { index == 0 ? first.state : others[index - 1].state }
+    func read<Value>(_ index: Int, _ part: (Recipient) -> Value) -> Value {
+        index == 0 ? part(first) : part(others[index - 1])
+    }
+
+    @inline(__always)
+    func state(_ index: Int) -> Recipient.State { read(index) { $0.state } }
 }

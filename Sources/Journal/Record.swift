@@ -67,10 +67,11 @@ package struct AcceptRecord: Hashable, Sendable {
         case pieces(StreamID, [ContentPiece])
     }
 
+    // `Optional` is spelled out: with `?` a property is first set to nil, and the initializer then copies the whole record.
     package var id: MessageID
     package var time: WallTime
     /// Nil is the null reverse-path.
-    package var reversePath: [UInt8]?
+    package var reversePath: Optional<[UInt8]>
     package var recipients: [[UInt8]]
     package var isEightBit: Bool
     package var isInternationalized: Bool
@@ -80,7 +81,7 @@ package struct AcceptRecord: Hashable, Sendable {
     /// Octets as the client sent them, before dot-stuffing and without the prefix.
     package var size: UInt64
     /// Nil: the same message sent again is another message.
-    package var fingerprint: Fingerprint?
+    package var fingerprint: Optional<Fingerprint>
     /// The Message-ID field's value, for people who search.
     package var messageIDField: [UInt8]
     /// The fields of its header that routes look at, `name:value` with the name in lower case: at a takeover the content may

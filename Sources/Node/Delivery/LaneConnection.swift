@@ -66,7 +66,6 @@ extension LaneConnection {
     var mayPipeline: Bool { next == nil && capabilities.pipelining && used < messageLimit }
 
     /// What this upstream lacks for this message to these recipients, as the reply that the sender would get; nil: nothing.
-    @inline(__always)
     func lack(for message: borrowing Message, to recipients: [UInt32]) -> Reply? {
         if !capabilities.smtputf8, message.needsSMTPUTF8(for: recipients) {
             return Reply(550, 5, 6, 7, "The next server does not take internationalized mail (SMTPUTF8)")

@@ -152,7 +152,7 @@ package struct ClientSession: ~Copyable, Sendable {
             while !rest.isEmpty, phase != .closed {
                 // Whatever follows the reply to STARTTLS in the clear may be an attacker's (CVE-2011-0411).
                 if phase == .handshake { break }
-                let (consumed, reply) = try parser.next(rest)
+                let (consumed, reply) = try parser.next(rest, routine: current?.step.routineCode)
                 rest = UnsafeRawBufferPointer(rebasing: rest[consumed...])
                 guard let reply else { break }
                 handleReply(reply, &actions)

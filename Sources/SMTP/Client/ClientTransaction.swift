@@ -17,6 +17,15 @@ struct ClientTransaction: Sendable {
         case finalDot
         /// DATA was answered with 354 though no recipient was taken; a lone dot ends it (RFC 2920 §3.1).
         case emptyDot
+
+        /// The reply that only lets the transaction go on.
+        var routineCode: Int? {
+            switch self {
+            case .mail, .recipient: 250
+            case .data: 354
+            default: nil
+            }
+        }
     }
 
     enum Permission: Hashable { case awaited, granted, refused }

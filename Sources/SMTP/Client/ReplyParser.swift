@@ -34,6 +34,7 @@ package struct ReplyParser: Sendable {
     /// Of the lines of the present reply so far; 0 before its first.
     private var code = 0
     private var lines = 0
+    private var routine: Int?
     private var enhanced: EnhancedCode?
     private var text: [UInt8] = []
 
@@ -41,7 +42,12 @@ package struct ReplyParser: Sendable {
 
     /// Reads up to the end of one reply, or all of `bytes` when they hold no end. Call again with the rest until the
     /// reply is nil.
-    package mutating func next(_ bytes: UnsafeRawBufferPointer) throws(Malformed) -> (consumed: Int, reply: Reply?) {
+    ///
+    /// - Parameter routine: The code of a reply whose text nobody will read, and which therefore comes without it.
+    package mutating func next(_ bytes: UnsafeRawBufferPointer, routine: Int? = nil) throws(Malformed) -> (
+        consumed: Int, reply: Reply?
+    ) {
+        if lines == 0 { self.routine = routine }
         var start = 0
         while let end = Self.lineEnd(in: bytes, from: start) {
             let isLast: Bool
@@ -83,7 +89,7 @@ package struct ReplyParser: Sendable {
         let here = Int(bytes[0] - 0x30) * 100 + Int(bytes[1] - 0x30) * 10 + Int(bytes[2] - 0x30)
         guard code == 0 || code == here else { throw .codesDiffer(code, here) }
         code = here
-        addText(UnsafeRawBufferPointer(rebasing: bytes[min(4, end)..<end]))
+        if code != routine { addText(UnsafeRawBufferPointer(rebasing: bytes[min(4, end)..<end])) }
         lines += 1
         return end == 3 || bytes[3] == 0x20
     }

@@ -52,6 +52,7 @@ final class DayFile {
     private let update: Database.Statement
     private let select: Database.Statement
     private let insertName: Database.Statement
+    private var messageHashes: MessageHashes
     /// Cache of the table `names`: a text that many rows share is stored once, and the rows have its key.
     private var names: [String: Int64] = [:]
     private var journals: [JournalID: JournalEntry] = [:]
@@ -92,6 +93,7 @@ final class DayFile {
         update = try database.statement(DayFile.alteration)
         select = try database.statement("SELECT \(MailRow.columns) FROM mail WHERE key = ?")
         insertName = try database.statement("INSERT OR IGNORE INTO names (text) VALUES (?)")
+        messageHashes = try MessageHashes(database)
         var newest: Int64?
         try database.run("SELECT max(key) FROM mail") { if !$0.isNull(0) { newest = $0.integer(0) } }
         self.newest = newest ?? .min
@@ -294,7 +296,7 @@ final class DayFile {
         statement.bind(15, row.user.isEmpty ? .null : try key(of: row.user))
         statement.bind(16, .integer(Int64(row.size)))
         statement.bind(17, .optional(row.messageID))
-        statement.bind(18, row.messageID.isEmpty ? .null : .integer(hash(ofMessageID: row.messageID)))
+        statement.bind(18, row.messageID.isEmpty ? .null : .integer(messageHashes.next(for: row.messageID)))
         statement.bind(19, .optional(row.subject))
         statement.bind(20, row.isReport ? .integer(1) : .null)
     }
@@ -396,12 +398,4 @@ extension ULID {
         func half(_ bytes: ArraySlice<UInt8>) -> UInt64 { bytes.reduce(0) { $0 << 8 | UInt64($1) } }
         self.init(high: half(bytes.prefix(8)), low: half(bytes.dropFirst(8).prefix(8)))
     }
-}
-
-/// Finds a Message-ID without a long index; two with the same hash are told apart by their text.
-func hash(ofMessageID text: String) -> Int64 {
-    var checksum = CRC32C()
-    var text = text
-    text.withUTF8 { checksum.update(UnsafeRawBufferPointer($0).bytes) }
-    return Int64(checksum.value)
 }

@@ -110,7 +110,8 @@ struct DaySearch {
         }
         if let messageID = query.messageID {
             let whole = messageID.hasPrefix("<") ? messageID : "<\(messageID)>"
-            add("message_hash = ? AND message_id = ?", .integer(hash(ofMessageID: whole)), .text(whole))
+            let hashes = try MessageHashes.all(for: whole, in: database).map(String.init).joined(separator: ",")
+            add("key IN (SELECT key FROM mail WHERE message_hash IN (\(hashes))) AND message_id = ?", .text(whole))
         }
         if let state = query.state {
             add("state = ?", .integer(Int64(state.rawValue)))

@@ -3,11 +3,38 @@ internal import Primitives
 /// Finds messages in their slab by their ids. It holds nothing but slots, as the messages know their ids: 8 bytes for each, where
 /// a dictionary takes 50.
 ///
+/// In many tables, since one that grows holds up the event loop while it places all its messages anew.
+struct MessageIndex: Sendable {
+    private var tables = [Table](repeating: Table(), count: 1 << MessageID.tableBits)
+
+    func key(of id: MessageID, in messages: borrowing Slab<Message>) -> MessageKey? {
+        tables[id.table].key(of: id, in: messages)
+    }
+
+    /// Another message with its id is found no more.
+    mutating func insert(_ key: MessageKey, in messages: borrowing Slab<Message>) {
+        tables[messages[key].id.table].insert(key, in: messages)
+    }
+
+    /// Before it leaves the slab.
+    mutating func remove(_ key: MessageKey, in messages: borrowing Slab<Message>) {
+        tables[messages[key].id.table].remove(key, in: messages)
+    }
+}
+
+extension MessageID {
+    fileprivate static var tableBits: Int { 8 }
+
+    /// Ids of one millisecond count up (`ULIDGenerator`): the golden ratio spreads them (Knuth, §6.4, 'Fibonacci hashing').
+    fileprivate var spread: UInt64 { ulid.low &* 0x9e37_79b9_7f4a_7c15 }
+    fileprivate var table: Int { Int(spread >> (64 - MessageID.tableBits)) }
+}
+
 /// Open addressing with linear probing (Knuth, 'The Art of Computer Programming' 3, §6.4). What is removed leaves no mark: those
 /// behind it move up (Algorithm R there).
-struct MessageIndex: Sendable {
+private struct Table: Sendable {
     /// Slots, each plus one; 0 where there is none. A power of two in number.
-    private var slots = [UInt32](repeating: 0, count: 64)
+    private var slots = [UInt32](repeating: 0, count: 8)
     private var count = 0
 
     func key(of id: MessageID, in messages: borrowing Slab<Message>) -> MessageKey? {
@@ -20,9 +47,8 @@ struct MessageIndex: Sendable {
         return nil
     }
 
-    /// Another message with its id is found no more.
     mutating func insert(_ key: MessageKey, in messages: borrowing Slab<Message>) {
-        if count >= slots.count / 4 * 3 { return grow(messages) }
+        if count >= slots.count / 4 * 3 { grow(messages) }
         var place = home(of: messages[key].id)
         while slots[place] != 0 {
             guard messages[messages.key(at: slots[place] - 1)].id != messages[key].id else {
@@ -35,7 +61,6 @@ struct MessageIndex: Sendable {
         count += 1
     }
 
-    /// Before it leaves the slab.
     mutating func remove(_ key: MessageKey, in messages: borrowing Slab<Message>) {
         var hole = home(of: messages[key].id)
         while slots[hole] != key.slot + 1 {
@@ -55,20 +80,16 @@ struct MessageIndex: Sendable {
         slots[hole] = 0
     }
 
-    /// All of the slab, in its order: its memory is then read from one end to the other.
     private mutating func grow(_ messages: borrowing Slab<Message>) {
+        let old = slots
         slots = [UInt32](repeating: 0, count: slots.count * 2)
         count = 0
-        for slot in 0..<UInt32(messages.places) {
-            let key = messages.key(at: slot)
-            if messages.contains(key) { insert(key, in: messages) }
-        }
+        for slot in old where slot != 0 { insert(messages.key(at: slot - 1), in: messages) }
     }
 
     private func next(_ place: Int) -> Int { (place + 1) & (slots.count - 1) }
 
-    /// Ids of one millisecond count up (`ULIDGenerator`): the golden ratio spreads them (§6.4 there, 'Fibonacci hashing').
     private func home(of id: MessageID) -> Int {
-        Int((id.ulid.low &* 0x9e37_79b9_7f4a_7c15) >> (64 - UInt64(slots.count.trailingZeroBitCount)))
+        Int((id.spread << MessageID.tableBits) >> (64 - slots.count.trailingZeroBitCount))
     }
 }

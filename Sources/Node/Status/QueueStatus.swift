@@ -1,5 +1,5 @@
 internal import Cluster
-internal import Primitives
+package import Primitives
 
 /// How much is queued, by the keys that `status` has in JSON: on one node, or on several together.
 package struct QueueStatus: Codable, Hashable, Sendable {
@@ -56,13 +56,30 @@ package struct QueueStatus: Codable, Hashable, Sendable {
     }
 }
 
+/// A count of the queue that is under way: a long queue is counted in several turns of the loop.
+package struct QueueCount: Sendable {
+    package fileprivate(set) var status = QueueStatus()
+    fileprivate var oldest: MessageID?
+    fileprivate var next = 0
+
+    package init() {}
+}
+
 extension Node {
     func queueStatus(at now: Now) -> QueueStatus {
-        var status = QueueStatus()
+        var whole = QueueCount()
+        _ = count(&whole, most: .max, at: now)
+        return whole.status
+    }
+
+    /// Counts about so many messages more; true when that was all of them. A queue of no more is counted at one instant.
+    package func count(_ count: inout QueueCount, most: Int, at now: Now) -> Bool {
+        let end = queue.count <= most ? queue.places : min(queue.places, count.next + most)
         let listed = listedJournals(at: now)
-        var cancelled = 0
+        var status = count.status
+        var cancelled = status.cancelled ?? 0
         var oldest: (id: MessageID, key: MessageKey)?
-        queue.forEach { key, message in
+        queue.forEach(in: count.next..<end) { key, message in
             guard message.unfinished > 0, message.isCommitted, listed.contains(message.journal) else { return }
             guard message.removal == nil else {
                 cancelled += 1
@@ -87,8 +104,12 @@ extension Node {
             if state != .scheduled, oldest.map({ message.id < $0.id }) ?? true { oldest = (message.id, key) }
         }
         status.cancelled = cancelled
-        status.oldest = oldest.map { QueueStatus.Oldest(queue[$0.key], at: now) }
-        return status
+        if let oldest, count.oldest.map({ oldest.id < $0 }) ?? true {
+            count.oldest = oldest.id
+            status.oldest = QueueStatus.Oldest(queue[oldest.key], at: now)
+        }
+        (count.status, count.next) = (status, end)
+        return end == queue.places
     }
 }
 

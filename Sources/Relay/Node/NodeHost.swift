@@ -328,14 +328,18 @@ extension NodeHost {
 
     /// A long queue is not counted anew for each who asks: that would take the loop's time from the mail. Beyond 10,000
     /// messages the numbers are up to a second old for each 100,000.
-    func status() -> NodeStatus {
-        let now = Clock.now()
-        let known = counted.flatMap { $0.until > now.instant ? $0.queue : nil }
-        let status = borrow { $0.status(at: now, queue: known) }
-        if known == nil, status.queue.messages > 10_000 {
-            counted = (status.queue, until: now.instant + .microseconds(10) * status.queue.messages)
+    func status() async -> NodeStatus {
+        if let counted, counted.until > Clock.instant() {
+            return borrow { $0.status(at: Clock.now(), queue: counted.queue) }
         }
-        return status
+        var count = QueueCount()
+        while !borrow({ $0.count(&count, most: NodeHost.countedPerTurn, at: Clock.now()) }) {
+            // Cancelled: whoever asked does not wait for the rest.
+            do { try await loop.sleep(until: Clock.instant()) } catch { break }
+        }
+        let (queue, now) = (count.status, Clock.now())
+        if queue.messages > 10_000 { counted = (queue, until: now.instant + .microseconds(10) * queue.messages) }
+        return borrow { $0.status(at: now, queue: queue) }
     }
 
     /// A long queue is looked through in pieces, so that mail and pulses go on meanwhile.
@@ -348,6 +352,7 @@ extension NodeHost {
     }
 
     private static let placesPerTurn = 5000
+    private static let countedPerTurn = 20_000
 
     func logRefusal(client: String, stage: StaticString, _ reply: Reply) {
         note(.refused(client: client, stage: stage, reply: reply, Clock.wall()))

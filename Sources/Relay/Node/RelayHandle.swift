@@ -103,7 +103,7 @@ package final class RelayHandle: @unchecked Sendable {
     // MARK: Questions
 
     package func status() async -> NodeStatus {
-        var status = await onLoop { [host] in host.status() }
+        var status = await onLoopAsync { await $0.status() }
         if let failure = directory.writeFailure {
             status.isReady = false
             status.problems.append(.diskBroken(failure))

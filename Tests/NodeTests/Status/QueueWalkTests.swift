@@ -9,6 +9,23 @@ struct QueueWalkTests {
         (MessageID(ULID(high: 0, low: UInt64(number))), MessageKey(slot: UInt32(number), generation: 1))
     }
 
+    @Test("counted in pieces it is the same as counted at once")
+    func counted() {
+        let probe = NodeProbe("up").started()
+        let ids = (0..<10).map { _ in probe.submit().id }
+        probe.command(.hold, ids[4])
+        probe.command(.cancel, ids[1], keptFor: .hours(1))
+        probe.command(.cancel, ids[0])
+        probe.submit()
+        var count = QueueCount()
+        var turns = 1
+        while !probe.node.count(&count, most: 2, at: probe.now) { turns += 1 }
+        #expect(turns == 5)
+        #expect(count.status == probe.status.queue)
+        #expect(count.status.messages == 9 && count.status.cancelled == 1)
+        #expect(count.status.oldest?.id == ids[2].description)
+    }
+
     @Test("the oldest are kept, whatever the order, and all are counted")
     func oldest() {
         var walk = QueueWalk(QueueFilter(), limit: 3)

@@ -106,6 +106,17 @@ struct Message: ~Copyable, Sendable {
     var stalledBy: Router.Mask = 0
     private var exception: Exception?
     var recipients: Recipients
+    var isCommitted = false
+    var isUncertain = false
+    /// A delay warning was sent, or nobody wants one.
+    var hasWarned: Bool
+    /// It is among `upstreamWaits`, or among `StalledMessages`.
+    var isAmongRefused = false
+    var isAmongStalled = false
+    /// A recipient's route delivers at other times only.
+    var awaitsOpening = false
+    /// It had to wait for an upstream: first tries go before it.
+    var isBacklog = false
     let reversePath: Address?
     /// Transactions begun.
     var attempts: UInt32 = 0
@@ -123,17 +134,6 @@ struct Message: ~Copyable, Sendable {
     var segment: RecentSegments.Key?
     /// It waits for its start.
     var isScheduled: Bool
-    var isCommitted = false
-    var isUncertain = false
-    /// A delay warning was sent, or nobody wants one.
-    var hasWarned: Bool
-    /// It is among `upstreamWaits`, or among `StalledMessages`.
-    var isAmongRefused = false
-    var isAmongStalled = false
-    /// A recipient's route delivers at other times only.
-    var awaitsOpening = false
-    /// It had to wait for an upstream: first tries go before it.
-    var isBacklog = false
 
     init(
         _ accept: borrowing AcceptRecord, in journal: JournalID, runs: [ContentPiece], at now: Now

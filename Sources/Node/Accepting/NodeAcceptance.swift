@@ -142,7 +142,7 @@ extension Node {
         let journal = message.journal
         let key = queue.insert(message)
         if router.hasConditions { queue[key].marks = router.marks(for: RouteFacts(record)) }
-        journals.count(unfinished: 1, in: journal)
+        journals.add(key, to: journal, of: queue)
         return key
     }
 

@@ -26,7 +26,7 @@ extension Node {
             settling[ticket] = nil
             tellLate(settlement, now, &effects)
         }
-        for key in queue.keys(of: id) {
+        for key in unfinished(in: id) {
             if let pending = queue[key].pendingCommand.take() {
                 effects.append(.commandAnswer(pending.ticket, .tryAgain))
             }

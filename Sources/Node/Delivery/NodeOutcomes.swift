@@ -294,7 +294,7 @@ extension Node {
             statistics.counters.bouncesDropped += 1
             effects.append(.note(.bounceDropped(message.id, reason: "its sender is the null reverse-path")))
         }
-        journals.count(unfinished: -1, in: message.journal)
+        journals.countFinished(in: message.journal)
         retireIfFinished(message.journal, now, &effects)
     }
 }

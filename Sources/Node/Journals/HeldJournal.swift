@@ -49,7 +49,7 @@ struct HeldJournal: Sendable {
 
     /// It was found at start-up with messages in it, and is not this node's yet.
     var awaitsTakeover: Bool {
-        guard !recovered.isEmpty else { return false }
+        guard !messages.isEmpty else { return false }
         switch role {
         case .replica, .takingOver: return true
         case .active, .retiring, .setAside: return false
@@ -100,8 +100,8 @@ struct HeldJournal: Sendable {
     var openStreams = 0
     /// No accept goes here any more.
     var isSealed = false
-    /// Whose messages these are, for the decision after a takeover. Empty while this node is active.
-    var recovered: [MessageKey] = []
+    /// Its messages in the order of their accepts. Some are finished.
+    var messages: [MessageKey] = []
     var scan: Scan?
     /// When this node came to own it, and how the owner before it went.
     var wonAt = Instant(nanoseconds: 0)

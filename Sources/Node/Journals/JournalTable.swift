@@ -149,7 +149,18 @@ struct JournalTable: Sendable {
         return held[key].pending.popFirst()
     }
 
-    mutating func count(unfinished change: Int, in id: JournalID) { held[key(id)].unfinished += change }
+    /// Adds a message that was just put into the queue.
+    mutating func add(_ message: MessageKey, to id: JournalID, of queue: borrowing MessageQueue) {
+        let key = key(id)
+        held[key].unfinished += 1
+        held[key].messages.append(message)
+        // Finished messages leave their keys behind.
+        if held[key].messages.count > 2 * held[key].unfinished + 1024 {
+            held[key].messages.removeAll { !queue.contains($0) }
+        }
+    }
+
+    mutating func countFinished(in id: JournalID) { held[key(id)].unfinished -= 1 }
 
     func unfinished(in id: JournalID) -> Int { index(id).map { held[keys[$0]].unfinished } ?? 0 }
 
@@ -178,13 +189,6 @@ struct JournalTable: Sendable {
         guard let index = index(id), end > held[keys[index]].notedUpTo else { return nil }
         held[keys[index]].notedUpTo = end
         return held[keys[index]].accepter
-    }
-
-    /// A message that its next owner goes on with. Finished ones leave their keys behind: true when most are such.
-    mutating func recovered(_ message: MessageKey, in id: JournalID) -> Bool {
-        guard let index = index(id) else { return false }
-        held[keys[index]].recovered.append(message)
-        return held[keys[index]].recovered.count > 2 * held[keys[index]].unfinished + 1024
     }
 
     func end(of id: JournalID) -> UInt64 { held[key(id)].end }

@@ -155,7 +155,7 @@ extension Node {
         for id in journals.all where journals[id]?.predecessor == .released(peer) {
             journals[id]?.predecessor = .gone
             guard journals[id]?.isActive == true else { continue }
-            for key in queue.keys(of: id) where queue.contains(key) && queue.hasOpenAttempt(key) {
+            for key in unfinished(in: id) where queue.contains(key) && queue.hasOpenAttempt(key) {
                 for position in queue.undecided(key) {
                     queue[key].recipients[position].state = .waiting(until: now.instant)
                 }

@@ -38,7 +38,7 @@ extension Node {
             journals[id]?.lastWriter = takeover.owner.node
             // A takeover seals.
             journals[id]?.isSealed = true
-            for key in journals[id]?.recovered ?? [] where queue.contains(key) && queue.hasOpenAttempt(key) {
+            for key in unfinished(in: id) where queue.hasOpenAttempt(key) {
                 queue[key].isUncertain = !has(.uncertainUnlisted)
             }
         case .seal: journals[id]?.isSealed = true
@@ -61,9 +61,7 @@ extension Node {
             // Nothing says whether its decision was made before the process ended: it is made again.
             for position in message.recipients.indices { message.recipients[position].openAttempt = 1 }
         }
-        let key = insert(message, accept)
-        guard journals.recovered(key, in: id), let all = journals[id]?.recovered else { return }
-        journals[id]?.recovered = all.filter { queue.contains($0) }
+        _ = insert(message, accept)
     }
 
     static func runs(of content: AcceptRecord.Content) -> [ContentPiece] {
@@ -147,7 +145,7 @@ extension Node {
     mutating func forget(_ key: MessageKey) {
         unpark(key, present)
         let journal = queue[key].journal
-        journals.count(unfinished: -1, in: journal)
+        journals.countFinished(in: journal)
         _ = queue.remove(key)
     }
 }

@@ -69,8 +69,10 @@ extension Node {
 
     // MARK: Messages of one journal
 
+    func unfinished(in id: JournalID) -> [MessageKey] { journals[id]?.messages.filter { queue.contains($0) } ?? [] }
+
     mutating func forgetMessages(of id: JournalID) {
-        if journals.unfinished(in: id) > 0 { for key in queue.keys(of: id) { forget(key) } }
-        journals[id]?.recovered = []
+        for key in unfinished(in: id) { forget(key) }
+        journals[id]?.messages = []
     }
 }

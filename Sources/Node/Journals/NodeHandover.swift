@@ -53,7 +53,7 @@ extension Node {
         run(.mayClaim(true), now, &effects)
         effects.append(.admitSessions)
         for id in journals.all where journals.isActive(id) {
-            for key in queue.keys(of: id) { queue.schedule(key) }
+            for key in unfinished(in: id) { queue.schedule(key) }
         }
         beginDueTries(now, &effects)
         moveOn(now, &effects)

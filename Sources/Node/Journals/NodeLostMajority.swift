@@ -31,7 +31,7 @@ extension Node {
 extension Node {
     /// Messages whose last attempt has no outcome in this node's copies of these journals: they may have been delivered.
     package func undecidedMessages(in journals: Set<JournalID>) -> [MessageID] {
-        journals.flatMap { queue.keys(of: $0) }.filter { queue.contains($0) && queue.hasOpenAttempt($0) }
+        journals.flatMap { unfinished(in: $0) }.filter { queue.hasOpenAttempt($0) }
             .map { queue[$0].id }.sorted()
     }
 }

@@ -116,9 +116,8 @@ extension Node {
     /// The takeover is committed: its messages move, the uncertain ones as configured.
     mutating func tookOver(_ id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
         guard let held = journals[id], held.scan == nil else { return }
-        journals[id]?.recovered = []
         journals[id]?.refused = []
-        let keys = held.recovered.filter { queue.contains($0) }
+        let keys = unfinished(in: id)
         let uncertain = keys.filter { queue.hasOpenAttempt($0) }
         takenOver(id, keys.count, uncertain: uncertain.count, now, &effects)
         tellTaken(in: id, now, &effects)

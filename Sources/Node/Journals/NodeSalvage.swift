@@ -19,20 +19,20 @@ extension Node {
     /// Begins to move the messages of damaged journals, once there is a journal to move them to.
     mutating func moveDamaged(_ now: Now, _ effects: inout [NodeEffect]) {
         for id in damage.journals {
-            for key in journals[id]?.recovered ?? [] where queue.contains(key) {
+            for key in unfinished(in: id) {
                 let ticket = self.ticket()
                 damage.reaccepting[ticket] = key
                 effects.append(.readContent(ticket, content(of: queue[key]), limit: .max))
             }
-            journals[id]?.recovered = []
+            // Each is read once.
+            journals[id]?.messages = []
             setAsideIfMoved(id, &effects)
         }
     }
 
     /// Replaces what was folded of a journal with gaps by what can be saved of it.
     mutating func takeSalvaged(_ report: SalvageReport, of id: JournalID) {
-        for key in journals[id]?.recovered ?? [] where queue.contains(key) { forget(key) }
-        journals[id]?.recovered = []
+        forgetMessages(of: id)
         for salvaged in report.messages where queue.key(of: salvaged.accept.id) == nil {
             var message = Message(salvaged.accept, in: id, runs: Node.runs(of: salvaged.accept.content), at: present)
             message.isCommitted = true
@@ -52,8 +52,7 @@ extension Node {
                     message.recipients[position].state = .waiting(until: dueInstant(recipient.due))
                 }
             }
-            let key = insert(message, salvaged.accept)
-            journals[id]?.recovered.append(key)
+            _ = insert(message, salvaged.accept)
         }
         for message in report.unreadable {
             damage.reports.append("message \(message): a part of its content is damaged; it stays in the damaged file")

@@ -44,16 +44,6 @@ struct MessageQueue: ~Copyable, Sendable {
         return messages.remove(key)
     }
 
-    /// Those of one journal. All are looked through for it.
-    func keys(of journal: JournalID) -> [MessageKey] {
-        var keys: [MessageKey] = []
-        messages.forEach { key, _ in
-            // In place: `message.journal` would copy the whole message first.
-            if messages[key].journal == journal { keys.append(key) }
-        }
-        return keys
-    }
-
     // MARK: When it is looked at
 
     /// Sees to it that the message is looked at when its next recipient is due.

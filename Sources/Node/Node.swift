@@ -42,6 +42,7 @@ package struct Node: ~Copyable, Sendable {
     var stalled: StalledMessages
     var destinations = Destinations()
     var upstreamWaits = UpstreamWaits()
+    var review = QueueReview()
     /// What others were refused holds up only these, and of what a second upstream took the first is doubted.
     var refusedSenders = RecentRefusals()
     var doubtedUpstreams = RecentRefusals()
@@ -72,12 +73,6 @@ package struct Node: ~Copyable, Sendable {
     var nextTicket: UInt64 = 1
     /// Reports that were signed in this turn.
     var signatures = 0
-    /// Counts the changes of upstreams and routes.
-    var ways: UInt32 = 0
-    /// Places in the queue's jobs that are still to be looked at, since the ways out changed.
-    var unreviewedJobs = 0..<0
-    /// The same of messages that may wait for the hours of a route.
-    var unreviewedMessages = 0..<0
 
     // What belongs to the whole cluster.
     var records: ClusterRecords
@@ -206,7 +201,7 @@ package struct Node: ~Copyable, Sendable {
         guard state == .serving else { return next }
         consider(queue.nextDue)
         consider(nextWait)
-        if !unreviewedJobs.isEmpty || !unreviewedMessages.isEmpty || stalled.left > 0 { consider(present.instant) }
+        if !review.isDone || stalled.left > 0 { consider(present.instant) }
         consider(destinations.failedProbes.isEmpty ? destinations.nextProbe : present.instant)
         for index in lanes.indices {
             consider(nextProbe(index))
@@ -236,7 +231,7 @@ package struct Node: ~Copyable, Sendable {
         moveOn(now, &effects)
         heal(now, &effects)
         reviewJobs(now, &effects)
-        reviewOpenings(now)
+        reviewMessages(now)
         attendWaits(now)
         attendStalled(now, &effects)
         beginDueTries(now, &effects)
@@ -258,8 +253,7 @@ package struct Node: ~Copyable, Sendable {
         }
         clockOffset = offset
         lifetimes.expiryAllowedFrom = now.instant + Node.expiryPause
-        rescheduleHeld(now)
-        unreviewedMessages = 0..<queue.places
+        review.messages = 0..<queue.places
         effects.append(.note(.clockStepped(by: .milliseconds(overflow ? 0 : moved))))
     }
 

@@ -3,9 +3,6 @@ internal import Routing
 
 /// Another configuration while the node runs.
 extension Node {
-    /// So many jobs are looked at in one turn after the ways out changed.
-    private static let jobsPerTurn = 1000
-
     /// Whether other upstreams and routes can be taken while it runs.
     package func canTake(_ new: NodeConfiguration) -> Bool {
         router.canTake(upstreams: new.upstreams, routes: new.routes)
@@ -51,9 +48,9 @@ extension Node {
         sharing.recordsRead = [:]
         applyRecords(now, &effects)
         for lane in lanes.indices { endWaits(for: lane, now) }
-        ways += 1
-        unreviewedJobs = 0..<queue.jobs.places
-        unreviewedMessages = 0..<queue.places
+        review.generation += 1
+        review.jobs = 0..<queue.jobs.places
+        review.messages = 0..<queue.places
         stalled.look(returned: .max)
     }
 
@@ -75,25 +72,5 @@ extension Node {
         }
         lanes[lane].pipelinable = []
         takeBackAhead(lane, &effects)
-    }
-
-    /// What waits in a lane may have another way now.
-    mutating func reviewJobs(_ now: Now, _ effects: inout [NodeEffect]) {
-        guard !unreviewedJobs.isEmpty else { return }
-        let places = unreviewedJobs.prefix(Node.jobsPerTurn)
-        unreviewedJobs = places.upperBound..<unreviewedJobs.upperBound
-        var all: [JobKey] = []
-        queue.jobs.forEach(in: places) { key, job in if job.ways != ways { all.append(key) } }
-        beginAnew(all, now, &effects)
-    }
-
-    /// Ends what waits in a lane, as if it had not begun, and begins its tries anew, oldest message first. What is on its way goes on.
-    mutating func beginAnew(_ all: [JobKey], _ now: Now, _ effects: inout [NodeEffect]) {
-        let waiting = all.map { (id: queue[queue.jobs[$0].message].id, job: $0) }.sorted { $0.id < $1.id }
-        for (_, job) in waiting where queue.jobs.contains(job) {
-            let key = queue.jobs[job].message
-            guard queue[key].pendingCommand == nil, withdrawWhole(job, of: key, now) else { continue }
-            beginTry(key, now, &effects)
-        }
     }
 }

@@ -16,7 +16,7 @@ extension Node {
         guard state == .serving else { return }
         // Asked in any case: a hold whose time has come is no deadline any more.
         let health = router.isOpen(lane, at: now.instant)
-        guard health.isUsable else { return }
+        guard health.isUsable, review.domains.isEmpty else { return }
         releasePaced(lane, now)
         let lent = router.limits.connections(upstream: lane, at: now.instant)
         // One too many is given back to those whose turn it is. One that was never used takes a message first: a slow
@@ -77,7 +77,9 @@ extension Node {
         let allowed = router.health[lane].allowedConnections
         let isDirect = connections[id.key].domain != nil
         var passedBy = 0
-        while let key = isDirect ? nextDirect(for: id, lane) : lanes[lane].dequeue(isFresh: isFresh, allowed: allowed) {
+        while review.domains.isEmpty,
+            let key = isDirect ? nextDirect(for: id, lane) : lanes[lane].dequeue(isFresh: isFresh, allowed: allowed)
+        {
             if !isDirect, !refusedSenders.isEmpty, passedBy < Node.passedByAtOnce, standsBack(key, lane, now) {
                 passedBy += 1
                 continue

@@ -322,8 +322,8 @@ struct Job: Sendable {
     let message: MessageKey
     var recipients: [UInt32]
     let route: Int
-    /// Which upstreams and routes there were then (`Node.ways`).
-    var ways: UInt32 = 0
+    /// Which upstreams and routes there were then (`QueueReview.generation`).
+    var generation: UInt32 = 0
     let provider: ProviderID
     /// Upstreams that refused it in this try.
     var tried: Router.Mask = 0

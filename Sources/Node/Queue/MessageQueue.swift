@@ -25,8 +25,6 @@ struct MessageQueue: ~Copyable, Sendable {
         @inline(__always) unsafeMutableAddress { messages.address(key) }
     }
 
-    func forEach(_ body: (MessageKey, borrowing Message) -> Void) { messages.forEach(body) }
-
     func forEach(in places: Range<Int>, _ body: (MessageKey, borrowing Message) -> Void) {
         messages.forEach(in: places, body)
     }

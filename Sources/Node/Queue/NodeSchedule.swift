@@ -30,18 +30,6 @@ extension Node {
         return false
     }
 
-    /// The wall clock stepped: mail that is to go at some time of day has another due time.
-    mutating func rescheduleHeld(_ now: Now) {
-        var keys: [MessageKey] = []
-        queue.forEach { key, message in
-            if message.isScheduled, case .until = message.options.hold { keys.append(key) }
-        }
-        for key in keys {
-            queue[key].scheduleStart(now)
-            queue.schedule(key)
-        }
-    }
-
     /// Makes jobs of the due recipients; who is due for a backed-off destination is parked, unless a person asks.
     mutating func beginTry(_ key: MessageKey, isAsked: Bool = false, _ now: Now, _ effects: inout [NodeEffect]) {
         guard queue[key].isCommitted, queue[key].pendingCommand == nil,
@@ -146,7 +134,8 @@ extension Node {
         let first = Int(recipients[0])
         let destination = queue[key].recipients.read(first) { $0.address }.destinationKey
         let job = Job(
-            message: key, recipients: recipients, route: way.route, ways: ways, provider: way.provider,
+            message: key, recipients: recipients, route: way.route, generation: review.generation,
+            provider: way.provider,
             isRetry: isRetry,
             begun: begun, queued: now.instant, fairKey: FairKey(user: queue[key].user, destination: destination),
             priority: queue[key].options.priority ?? 0, countedBy: way.counted,

@@ -3,8 +3,6 @@ internal import Routing
 
 /// Routes that deliver at certain hours only.
 extension Node {
-    private static let messagesPerTurn = 1000
-
     /// Lets those wait whose route is closed now.
     mutating func waitForOpening(_ due: inout [Int], of key: MessageKey, _ now: Now) {
         let (sender, marks) = (queue[key].reversePath, queue[key].marks)
@@ -37,20 +35,13 @@ extension Node {
         return true
     }
 
-    /// The hours are others now, or the clock is: what waits for them is looked at again.
-    mutating func reviewOpenings(_ now: Now) {
-        guard !unreviewedMessages.isEmpty else { return }
-        let places = unreviewedMessages.prefix(Node.messagesPerTurn)
-        unreviewedMessages = places.upperBound..<unreviewedMessages.upperBound
-        var all: [MessageKey] = []
-        queue.forEach(in: places) { key, message in if message.awaitsOpening { all.append(key) } }
-        for key in all {
-            queue[key].awaitsOpening = false
-            for position in queue[key].recipients.indices {
-                guard case .waiting = queue[key].recipients[position].state else { continue }
-                queue[key].recipients[position].state = .waiting(until: now.instant)
-            }
-            queue.schedule(key)
+    /// Makes it due, so that its route's hours are looked at again.
+    mutating func endWaitForOpening(of key: MessageKey, _ now: Now) {
+        queue[key].awaitsOpening = false
+        for position in queue[key].recipients.indices {
+            guard case .waiting = queue[key].recipients[position].state else { continue }
+            queue[key].recipients[position].state = .waiting(until: now.instant)
         }
+        queue.schedule(key)
     }
 }

@@ -34,15 +34,9 @@ extension Node {
             domains.insert(domain)
         }
         guard !domains.isEmpty, state == .serving else { return }
-        var waiting: [JobKey] = []
-        queue.jobs.forEach { key, job in
-            if job.recipients.contains(where: {
-                domains.contains(queue[job.message].recipients[Int($0)].address.domainKey)
-            }) {
-                waiting.append(key)
-            }
-        }
-        beginAnew(waiting, now, &effects)
+        review.domains.formUnion(domains)
+        review.jobs = 0..<queue.jobs.places
+        reviewJobs(now, &effects)
         stalled.look(returned: .max)
         attendStalled(now, &effects)
     }

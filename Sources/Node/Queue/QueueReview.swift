@@ -1,0 +1,64 @@
+internal import Primitives
+internal import SMTP
+
+/// A pass over the queue after a change that may concern any message. Each turn of the loop does a part of it.
+struct QueueReview: Sendable {
+    /// Slots that one turn looks at.
+    static let perTurn = 1000
+
+    /// Counts the changes of upstreams and routes. A job of an earlier generation is routed again.
+    var generation: UInt32 = 0
+    /// Recipient domains with another rule. No transaction begins until their jobs were found.
+    var domains: Set<String> = []
+    /// The slots that are still to be looked at.
+    var jobs = 0..<0
+    var messages = 0..<0
+
+    var isDone: Bool { jobs.isEmpty && messages.isEmpty }
+}
+
+extension Node {
+    /// What waits in a lane may have another route or rule now.
+    mutating func reviewJobs(_ now: Now, _ effects: inout [NodeEffect]) {
+        let places = review.jobs.prefix(QueueReview.perTurn)
+        review.jobs.removeFirst(places.count)
+        var outdated: [(id: MessageID, job: JobKey)] = []
+        queue.jobs.forEach(in: places) { key, job in
+            if isOutdated(job) { outdated.append((queue[job.message].id, key)) }
+        }
+        // As if its try had not begun, oldest message first. What is on its way goes on.
+        for (_, job) in outdated.sorted(by: { $0.id < $1.id }) where queue.jobs.contains(job) {
+            let key = queue.jobs[job].message
+            guard queue[key].pendingCommand == nil, withdrawWhole(job, of: key, now) else { continue }
+            beginTry(key, now, &effects)
+        }
+        guard review.jobs.isEmpty, !review.domains.isEmpty else { return }
+        review.domains = []
+        for lane in lanes.indices { pump(lane, now, &effects) }
+    }
+
+    private func isOutdated(_ job: Job) -> Bool {
+        job.generation != review.generation
+            || job.recipients.contains {
+                review.domains.contains(queue[job.message].recipients[Int($0)].address.domainKey)
+            }
+    }
+
+    /// The wall clock has stepped, or routes have other hours: what waits for a time of day has another due time.
+    mutating func reviewMessages(_ now: Now) {
+        let places = review.messages.prefix(QueueReview.perTurn)
+        review.messages.removeFirst(places.count)
+        var (scheduled, awaitingOpening) = ([MessageKey](), [MessageKey]())
+        queue.forEach(in: places) { key, message in
+            if message.isScheduled, case .until = message.options.hold { scheduled.append(key) }
+            if message.awaitsOpening { awaitingOpening.append(key) }
+        }
+        for key in scheduled {
+            let before = queue[key].nextDue
+            queue[key].scheduleStart(now)
+            // One that is looked at too early is scheduled again then.
+            if let before, let due = queue[key].nextDue, before - due > .seconds(1) { queue.schedule(key) }
+        }
+        for key in awaitingOpening { endWaitForOpening(of: key, now) }
+    }
+}

@@ -198,6 +198,7 @@ package struct Node: ~Copyable, Sendable {
         for lost in repeats.lostPeers.values { consider(lost.end) }
         guard recovery.isOver else { return next }
         consider(cluster.deadline(at: present.instant))
+        if draining.isPaused { consider(present.instant) }
         guard state == .serving else { return next }
         consider(queue.nextDue)
         consider(nextWait)
@@ -219,6 +220,7 @@ package struct Node: ~Copyable, Sendable {
     }
 
     mutating func tick(_ now: Now, _ effects: inout [NodeEffect]) {
+        draining.released = 0
         run(.tick, now, &effects)
         lookForRoom()
         watchPeers(now, &effects)

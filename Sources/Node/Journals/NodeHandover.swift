@@ -7,6 +7,11 @@ struct Draining: Sendable {
     var isOverdue = false
     /// A person wants it, by a record of the cluster.
     var isByRecord = false
+    /// Messages that were handed over since the last tick.
+    var released = 0
+
+    /// Each leaves the index, which takes time: further journals wait for the next turn.
+    var isPaused: Bool { released >= QueueReview.perTurn }
 }
 
 /// Ending in order: nothing begins any more, what is under way ends, each journal is handed over as soon as it is quiet
@@ -70,12 +75,14 @@ extension Node {
             }
         }
         for settlement in settling.values { busy.insert(queue[settlement.message].journal) }
-        for id in journals.all {
+        for id in journals.all where !draining.isPaused {
             guard let held = journals[id], held.isOwned else { continue }
             let isQuiet =
                 held.isActive && held.pending.isEmpty && held.openStreams == 0 && !busy.contains(id)
                 && (id != journals.current || draining.haveSessionsEnded)
-            if isQuiet { run(.release(id), now, &effects) }
+            guard isQuiet else { continue }
+            draining.released += held.unfinished
+            run(.release(id), now, &effects)
         }
         guard state == .draining, draining.haveSessionsEnded, journals.values.allSatisfy({ !$0.isOwned }) else {
             return

@@ -27,6 +27,17 @@ struct HandoverTests {
         #expect(probe.commandAnswers == [.tryAgain, .done])
     }
 
+    @Test("a long queue is handed over in several turns")
+    func longQueue() {
+        let probe = NodeProbe("up") { $0.journalLimit = .kibibytes(32) }.started()
+        for _ in 0..<2000 { probe.submit() }
+        probe.feed(.drain)
+        #expect(probe.has { if case .handedOver = $0 { true } else { false } })
+        #expect(!probe.isDrained)
+        probe.advance(.zero)
+        #expect(probe.isDrained)
+    }
+
     @Test("a claim that is won after the node was drained is handed over too")
     func wonAfterDrain() throws {
         let before = NodeProbe("up").started()

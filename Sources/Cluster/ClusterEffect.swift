@@ -8,8 +8,6 @@ package enum ClusterEffect: Sendable {
     // For the node.
     /// This node owns the journal at this epoch: append `open` (when it is empty) or `takeover` now.
     indirect case won(JournalID, epoch: UInt64, isEmpty: Bool, from: Predecessor)
-    /// The first frame of the epoch is committed: accept, deliver.
-    case active(JournalID, epoch: UInt64)
     /// Everything below this offset is committed.
     case committed(JournalID, epoch: UInt64, upTo: UInt64)
     /// It is the owner (or claimant) no more.

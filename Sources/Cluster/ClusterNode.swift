@@ -74,6 +74,12 @@ package struct ClusterNode: Sendable {
         journals[journal]?.owner?.holdsLease(for: margin, at: now) ?? false
     }
 
+    /// Nil unless this node owns the journal.
+    package func phase(of journal: JournalID) -> JournalOwner.Phase? { journals[journal]?.owner?.phase }
+
+    /// How far this node's own disk has a journal that it owns; else 0. Others may have committed more.
+    package func storedEnd(of journal: JournalID) -> UInt64 { journals[journal]?.owner?.acknowledged(by: me) ?? 0 }
+
     /// The epoch that this disk is promised to, or 0. `mutating`, as it is asked for every message: a replica that is only looked at
     /// is copied.
     package mutating func promisedEpoch(of journal: JournalID) -> UInt64 {

@@ -160,15 +160,11 @@ extension Replica {
     private mutating func count(_ replica: ReplicaID, upTo end: UInt64, _ turn: inout ClusterTurn) {
         guard case .owning(var ownership) = role else { return }
         role = .follower  // As above.
-        let before = ownership.owner.phase
         var isNew = ownership.owner.durable(at: replica, upTo: end)
         if turn.settings.has(.commitAnyEpoch), ownership.owner.commitAnyEpoch() { isNew = true }
         role = .owning(ownership)
         guard isNew else { return }
         committed = max(committed, ownership.owner.committed)
-        if before == .takingOver {
-            turn.effects.append(.active(journal, epoch: ownership.owner.epoch))
-        }
         turn.effects.append(.committed(journal, epoch: ownership.owner.epoch, upTo: committed))
     }
 

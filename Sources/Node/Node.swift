@@ -134,10 +134,6 @@ package struct Node: ~Copyable, Sendable {
             if cluster.isRestart(peer, incarnation) { repeats.accepts.doubt(peer) }
             repeats.lostPeers[peer] = nil
             run(.greeted(peer, incarnation: incarnation), now, &effects)
-        case .cluster(.stored(let journal, let mark)):
-            run(.stored(journal, through: mark), now, &effects)
-            let owner = cluster.journals[journal]?.owner
-            journals.stored(journal, upTo: owner?.acknowledged(by: configuration.replica) ?? 0)
         case .cluster(let event):
             run(event, now, &effects)
             if case .received(.pulse, _, _) = event { lookForRoom() }

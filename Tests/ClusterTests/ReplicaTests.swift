@@ -257,7 +257,7 @@ struct ReplicaTests {
             epoch: 1, journal: Bench.journal, offset: 0)
         _ = bench.handle(.append(Bench.journal, open, hasClusterFrames: true))
         let committed = bench.handle(.stored(Bench.journal, through: bench.mark))
-        #expect(committed.contains { if case .active(Bench.journal, epoch: 1) = $0 { true } else { false } })
+        #expect(committed.contains { if case .committed(Bench.journal, epoch: 1, _) = $0 { true } else { false } })
         bench.milliseconds = 1_000_000
         _ = bench.handle(.tick)
         let owner = bench.node.journals[Bench.journal]?.owner

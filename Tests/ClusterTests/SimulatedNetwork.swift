@@ -57,7 +57,6 @@ extension ClusterSimulation {
                     append(.takeover(TakeoverRecord(owner: node.id, time: wall)), to: journal, of: node)
                 }
                 give(node.index, .flush)
-            case .active(let journal, let epoch): tell("\(node.name) is active on \(journal.short), epoch \(epoch)")
             case .committed(let journal, let epoch, let end):
                 invariants.committed(journal, epoch: epoch, upTo: end, by: node)
             case .lost(let journal, let epoch, let reason):

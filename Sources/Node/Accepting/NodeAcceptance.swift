@@ -1,3 +1,4 @@
+internal import Cluster
 package import Journal
 package import Primitives
 internal import Routing
@@ -22,14 +23,14 @@ extension Node {
             return Reply(451, 4, 3, 5, "No upstream is configured here: set upstreams in baton.json5, then reload it")
         }
         if disk.isLow { return Reply(452, 4, 3, 1, "Disk space is low, try again later") }
-        guard let current = journals.current, journals.isActive(current) else {
+        guard let current = journals.current, isActive(current) else {
             return Reply(451, 4, 3, 2, "Too few servers of the cluster can be reached, try again later")
         }
         if !journals.hasRoom { return Reply(452, 4, 3, 1, "Disk space is low on other servers, try again later") }
         if queue.count >= configuration.maximumQueuedMessages {
             return Reply(452, 4, 3, 1, "Too many messages are queued, try again later")
         }
-        if journals.backlog(of: current) > configuration.maximumBacklog.bytes {
+        if journals.backlog(of: current, stored: cluster.storedEnd(of: current)) > configuration.maximumBacklog.bytes {
             return Reply(451, 4, 3, 2, "The disk is slow, try again later")
         }
         return nil

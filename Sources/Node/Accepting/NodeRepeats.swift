@@ -90,8 +90,8 @@ extension Node {
 
     /// Whether its accept is committed and was not cancelled. Of a journal that is gone only those are remembered.
     private func isTaken(_ first: RecentAccepts.Entry) -> Bool {
-        guard let held = journals[first.journal], !held.isWhollyCommitted else { return true }
-        return max(cluster.journals[first.journal]?.settled ?? 0, held.committed) >= first.end
+        guard let held = journals[first.journal], !held.hasRetire else { return true }
+        return max(cluster.journals[first.journal]?.settled ?? 0, held.applied) >= first.end
     }
 
     private mutating func answerRepeated(

@@ -294,7 +294,7 @@ extension Node {
         else { return false }
         if has(.dotWithoutLease) { return true }
         let journal = transactions[key].journal
-        return transactions[key].orphan == nil && journals.isActive(journal)
+        return transactions[key].orphan == nil && isActive(journal)
             && cluster.holdsLease(journal, for: ClusterSettings.leaseGuard, at: now.instant)
     }
 }

@@ -130,7 +130,7 @@ extension Node {
     // MARK: As the present owner
 
     mutating func lateOutcomeCame(_ outcome: LateOutcome, _ now: Now, _ effects: inout [NodeEffect]) {
-        guard journals[outcome.journal]?.isActive == true, journals[outcome.journal]?.scan == nil,
+        guard isActive(outcome.journal), journals[outcome.journal]?.scan == nil,
             let key = queue.key(of: outcome.message), queue[key].journal == outcome.journal
         else { return }
         useLateOutcomes(key, now, &effects)
@@ -138,7 +138,7 @@ extension Node {
 
     /// Commits what former owners learned of a message that this one has not begun itself.
     mutating func useLateOutcomes(_ key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]) {
-        guard cluster.lateOutcomes.count > 0, let held = journals[queue[key].journal], held.isActive,
+        guard cluster.lateOutcomes.count > 0, let held = journals[queue[key].journal], isActive(held.id),
             state == .serving, queue[key].begunEpoch != held.epoch || has(.lateOutcomeWrongEpoch),
             queue[key].pendingCommand == nil, !has(.lateOutcomeIgnored)
         else { return }

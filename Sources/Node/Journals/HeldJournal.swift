@@ -31,29 +31,17 @@ struct DeliveryFacts: Sendable {
     var provider: ProviderID?
 }
 
-/// A journal that this node holds: as its owner, with what follows its frames in order, or as one of its replicas, which
-/// only keeps the index of what is unfinished.
+/// The queue's side of a journal: its messages and, on the owner, the frames of this turn and what follows their commit.
+///
+/// The owner's phase and how far each disk has the journal are asked of `ClusterNode`.
 struct HeldJournal: Sendable {
-    /// What this node is to it. Whose promise binds whom stands in the cluster's core.
     enum Role: Sendable {
         case replica
-        /// `open` or `takeover` is appended and not committed.
-        case takingOver
-        case active
-        /// `retire` is appended: nothing may follow.
-        case retiring
+        /// From the effect `won` to the effect `lost`.
+        case owner
         /// Of a node alone: its messages are accepted again elsewhere; it takes no frame. Once `moved` is committed it is out
         /// of use.
         case setAside(moved: MovedTo?)
-    }
-
-    /// It was found at start-up with messages in it, and is not this node's yet.
-    var awaitsTakeover: Bool {
-        guard !messages.isEmpty else { return false }
-        switch role {
-        case .replica, .takingOver: return true
-        case .active, .retiring, .setAside: return false
-        }
     }
 
     struct MovedTo: Sendable {
@@ -79,13 +67,11 @@ struct HeldJournal: Sendable {
     /// Its copy here has the `retire` frame, before which every accept was committed.
     var hasRetire = false
     var role = Role.replica
-    /// This node's own epoch of it, while it is the owner.
+    /// The epoch of the frames that this node appends, and where the next one goes: behind `unwritten`.
     var epoch: UInt64 = 0
-    /// Where the next frame goes, while it is the owner.
     var end: UInt64 = 0
-    var committed: UInt64 = 0
-    /// How far this node's own disk has it, while it is the owner: others may have committed more.
-    var stored: UInt64 = 0
+    /// Up to where this node, as the owner, has acted on commits (Raft's `lastApplied`). It outlasts the ownership.
+    var applied: UInt64 = 0
     /// The last frames, which the cluster's core does not have yet: it gets those of a turn in one piece.
     var unwritten: [UInt8] = []
     /// Messages whose accepts are among them.
@@ -115,28 +101,11 @@ struct HeldJournal: Sendable {
 
     init(_ id: JournalID) { self.id = id }
 
-    var isOwned: Bool {
-        switch role {
-        case .takingOver, .active, .retiring: true
-        case .replica, .setAside: false
-        }
-    }
-
-    /// Every accept that is in it was committed.
-    var isWhollyCommitted: Bool {
-        if case .retiring = role { true } else { hasRetire }
-    }
-
-    var isActive: Bool {
-        if case .active = role { true } else { false }
-    }
+    var isOwned: Bool { if case .owner = role { true } else { false } }
 
     /// Takes the place of a frame that was just put behind the others.
     mutating func append(_ count: Int) {
-        switch role {
-        case .takingOver, .active: break
-        case .replica, .retiring, .setAside: preconditionFailure("only an owner appends, and nothing after `retire`")
-        }
+        precondition(isOwned, "only an owner appends")
         end += UInt64(count)
         ends.append(end)
     }

@@ -137,14 +137,14 @@ struct JournalTable: Sendable {
 
     mutating func committed(_ id: JournalID, upTo offset: UInt64) {
         let key = key(id)
-        held[key].committed = max(held[key].committed, offset)
+        held[key].applied = max(held[key].applied, offset)
     }
 
     /// What follows the next frame that is committed.
     mutating func popCommitted(of id: JournalID) -> Pending? {
         guard let index = index(id) else { return nil }
         let key = keys[index]
-        guard let end = held[key].ends.first, end <= held[key].committed else { return nil }
+        guard let end = held[key].ends.first, end <= held[key].applied else { return nil }
         _ = held[key].ends.popFirst()
         return held[key].pending.popFirst()
     }
@@ -170,11 +170,8 @@ struct JournalTable: Sendable {
         let key = keys[index]
         guard held[key].isSealed, held[key].unfinished == 0, held[key].openStreams == 0 else { return false }
         // While the index is being made anew, nothing known to be unfinished means nothing.
-        return held[key].pending.isEmpty && held[key].isActive && held[key].scan == nil
+        return held[key].pending.isEmpty && held[key].scan == nil
     }
-
-    /// Whether this node owns it and may append frames other than the first of its epoch.
-    func isActive(_ id: JournalID) -> Bool { index(id).map { held[keys[$0]].isActive } ?? false }
 
     func isOwned(_ id: JournalID) -> Bool { index(id).map { held[keys[$0]].isOwned } ?? false }
 
@@ -193,14 +190,9 @@ struct JournalTable: Sendable {
 
     func end(of id: JournalID) -> UInt64 { held[key(id)].end }
 
-    /// This node's own disk has it up to here.
-    mutating func stored(_ id: JournalID, upTo end: UInt64) {
-        if let index = index(id) { held[keys[index]].stored = end }
-    }
-
     /// What has not reached a majority, or this node's own disk: memory holds it so long.
-    func backlog(of id: JournalID) -> UInt64 {
+    func backlog(of id: JournalID, stored: UInt64) -> UInt64 {
         let key = key(id)
-        return held[key].end - min(held[key].committed, held[key].stored)
+        return held[key].end - min(held[key].applied, stored)
     }
 }

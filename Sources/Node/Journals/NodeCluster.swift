@@ -25,7 +25,6 @@ extension Node {
         switch effect {
         case .request(let request): effects.append(.cluster(request))
         case .won(let journal, let epoch, _, let predecessor): won(journal, epoch, predecessor, now, &effects)
-        case .active(let journal, _): journals[journal]?.role = .active
         case .committed(let journal, _, let offset): committed(journal, upTo: offset, now, &effects)
         case .lost(let journal, let epoch, let reason): lost(journal, epoch, reason, now, &effects)
         case .replicated(let journal, let offset, let bytes, let frames):
@@ -49,15 +48,18 @@ extension Node {
 
     // MARK: Owning
 
+    /// Whether this node owns the journal, the first frame of its epoch is committed, and `retire` is not appended.
+    func isActive(_ id: JournalID) -> Bool { cluster.phase(of: id) == .active }
+
     private mutating func won(
         _ id: JournalID, _ epoch: UInt64, _ predecessor: Predecessor, _ now: Now, _ effects: inout [NodeEffect]
     ) {
         if !journals.contains(id) { journals[id] = HeldJournal(id) }
         guard let replica = cluster.journals[id] else { return }
-        journals[id]?.role = .takingOver
+        journals[id]?.role = .owner
         journals[id]?.epoch = epoch
         journals[id]?.end = replica.copy.end
-        journals[id]?.committed = 0
+        journals[id]?.applied = 0
         journals[id]?.wonAt = now.instant
         journals[id]?.predecessor = predecessor
         if replica.copy.isEmpty {
@@ -101,7 +103,6 @@ extension Node {
         while let pending = journals[id]?.pending.popFirst() { void(pending, in: id, epoch, now, &effects) }
         _ = journals[id]?.ends.drain()
         orphanTransactions(of: id, epoch, now, &effects)
-        if journals[id]?.isWhollyCommitted == true { journals[id]?.hasRetire = true }
         journals[id]?.role = .replica
         journals[id]?.openStreams = 0
         journals[id]?.reclaimedFrom = nil
@@ -140,7 +141,7 @@ extension Node {
     private mutating func retired(_ id: JournalID, _ effects: inout [NodeEffect]) {
         forgetMessages(of: id)
         // A copy that lacked the end may have had frames that nobody else had: they were never committed.
-        if journals[id]?.isWhollyCommitted == false { repeats.accepts.cut(id, to: 0) }
+        if journals[id]?.hasRetire == false { repeats.accepts.cut(id, to: 0) }
         journals[id] = nil
         effects.append(.note(.retired(id)))
     }
@@ -154,7 +155,7 @@ extension Node {
         // Nobody is left to tell what became of the dots that it had sent.
         for id in journals.all where journals[id]?.predecessor == .released(peer) {
             journals[id]?.predecessor = .gone
-            guard journals[id]?.isActive == true else { continue }
+            guard isActive(id) else { continue }
             for key in unfinished(in: id) where queue.contains(key) && queue.hasOpenAttempt(key) {
                 for position in queue.undecided(key) {
                     queue[key].recipients[position].state = .waiting(until: now.instant)

@@ -64,7 +64,7 @@ extension Node {
         journals[id]?.scan = nil
         for frame in scan.later { fold(frame, of: id) }
         // Its takeover may have been committed meanwhile.
-        if journals[id]?.isActive == true { tookOver(id, now, &effects) }
+        if isActive(id) { tookOver(id, now, &effects) }
     }
 
     // MARK: Messages of one journal

@@ -57,7 +57,7 @@ extension Node {
         describeSelf()
         run(.mayClaim(true), now, &effects)
         effects.append(.admitSessions)
-        for id in journals.all where journals.isActive(id) {
+        for id in journals.all where isActive(id) {
             for key in unfinished(in: id) { queue.schedule(key) }
         }
         beginDueTries(now, &effects)
@@ -78,7 +78,7 @@ extension Node {
         for id in journals.all where !draining.isPaused {
             guard let held = journals[id], held.isOwned else { continue }
             let isQuiet =
-                held.isActive && held.pending.isEmpty && held.openStreams == 0 && !busy.contains(id)
+                isActive(held.id) && held.pending.isEmpty && held.openStreams == 0 && !busy.contains(id)
                 && (id != journals.current || draining.haveSessionsEnded)
             guard isQuiet else { continue }
             draining.released += held.unfinished

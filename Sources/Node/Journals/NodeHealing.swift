@@ -45,7 +45,7 @@ extension Node {
     }
 
     private func isHealed(_ id: JournalID) -> Bool {
-        has(.changeInTakeover) ? journals.isOwned(id) : journals.isActive(id) && !journals.isFinished(id)
+        has(.changeInTakeover) ? journals.isOwned(id) : isActive(id) && !journals.isFinished(id)
     }
 
     private func mayChange(_ owner: JournalOwner) -> Bool {

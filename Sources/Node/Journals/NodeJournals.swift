@@ -11,7 +11,7 @@ extension Node {
     /// opens one. Asked again at each tick while there is none.
     mutating func moveOn(_ now: Now, _ effects: inout [NodeEffect]) {
         guard state == .serving, recovery.isOver else { return }
-        if journals.current == nil, let next = journals.upcoming, journals.isActive(next) {
+        if journals.current == nil, let next = journals.upcoming, isActive(next) {
             journals.moveOn()
             lookForRoom()
             moveDamaged(now, &effects)
@@ -163,7 +163,7 @@ extension Node {
         guard let id = journals.current, state == .serving else { return }
         let limit = configuration.journalLimit.bytes
         if journals.upcoming == nil, journals.end(of: id) >= limit / 4 * 3 { openJournal(now, &effects) }
-        guard let next = journals.upcoming, journals.isActive(next), journals.end(of: id) >= limit || isLacking(id)
+        guard let next = journals.upcoming, isActive(next), journals.end(of: id) >= limit || isLacking(id)
         else {
             return
         }
@@ -176,20 +176,19 @@ extension Node {
     mutating func sealIfUnused(_ id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
         guard id != journals.current, id != journals.upcoming, let journal = journals[id], !journal.isSealed,
             journal.openStreams == 0,
-            journal.isActive
+            isActive(id)
         else { return }
         journals[id]?.isSealed = true
         append(.seal, to: id, then: .nothing, now, &effects)
     }
 
     mutating func retireIfFinished(_ id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
-        guard journals.isFinished(id) || (has(.retireUnfinished) && journals.isActive(id) && id != journals.current)
+        guard journals.isFinished(id) || (has(.retireUnfinished) && id != journals.current), isActive(id)
         else {
             return
         }
-        // Appended before the role changes: nothing may follow it.
         append(.retire, to: id, then: .nothing, now, &effects)
-        journals[id]?.role = .retiring
+        journals[id]?.hasRetire = true
     }
 
     // MARK: The disk's space

@@ -146,11 +146,17 @@ extension Node {
     mutating func setAsideIfMoved(_ id: JournalID, _ effects: inout [NodeEffect]) {
         guard case .setAside(let moved) = journals[id]?.role, journals[id]?.unfinished == 0 else { return }
         // A journal that is gone by now had everything in it committed.
-        if let moved, let target = journals[moved.journal], target.committed < moved.end { return }
+        if let moved, let target = journals[moved.journal], target.applied < moved.end { return }
         // Nor is what an earlier start had moved, before the takeover of where it lies.
-        if journals.values.contains(where: \.awaitsTakeover) { return }
+        if journals.values.contains(where: { awaitsTakeover($0) }) { return }
         journals[id] = nil
         damage.journals.removeAll { $0 == id }
         effects.append(.cluster(.disk(.setAside(id))))
+    }
+
+    /// Whether it was found at start-up with messages in it, and is not this node's yet.
+    private func awaitsTakeover(_ journal: HeldJournal) -> Bool {
+        if case .setAside = journal.role { return false }
+        return !journal.messages.isEmpty && cluster.phase(of: journal.id) ?? .takingOver == .takingOver
     }
 }

@@ -158,7 +158,7 @@ extension Node {
                 return !destinations.parked.contains(entry)
             }
             for position in due { queue[key].recipients[position].state = .waiting(until: now.instant) }
-            let isActive = journals.isActive(queue[key].journal)
+            let isActive = isActive(queue[key].journal)
             // What a rule keeps back is held by now, or has failed.
             if isActive { applyRules(to: key, now, &effects) }
             due.removeAll { queue[key].recipients[$0].state != .waiting(until: now.instant) }
@@ -180,7 +180,7 @@ extension Node {
         for waiting in Destinations.Waiting.allCases {
             guard let entry = destinations.oldest(waiting, of: probe.destination) else { continue }
             let key = destinations.parked[entry].message
-            guard journals.isActive(queue[key].journal) else {
+            guard isActive(queue[key].journal) else {
                 unpark(key, now)
                 return true
             }

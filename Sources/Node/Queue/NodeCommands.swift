@@ -18,7 +18,7 @@ extension Node {
             return
         }
         // Nothing is written to a journal that is not this node's, or not any more.
-        guard state == .serving, journals.isActive(queue[key].journal),
+        guard state == .serving, isActive(queue[key].journal),
             queue[key].pendingCommand == nil, !isSettlingLate(key)
         else {
             effects.append(.commandAnswer(ticket, .tryAgain))

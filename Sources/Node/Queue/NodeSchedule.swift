@@ -33,7 +33,7 @@ extension Node {
     /// Makes jobs of the due recipients; who is due for a backed-off destination is parked, unless a person asks.
     mutating func beginTry(_ key: MessageKey, isAsked: Bool = false, _ now: Now, _ effects: inout [NodeEffect]) {
         guard queue[key].isCommitted, queue[key].pendingCommand == nil,
-            journals.isActive(queue[key].journal)
+            isActive(queue[key].journal)
         else { return }
         if let removal = queue[key].removal {
             guard removal.at <= now.instant || disk.isLow else { return queue.schedule(key) }

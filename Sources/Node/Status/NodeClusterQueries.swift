@@ -23,7 +23,7 @@ extension Node {
     /// Whether this node's own disk has all of it, which a majority's commit does not say.
     package func hasStored(_ content: ContentReference) -> Bool {
         let end = content.runs.map { $0.offset + UInt64($0.count) }.max() ?? 0
-        return journals[content.journal].map { $0.isOwned && $0.stored >= end } ?? false
+        return cluster.storedEnd(of: content.journal) >= end
     }
 
     func journalStatuses(at now: Now) -> [NodeStatus.JournalStatus] {
@@ -51,15 +51,14 @@ extension Node {
             id: held.id, role: role(of: held, replica), isSealed: held.isSealed,
             epoch: held.isOwned ? held.epoch : replica?.promisedEpoch ?? 0, owner: replica?.promise?.owner,
             leaseLeft: replica?.leaseLeft(at: now.instant), bytes: ByteCount(bytes: replica?.copy.end ?? held.end),
-            committed: replica?.committed ?? held.committed, unfinished: held.unfinished, copies: copies,
+            committed: replica?.committed ?? held.applied, unfinished: held.unfinished, copies: copies,
             joining: joining,
             isWhole: replica?.copy.isWhole ?? false)
     }
 
     private func role(of held: HeldJournal, _ replica: Replica?) -> NodeStatus.JournalStatus.Role {
         switch held.role {
-        case .active, .retiring: .owner
-        case .takingOver: .takingOver
+        case .owner: cluster.phase(of: held.id) == .takingOver ? .takingOver : .owner
         case .setAside: .blind
         case .replica:
             if replica?.copy.hasUnknownKinds == true {

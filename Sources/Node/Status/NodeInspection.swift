@@ -12,7 +12,7 @@ extension Node {
 
     /// Each journal that this process has owned, in which epoch last, and up to where it took it for committed then.
     package func eachCommitted(_ body: (JournalID, _ epoch: UInt64, _ end: UInt64) -> Void) {
-        for held in journals.values where held.committed > 0 { body(held.id, held.epoch, held.committed) }
+        for held in journals.values where held.applied > 0 { body(held.id, held.epoch, held.applied) }
     }
 
     package func owner(of id: JournalID) -> JournalOwner? { cluster.journals[id]?.owner }

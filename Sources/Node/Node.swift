@@ -35,54 +35,19 @@ package struct Node: ~Copyable, Sendable {
     var present: Now
     /// The wall clock less the monotonic one, as last seen, in milliseconds.
     var clockOffset: Int64
-    var lifetimes: Lifetimes
-
-    // The queue, and what keeps its messages waiting.
-    var queue = MessageQueue()
-    var stalled: StalledMessages
-    var destinations = Destinations()
-    var upstreamWaits = UpstreamWaits()
-    var review = QueueReview()
-    /// What others were refused holds up only these, and of what a second upstream took the first is doubted.
-    var refusedSenders = RecentRefusals()
-    var doubtedUpstreams = RecentRefusals()
-
-    // Mail on its way in.
-    var arrivals = Arrivals()
-    var repeats: Repeats
-    /// Who uses the relay, and how much. The shell asks it, and tells it what clients do.
-    package var clients = ClientBook()
-
-    // The journals and the other nodes.
-    var cluster: ClusterNode
-    var journals = JournalTable()
-    var recovery = Recovery()
-    var damage = Damage()
-    var healingPace = HealingPace()
-    var disk = DiskSpace()
-    var peers = SeenPeers()
-
-    // The ways out.
-    var router: Router
-    var lanes: Lanes
-    var connections = Slab<LaneConnection>()
-    /// Transactions under way: whether the attempt is committed, and where it stands.
-    var transactions = Slab<TransactionState>()
-    /// Outcomes that wait for a message's header.
-    var settling: [Ticket: Settlement] = [:]
     var nextTicket: UInt64 = 1
-    /// Reports that were signed in this turn.
-    var signatures = 0
 
-    // What belongs to the whole cluster.
-    var records: ClusterRecords
-    var recordsExchange: RecordsExchange
-    var versions: VersionGate
-    var versionChange = VersionChange()
-    var sharing: RoutingShare
-    var rules = MailRules()
-    var suppressions: SuppressionNotes
-
+    // The parts, in the order in which a message meets them.
+    package var inbound: Inbound
+    var journals = JournalTable()
+    var storage = Storage()
+    var cluster: ClusterNode
+    var peers = SeenPeers()
+    var queue = MessageQueue()
+    var waits: Waits
+    var router: Router
+    var outbound: Outbound
+    var shared: SharedState
     var statistics = Statistics()
 
     /// Without it this module takes more than twice as long to compile.
@@ -94,22 +59,19 @@ package struct Node: ~Copyable, Sendable {
         identifiers = ULIDGenerator(seed: configuration.seed ^ 0x5bd1_e995)
         began = now.instant
         present = now
-        repeats = Repeats(at: now.instant)
-        recordsExchange = RecordsExchange(next: now.instant)
-        sharing = RoutingShare(at: now.instant)
-        suppressions = SuppressionNotes(countedAt: now.instant)
-        records = ClusterRecords(me: configuration.replica)
-        versions = configuration.versions
+        inbound = Inbound(repeats: Repeats(at: now.instant))
+        shared = SharedState(configuration, at: now.instant)
         cluster = ClusterNode(settings: ClusterSettings(configuration), at: now.instant)
         router = Router(
             upstreams: configuration.upstreams, routes: configuration.routes,
             bounceUpstreams: configuration.bounces.upstreams, settings: configuration.routing,
             classifier: configuration.classifier, me: configuration.replica.description,
             start: configuration.incarnation)
-        lanes = Lanes(configuration.upstreams)
-        stalled = StalledMessages(upstreams: configuration.upstreams.count)
+        outbound = Outbound(lanes: Lanes(configuration.upstreams))
+        waits = Waits(
+            stalled: StalledMessages(upstreams: configuration.upstreams.count),
+            lifetimes: Lifetimes(configuration, expiryAllowedFrom: now.instant))
         clockOffset = now.wall.milliseconds - now.instant.nanoseconds / 1_000_000
-        lifetimes = Lifetimes(configuration, expiryAllowedFrom: now.instant)
     }
 
     /// Takes what happened and appends what follows.
@@ -123,16 +85,17 @@ package struct Node: ~Copyable, Sendable {
             recordsDeltaCame(delta, from: peer, now, &effects)
         case .cluster(.received(.maybeTaken(let fingerprints, let accepter), from: let peer, _)):
             heardOfAccepts(fingerprints, by: accepter, from: peer, now, &effects)
-        case .cluster(.received(.taken(let journal, let messages), _, _)): heardOfTaken(messages, in: journal, now)
+        case .cluster(.received(.taken(let journal, let messages), _, _)):
+            inbound.heardOfTaken(messages, in: journal, now)
         case .cluster(.versionActive(let version)): versionHeard(version, now, &effects)
         case .cluster(.disconnected(let peer, let end)):
-            repeats.accepts.doubt(peer)
+            inbound.repeats.accepts.doubt(peer)
             run(.disconnected(peer, end), now, &effects)
             lostConnection(to: peer, end, now, &effects)
         case .cluster(.greeted(let peer, let incarnation)):
             // It may have ended without a word.
-            if cluster.isRestart(peer, incarnation) { repeats.accepts.doubt(peer) }
-            repeats.lostPeers[peer] = nil
+            if cluster.isRestart(peer, incarnation) { inbound.repeats.accepts.doubt(peer) }
+            inbound.repeats.lostPeers[peer] = nil
             run(.greeted(peer, incarnation: incarnation), now, &effects)
         case .cluster(let event):
             run(event, now, &effects)
@@ -174,8 +137,8 @@ package struct Node: ~Copyable, Sendable {
         case .resume: resume(now, &effects)
         case .tick: tick(now, &effects)
         }
-        if !destinations.isEmpty || !destinations.failedProbes.isEmpty { attendDestinations(now, &effects) }
-        if !repeats.waiting.isEmpty, now.instant >= repeats.nextReview { reviewRepeats(now, &effects) }
+        if !waits.destinations.isEmpty || !waits.destinations.failedProbes.isEmpty { attendDestinations(now, &effects) }
+        if !inbound.repeats.waiting.isEmpty, now.instant >= inbound.repeats.nextReview { reviewRepeats(now, &effects) }
         switch state {
         case .draining, .drained: handOver(now, &effects)
         case .serving where journals.current == nil && journals.upcoming == nil: moveOn(now, &effects)
@@ -189,25 +152,25 @@ package struct Node: ~Copyable, Sendable {
         func consider(_ at: Instant?) {
             if let at, next.map({ at < $0 }) ?? true { next = at }
         }
-        consider(arrivals.uncommitted.first?.deadline)
-        if !repeats.waiting.isEmpty { consider(repeats.nextReview) }
-        for lost in repeats.lostPeers.values { consider(lost.end) }
-        guard recovery.isOver else { return next }
+        consider(inbound.arrivals.uncommitted.first?.deadline)
+        if !inbound.repeats.waiting.isEmpty { consider(inbound.repeats.nextReview) }
+        for lost in inbound.repeats.lostPeers.values { consider(lost.end) }
+        guard storage.recovery.isOver else { return next }
         consider(cluster.deadline(at: present.instant))
         if draining.isPaused { consider(present.instant) }
         guard state == .serving else { return next }
         consider(queue.nextDue)
         consider(nextWait)
-        if !review.isDone || stalled.left > 0 { consider(present.instant) }
-        consider(destinations.failedProbes.isEmpty ? destinations.nextProbe : present.instant)
-        for index in lanes.indices {
+        if !waits.review.isDone || waits.stalled.left > 0 { consider(present.instant) }
+        consider(waits.destinations.failedProbes.isEmpty ? waits.destinations.nextProbe : present.instant)
+        for index in outbound.lanes.indices {
             consider(nextProbe(index))
-            if lanes[index].hasReady() { consider(router.health[index].holdOpeningUntil) }
+            if outbound.lanes[index].hasReady() { consider(router.health[index].holdOpeningUntil) }
             // One that is overdue waits for a connection, not for the time.
-            if let at = lanes[index].nextPaced(), at > present.instant { consider(at) }
+            if let at = outbound.lanes[index].nextPaced(), at > present.instant { consider(at) }
             // The longest idle is first: connections are taken from the end.
-            if let longest = lanes[index].idle.first, connections.contains(longest.key) {
-                consider(connections[longest.key].idleSince + lanes[index].upstream.idleTimeout)
+            if let longest = outbound.lanes[index].idle.first, outbound.connections.contains(longest.key) {
+                consider(outbound.connections[longest.key].idleSince + outbound.lanes[index].upstream.idleTimeout)
             }
         }
         consider(sharingDeadline)
@@ -224,7 +187,7 @@ package struct Node: ~Copyable, Sendable {
         shareRouting(now, &effects)
         expireAccepts(now, &effects)
         doubtTheSilent(now, &effects)
-        forgetLostPeers(now)
+        inbound.forgetLostPeers(now)
         guard state == .serving else { return }
         moveOn(now, &effects)
         heal(now, &effects)
@@ -233,7 +196,7 @@ package struct Node: ~Copyable, Sendable {
         attendWaits(now)
         attendStalled(now, &effects)
         beginDueTries(now, &effects)
-        for lane in lanes.indices {
+        for lane in outbound.lanes.indices {
             probe(lane, now, &effects)
             closeIdle(lane, now, &effects)
             pump(lane, now, &effects)
@@ -250,8 +213,8 @@ package struct Node: ~Copyable, Sendable {
             return
         }
         clockOffset = offset
-        lifetimes.expiryAllowedFrom = now.instant + Node.expiryPause
-        review.messages = 0..<queue.places
+        waits.lifetimes.expiryAllowedFrom = now.instant + Node.expiryPause
+        waits.review.messages = 0..<queue.places
         effects.append(.note(.clockStepped(by: .milliseconds(overflow ? 0 : moved))))
     }
 
@@ -263,15 +226,6 @@ package struct Node: ~Copyable, Sendable {
         // The shell's tickets count from 1; the node's own have the highest bit.
         return Ticket(nextTicket | 1 << 63)
     }
-}
-
-/// Where a transaction stands.
-struct TransactionState: Sendable {
-    let connection: ConnectionID
-    let journal: JournalID
-    var isAttemptCommitted = false
-    /// Its journal was lost meanwhile.
-    var orphan: Orphan?
 }
 
 extension ClusterSettings {

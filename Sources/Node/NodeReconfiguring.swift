@@ -18,7 +18,7 @@ extension Node {
         }
         router.change(settings: new.routing)
         if configuration.replyRules != before.replyRules { router.classifier = configuration.classifier }
-        lifetimes = Lifetimes(configuration, expiryAllowedFrom: lifetimes.expiryAllowedFrom)
+        waits.lifetimes = Lifetimes(configuration, expiryAllowedFrom: waits.lifetimes.expiryAllowedFrom)
         if new.upstreams != before.upstreams || new.routes != before.routes
             || new.bounces.upstreams != before.bounces.upstreams
         {
@@ -31,46 +31,46 @@ extension Node {
         router.reconfigure(
             upstreams: configuration.upstreams, routes: configuration.routes,
             bounceUpstreams: configuration.bounces.upstreams, at: now.instant)
-        if router.upstreams.count > lanes.count {
-            for upstream in router.upstreams.dropFirst(lanes.count) { addLane(upstream) }
+        if router.upstreams.count > outbound.lanes.count {
+            for upstream in router.upstreams.dropFirst(outbound.lanes.count) { addLane(upstream) }
             // Peers spoke of them before.
-            sharing.heard = [:]
+            shared.routing.heard = [:]
         }
-        for lane in lanes.indices where lanes[lane].upstream != router.upstreams[lane] {
-            lanes[lane].reconfigure(router.upstreams[lane])
+        for lane in outbound.lanes.indices where outbound.lanes[lane].upstream != router.upstreams[lane] {
+            outbound.lanes[lane].reconfigure(router.upstreams[lane])
             renewConnections(of: lane, now, &effects)
             // What it refused before may have been for the configuration's sake.
-            lanes[lane].results.forget()
+            outbound.lanes[lane].results.forget()
             router.health[lane].forgetRefusals()
             router.health[lane].probeNow(at: now.instant)
         }
         // Some may speak of new upstreams and limits.
-        sharing.recordsRead = [:]
+        shared.routing.recordsRead = [:]
         applyRecords(now, &effects)
-        for lane in lanes.indices { endWaits(for: lane, now) }
-        review.generation += 1
-        review.jobs = 0..<queue.jobs.places
-        review.messages = 0..<queue.places
-        stalled.look(returned: .max)
+        for lane in outbound.lanes.indices { waits.upstreams.endWaits(for: lane, now) }
+        waits.review.generation += 1
+        waits.review.jobs = 0..<queue.jobs.places
+        waits.review.messages = 0..<queue.places
+        waits.stalled.look(returned: .max)
     }
 
     private mutating func addLane(_ upstream: Upstream) {
-        lanes.append(upstream)
-        stalled.addUpstream()
+        outbound.lanes.append(upstream)
+        waits.stalled.addUpstream()
     }
 
     /// Connections were made as the configuration said before: those in use take nothing more.
     private mutating func renewConnections(of lane: Int, _ now: Now, _ effects: inout [NodeEffect]) {
         var all: [SlabKey] = []
-        connections.forEach { key, connection in if connection.lane == lane { all.append(key) } }
+        outbound.connections.forEach { key, connection in if connection.lane == lane { all.append(key) } }
         for key in all {
-            if connections[key].present == nil {
+            if outbound.connections[key].present == nil {
                 close(ConnectionID(key), now, &effects)
             } else {
-                connections[key].messageLimit = 0
+                outbound.connections[key].messageLimit = 0
             }
         }
-        lanes[lane].pipelinable = []
-        takeBackAhead(lane, &effects)
+        outbound.lanes[lane].pipelinable = []
+        outbound.takeBackAhead(lane, &effects)
     }
 }

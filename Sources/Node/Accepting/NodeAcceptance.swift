@@ -22,7 +22,7 @@ extension Node {
         if configuration.upstreams.isEmpty {
             return Reply(451, 4, 3, 5, "No upstream is configured here: set upstreams in baton.json5, then reload it")
         }
-        if disk.isLow { return Reply(452, 4, 3, 1, "Disk space is low, try again later") }
+        if storage.disk.isLow { return Reply(452, 4, 3, 1, "Disk space is low, try again later") }
         guard let current = journals.current, isActive(current) else {
             return Reply(451, 4, 3, 2, "Too few servers of the cluster can be reached, try again later")
         }
@@ -42,23 +42,23 @@ extension Node {
     /// The message that arrives is long; nil when none can be taken now.
     package mutating func beginStream(at now: Now) -> StreamID? {
         guard roomForRest() == nil, let current = journals.current else { return nil }
-        let stream = arrivals.begin(in: current)
+        let stream = inbound.arrivals.begin(in: current)
         journals[current]?.openStreams += 1
         return stream
     }
 
     mutating func streamed(_ stream: StreamID, _ bytes: [UInt8], _ now: Now, _ effects: inout [NodeEffect]) {
-        guard let journal = arrivals.streams[stream]?.journal else {
+        guard let journal = inbound.arrivals.streams[stream]?.journal else {
             effects.append(.streamLost(stream))
             return
         }
         let end = append(
             .body(stream, bytes), to: journal, then: .piece(stream, bytes: UInt64(bytes.count)), now, &effects)
-        arrivals.append(ContentPiece(ofLast: bytes.count, before: end), to: stream)
+        inbound.arrivals.append(ContentPiece(ofLast: bytes.count, before: end), to: stream)
     }
 
     mutating func streamAborted(_ stream: StreamID, _ now: Now, _ effects: inout [NodeEffect]) {
-        guard let arriving = arrivals.end(stream) else { return }
+        guard let arriving = inbound.arrivals.end(stream) else { return }
         append(.abort(stream), to: arriving.journal, then: .nothing, now, &effects)
         endStream(in: arriving.journal, now, &effects)
     }
@@ -99,7 +99,7 @@ extension Node {
             guard let current = journals.current else { preconditionFailure("admission was given without a journal") }
             key = accept(&record, prefix: submission.prefix, content: content, in: current, now)
         case .streamed(let stream):
-            guard let arriving = arrivals.end(stream) else {
+            guard let arriving = inbound.arrivals.end(stream) else {
                 effects.append(.answer(ticket, .refused(Reply(451, 4, 3, 0, "The message was lost, send it again"))))
                 return
             }
@@ -108,7 +108,7 @@ extension Node {
         }
         queue[key].ticket = ticket
         noteAccept(record, endingAt: journals.end(of: queue[key].journal), in: queue[key].journal)
-        arrivals.uncommitted.append((now.instant + Node.acceptTimeout, key))
+        inbound.arrivals.uncommitted.append((now.instant + Node.acceptTimeout, key))
         if has(.acceptBeforeCommit) { effects.append(.answer(ticket, .queued(submission.id))) }
         rollIfFull(now, &effects)
     }
@@ -161,8 +161,9 @@ extension Node {
             effects.append(.answer(ticket, .queued(queue[key].id)))
         }
         if let name = note.key { tellTaken(key, named: name, &effects) }
-        while let first = arrivals.uncommitted.first, !queue.contains(first.key) || queue[first.key].isCommitted {
-            _ = arrivals.uncommitted.popFirst()
+        while let first = inbound.arrivals.uncommitted.first, !queue.contains(first.key) || queue[first.key].isCommitted
+        {
+            _ = inbound.arrivals.uncommitted.popFirst()
         }
         effects.append(.note(.accepted(note, took: now.instant - since)))
         // Moved out of a damaged journal: it may have been delivered by an attempt that was lost.
@@ -176,13 +177,13 @@ extension Node {
 
     /// An accept that is not committed in time: nobody may believe that it was taken, so a frame cancels it.
     mutating func expireAccepts(_ now: Now, _ effects: inout [NodeEffect]) {
-        while let first = arrivals.uncommitted.first, first.deadline <= now.instant {
-            _ = arrivals.uncommitted.popFirst()
+        while let first = inbound.arrivals.uncommitted.first, first.deadline <= now.instant {
+            _ = inbound.arrivals.uncommitted.popFirst()
             guard queue.contains(first.key), !queue[first.key].isCommitted,
                 let ticket = queue[first.key].ticket.take()
             else { continue }
             effects.append(.answer(ticket, .refused(Reply(451, 4, 3, 2, "The disk is slow, try again later"))))
-            repeats.accepts.forget(queue[first.key].id)
+            inbound.repeats.accepts.forget(queue[first.key].id)
             appendCancel(first.key, by: Node.ownName, reason: "not committed in time", now, &effects)
         }
     }

@@ -31,19 +31,19 @@ extension Node {
     mutating func lostConnection(
         to peer: ReplicaID, _ end: ProcessWatch.End, _ now: Now, _ effects: inout [NodeEffect]
     ) {
-        var lost = repeats.lostPeers[peer] ?? lostPeer(now)
+        var lost = inbound.repeats.lostPeers[peer] ?? lostPeer(now)
         lost.end = now.instant + Node.lastAcceptsTimeout
         // After a time-out its clients have long gone elsewhere.
         if end == .endOfFile || end == .reset { lost.deadline = lost.end }
-        repeats.lostPeers[peer] = lost
+        inbound.repeats.lostPeers[peer] = lost
         tellOfLost(peer, now, &effects)
     }
 
     /// Each node once. One that has just started does not know yet who understands this, but who tells it something does.
     private mutating func tellOfLost(_ peer: ReplicaID, _ now: Now, _ effects: inout [NodeEffect]) {
-        guard let lost = repeats.lostPeers[peer], !cluster.isConnected(peer) else { return }
+        guard let lost = inbound.repeats.lostPeers[peer], !cluster.isConnected(peer) else { return }
         let others = lost.heardFrom.union(tellable).subtracting(lost.told).subtracting([peer])
-        repeats.lostPeers[peer]?.told.formUnion(others)
+        inbound.repeats.lostPeers[peer]?.told.formUnion(others)
         send(others.sorted(), of: lastAccepts(of: peer, now), by: peer, &effects)
     }
 
@@ -54,21 +54,21 @@ extension Node {
 
     /// This node lost a journal, and its clients hear 451 for mail that the next owner may have.
     mutating func tellLastAccepts(in id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
-        let last = repeats.accepts.counted(RecentAccepts.lastSeconds, at: now.instant) { $0.journal == id }
+        let last = inbound.repeats.accepts.counted(RecentAccepts.lastSeconds, at: now.instant) { $0.journal == id }
         guard !last.isEmpty else { return }
         send(tellable, of: last, by: configuration.replica, &effects)
     }
 
     /// A client hung up before it was answered: it may send the message again, to whichever node the balancer gives it.
     mutating func submitterGone(_ id: MessageID, _ now: Now, _ effects: inout [NodeEffect]) {
-        let me = repeats.accepts.number(of: configuration.replica)
-        guard let unheard = repeats.accepts.doubt(id, acceptedBy: me) else { return }
+        let me = inbound.repeats.accepts.number(of: configuration.replica)
+        guard let unheard = inbound.repeats.accepts.doubt(id, acceptedBy: me) else { return }
         send(tellable, of: [unheard], by: configuration.replica, &effects)
     }
 
     /// A journal was taken over, and what is in it was taken.
     mutating func tellTaken(in id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
-        let last = repeats.accepts.counted(RecentAccepts.memory, at: now.instant) { $0.journal == id }
+        let last = inbound.repeats.accepts.counted(RecentAccepts.memory, at: now.instant) { $0.journal == id }
         let messages = last.suffix(Node.mostTold).map {
             TakenMessage(fingerprint: $0.fingerprint, id: $0.id, age: max(.zero, now.instant - $0.at))
         }
@@ -95,32 +95,11 @@ extension Node {
         _ effects: inout [NodeEffect]
     ) {
         // By then somebody has taken its journals over.
-        repeats.accepts.hear(of: fingerprints, at: now.instant, until: now.instant + configuration.lease * 2)
-        var lost = repeats.lostPeers[accepter] ?? lostPeer(now)
+        inbound.repeats.accepts.hear(of: fingerprints, at: now.instant, until: now.instant + configuration.lease * 2)
+        var lost = inbound.repeats.lostPeers[accepter] ?? lostPeer(now)
         lost.heardFrom.insert(peer)
-        repeats.lostPeers[accepter] = lost
+        inbound.repeats.lostPeers[accepter] = lost
         tellOfLost(accepter, now, &effects)
-    }
-
-    mutating func heardOfTaken(_ messages: [TakenMessage], in journal: JournalID, _ now: Now) {
-        for message in messages {
-            repeats.accepts.count(
-                RecentAccepts.Entry(
-                    fingerprint: message.fingerprint, id: message.id, journal: journal, end: 0,
-                    at: now.instant + (.zero - message.age)))
-        }
-    }
-
-    /// Whether some node may know of messages that a lost one took and has not told of them yet.
-    mutating func mayHearOfMore(at now: Now) -> Bool {
-        repeats.lostPeers.contains { peer, lost in
-            lost.deadline.map { now.instant < $0 } ?? false
-                && tellable.contains { $0 != peer && !lost.heardFrom.contains($0) }
-        }
-    }
-
-    mutating func forgetLostPeers(_ now: Now) {
-        if !repeats.lostPeers.isEmpty { repeats.lostPeers = repeats.lostPeers.filter { now.instant < $0.value.end } }
     }
 
     // MARK: Helpers
@@ -128,8 +107,8 @@ extension Node {
     private func lostPeer(_ now: Now) -> LostPeer { LostPeer(end: now.instant + Node.lastAcceptsTimeout) }
 
     private mutating func lastAccepts(of peer: ReplicaID, _ now: Now) -> [RecentAccepts.Entry] {
-        let accepter = repeats.accepts.number(of: peer)
-        return repeats.accepts.counted(RecentAccepts.lastSeconds, at: now.instant) { [journals] entry in
+        let accepter = inbound.repeats.accepts.number(of: peer)
+        return inbound.repeats.accepts.counted(RecentAccepts.lastSeconds, at: now.instant) { [journals] entry in
             journals[entry.journal]?.accepter == accepter
         }
     }
@@ -146,5 +125,13 @@ extension Node {
     ) {
         let fingerprints = entries.suffix(Node.mostTold).map(\.fingerprint)
         for other in others { effects.append(.cluster(.send(other, .maybeTaken(fingerprints, by: accepter)))) }
+    }
+
+    /// Whether some node may know of messages that a lost one took and has not told of them yet.
+    mutating func mayHearOfMore(at now: Now) -> Bool {
+        inbound.repeats.lostPeers.contains { peer, lost in
+            lost.deadline.map { now.instant < $0 } ?? false
+                && tellable.contains { $0 != peer && !lost.heardFrom.contains($0) }
+        }
     }
 }

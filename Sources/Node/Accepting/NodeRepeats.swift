@@ -42,7 +42,7 @@ extension Node {
             return
         }
         let age = min(max(.zero, present.wall - record.time), RecentAccepts.memory)
-        repeats.accepts.note(
+        inbound.repeats.accepts.note(
             RecentAccepts.Entry(
                 fingerprint: fingerprint, id: record.id, journal: id, end: end, at: present.instant + (.zero - age)),
             by: accepter, isDoubted: isDoubted)
@@ -52,15 +52,15 @@ extension Node {
     mutating func forgetAccepts(of id: JournalID, beyond end: UInt64) {
         guard let held = journals[id], held.notedUpTo > end else { return }
         journals[id]?.notedUpTo = end
-        repeats.accepts.cut(id, to: end)
+        inbound.repeats.accepts.cut(id, to: end)
     }
 
     /// Who has been silent for a while may be dead, and a balancer has sent its clients elsewhere.
     mutating func doubtTheSilent(_ now: Now, _ effects: inout [NodeEffect]) {
-        for peer in repeats.accepts.trusted where peer != configuration.replica {
+        for peer in inbound.repeats.accepts.trusted where peer != configuration.replica {
             let silence = cluster.gossip.silence(of: peer, at: now.instant)
             guard silence.map({ $0 > configuration.lease / 8 * Node.silentParts }) ?? true else { continue }
-            repeats.accepts.doubt(peer)
+            inbound.repeats.accepts.doubt(peer)
             tellOfSilent(peer, now, &effects)
         }
     }
@@ -73,15 +73,15 @@ extension Node {
         _ ticket: Ticket, _ submission: Submission, _ now: Now, _ effects: inout [NodeEffect]
     ) -> Bool {
         guard let fingerprint = submission.fingerprint else { return false }
-        if let first = repeats.accepts.first(fingerprint, at: now.instant) {
+        if let first = inbound.repeats.accepts.first(fingerprint, at: now.instant) {
             if isTaken(first) {
                 answerRepeated(ticket, submission, first.id, now, &effects)
                 return true
             }
-        } else if !repeats.accepts.isHeardOf(fingerprint, at: now.instant), !mayHearOfMore(at: now) {
+        } else if !inbound.repeats.accepts.isHeardOf(fingerprint, at: now.instant), !mayHearOfMore(at: now) {
             return false
         }
-        repeats.waiting.append(
+        inbound.repeats.waiting.append(
             RepeatedSubmission(
                 ticket: ticket, submission: submission, fingerprint: fingerprint,
                 deadline: now.instant + Node.repeatTimeout))
@@ -105,18 +105,18 @@ extension Node {
 
     /// Looks again at those that wait.
     mutating func reviewRepeats(_ now: Now, _ effects: inout [NodeEffect]) {
-        repeats.nextReview = now.instant + Node.reviewInterval
+        inbound.repeats.nextReview = now.instant + Node.reviewInterval
         if mayHearOfMore(at: now) { return }
-        let waiting = repeats.waiting
-        repeats.waiting = []
+        let waiting = inbound.repeats.waiting
+        inbound.repeats.waiting = []
         for repeated in waiting {
-            let first = repeats.accepts.first(repeated.fingerprint, at: now.instant)
+            let first = inbound.repeats.accepts.first(repeated.fingerprint, at: now.instant)
             if let first, isTaken(first) {
                 answerRepeated(repeated.ticket, repeated.submission, first.id, now, &effects)
             } else if repeated.deadline > now.instant,
-                first != nil || repeats.accepts.isHeardOf(repeated.fingerprint, at: now.instant)
+                first != nil || inbound.repeats.accepts.isHeardOf(repeated.fingerprint, at: now.instant)
             {
-                repeats.waiting.append(repeated)
+                inbound.repeats.waiting.append(repeated)
             } else {
                 accept(repeated.ticket, repeated.submission, now, &effects)
             }

@@ -8,14 +8,14 @@ extension Node {
         _ id: ConnectionID, _ capabilities: Capabilities, remote: String, tls: String, _ facts: ConnectionFacts,
         _ now: Now, _ effects: inout [NodeEffect]
     ) {
-        guard let connection = connection(id), !connection.isReady else { return }
+        guard let connection = outbound.connection(id), !connection.isReady else { return }
         let lane = connection.lane
         var sizeLimit = capabilities.sizeLimit
-        if let own = lanes[lane].upstream.maximumMessageSize?.bytes { sizeLimit = min(own, sizeLimit ?? own) }
+        if let own = outbound.lanes[lane].upstream.maximumMessageSize?.bytes { sizeLimit = min(own, sizeLimit ?? own) }
         let messageLimit = min(
-            lanes[lane].upstream.maximumMessagesPerConnection, capabilities.messageLimit ?? .max)
-        lanes[lane].recipientLimit = capabilities.recipientLimit ?? .max
-        update(id) {
+            outbound.lanes[lane].upstream.maximumMessagesPerConnection, capabilities.messageLimit ?? .max)
+        outbound.lanes[lane].recipientLimit = capabilities.recipientLimit ?? .max
+        outbound.update(id) {
             $0.isReady = true
             $0.source.remote = remote
             $0.source.isReportedOn = capabilities.dsn
@@ -25,12 +25,12 @@ extension Node {
             $0.isVerified = facts.isVerified
             $0.idleSince = now.instant
         }
-        lanes[lane].connecting -= 1
+        outbound.lanes[lane].connecting -= 1
         if state != .serving { return close(id, now, &effects) }
-        lanes[lane].idle.append(id)
+        outbound.lanes[lane].idle.append(id)
         router.health[lane].tls = tls
-        if let line = connection.domain, let domain = lanes[lane].domains?.name(line) {
-            lanes[lane].domains?.connected(line)
+        if let line = connection.domain, let domain = outbound.lanes[lane].domains?.name(line) {
+            outbound.lanes[lane].domains?.connected(line)
             router.providers.learn(domain: domain.name, mxHost: String(remote.prefix { $0 != "[" }))
         } else if let expiry = facts.certificateExpiry {
             router.health[lane].certificateExpiry = expiry
@@ -43,20 +43,20 @@ extension Node {
 
     /// What waited for this upstream goes its way.
     mutating func cameBack(_ lane: Int, _ now: Now, _ effects: inout [NodeEffect]) {
-        effects.append(.note(.upstreamUp(lanes[lane].upstream.name)))
-        stalled.look(returned: 1 << Router.Mask(lane))
+        effects.append(.note(.upstreamUp(outbound.lanes[lane].upstream.name)))
+        waits.stalled.look(returned: 1 << Router.Mask(lane))
         attendStalled(now, &effects)
     }
 
     mutating func connectionFailed(
         _ id: ConnectionID, _ failure: UpstreamFailure, _ now: Now, _ effects: inout [NodeEffect]
     ) {
-        guard let connection = connection(id) else { return }
+        guard let connection = outbound.connection(id) else { return }
         let lane = connection.lane
         remove(id)
         // With connections that work it only wants no more of them, if it said so or has answered on one meanwhile. One
         // that silently refuses may be gone, and those connections hang: their jobs' successors go elsewhere.
-        let working = lanes[lane].open - lanes[lane].connecting
+        let working = outbound.lanes[lane].open - outbound.lanes[lane].connecting
         let isAlive = failure.reply != nil || router.health[lane].lastAnswer.map { $0 >= connection.idleSince } ?? false
         if working > 0, isAlive, router.health[lane].condition == .up {
             router.health[lane].refusedMore(than: working, at: now.instant)
@@ -82,17 +82,17 @@ extension Node {
             ? router.health[lane].loginRefused(reason, stage: stage, at: now.instant)
             : router.health[lane].failed(reason, stage: stage, spread: random.fraction(), at: now.instant)
         if wasUp {
-            effects.append(.note(.upstreamDown(lanes[lane].upstream.name, reason: reason, next: wait)))
+            effects.append(.note(.upstreamDown(outbound.lanes[lane].upstream.name, reason: reason, next: wait)))
         }
         // They would stand in the way of the probe.
-        for key in lanes[lane].idle { close(key, now, &effects) }
-        for key in lanes[lane].drain() {
+        for key in outbound.lanes[lane].idle { close(key, now, &effects) }
+        for key in outbound.lanes[lane].drain() {
             leaveLine(key, lane)
             place(key, now, &effects)
         }
         // Once more, and nothing is to be had.
-        if destinations.parkedCount > 0 { reviewParked(after: lane, now, &effects) }
-        stalled.look(failed: 1 << Router.Mask(lane))
+        if waits.destinations.parkedCount > 0 { reviewParked(after: lane, now, &effects) }
+        waits.stalled.look(failed: 1 << Router.Mask(lane))
         attendStalled(now, &effects)
     }
 
@@ -100,23 +100,23 @@ extension Node {
     mutating func probe(_ lane: Int, _ now: Now, _ effects: inout [NodeEffect]) {
         guard let at = nextProbe(lane), at <= now.instant else { return }
         // One that delivers directly tries a domain that was reached lately, or is waited for.
-        let domain = lanes[lane].domains?.nextLandmark()
-        if lanes[lane].domains != nil, domain == nil { return }
+        let domain = outbound.lanes[lane].domains?.nextLandmark()
+        if outbound.lanes[lane].domains != nil, domain == nil { return }
         router.health[lane].beganProbe(at: now.instant)
         open(lane, for: domain, now, &effects)
     }
 
     /// When an upstream that is down is to be tried; nil while no connection may be added.
     func nextProbe(_ lane: Int) -> Instant? {
-        guard case .down(_, let at) = router.health[lane].condition, lanes[lane].mayProbe,
+        guard case .down(_, let at) = router.health[lane].condition, outbound.lanes[lane].mayProbe,
             !router.health[lane].isOff
         else { return nil }
         return at
     }
 
     mutating func closeIdle(_ lane: Int, _ now: Now, _ effects: inout [NodeEffect]) {
-        while let longest = lanes[lane].idle.first, let connection = connection(longest),
-            connection.idleSince + lanes[lane].upstream.idleTimeout <= now.instant
+        while let longest = outbound.lanes[lane].idle.first, let connection = outbound.connection(longest),
+            connection.idleSince + outbound.lanes[lane].upstream.idleTimeout <= now.instant
         {
             close(longest, now, &effects)
         }
@@ -129,22 +129,22 @@ extension Node {
     }
 
     mutating func remove(_ id: ConnectionID) {
-        guard let connection = connection(id) else { return }
+        guard let connection = outbound.connection(id) else { return }
         let lane = connection.lane
-        lanes[lane].open -= 1
-        router.limits.connectionsChanged(upstream: lane, open: lanes[lane].open, at: present.instant)
-        if !connection.isReady { lanes[lane].connecting -= 1 }
-        lanes[lane].idle.removeAll { $0 == id }
-        lanes[lane].pipelinable.removeAll { $0 == id }
-        connections.remove(id.key)
+        outbound.lanes[lane].open -= 1
+        router.limits.connectionsChanged(upstream: lane, open: outbound.lanes[lane].open, at: present.instant)
+        if !connection.isReady { outbound.lanes[lane].connecting -= 1 }
+        outbound.lanes[lane].idle.removeAll { $0 == id }
+        outbound.lanes[lane].pipelinable.removeAll { $0 == id }
+        outbound.connections.remove(id.key)
         if let line = connection.domain {
-            lanes[lane].domains?.closed(line, wasReady: connection.isReady)
+            outbound.lanes[lane].domains?.closed(line, wasReady: connection.isReady)
             renewTurn(at: line, lane)
         }
     }
 
     mutating func connectionClosed(_ id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]) {
-        guard let connection = connection(id) else { return }
+        guard let connection = outbound.connection(id) else { return }
         let lane = connection.lane
         remove(id)
         for handed in [connection.present, connection.next].compactMap({ $0 }) {
@@ -165,36 +165,19 @@ extension Node {
     }
 
     mutating func dotSent(_ id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]) {
-        guard connections.contains(id.key), connections[id.key].present?.isDotSent == false else { return }
-        let lane = connections[id.key].lane
-        connections[id.key].present?.isDotSent = true
-        connections[id.key].next?.begin(at: now.instant)
-        guard connections[id.key].mayPipeline, lanes[lane].upstream.pipelining else { return }
-        if lanes[lane].domains == nil {
-            lanes[lane].pipelinable.append(id)
+        guard outbound.connections.contains(id.key), outbound.connections[id.key].present?.isDotSent == false else {
+            return
+        }
+        let lane = outbound.connections[id.key].lane
+        outbound.connections[id.key].present?.isDotSent = true
+        outbound.connections[id.key].next?.begin(at: now.instant)
+        guard outbound.connections[id.key].mayPipeline, outbound.lanes[lane].upstream.pipelining else { return }
+        if outbound.lanes[lane].domains == nil {
+            outbound.lanes[lane].pipelinable.append(id)
             pump(lane, now, &effects)
-        } else if lanes[lane].hasJobs(for: connections[id.key].domain) {
+        } else if outbound.lanes[lane].hasJobs(for: outbound.connections[id.key].domain) {
             hand(to: id, now, &effects)
         }
-    }
-
-    /// No transaction is to begin at this upstream any more, not even one that its connection has already.
-    func takeBackAhead(_ lane: Int, _ effects: inout [NodeEffect]) {
-        connections.forEach { key, connection in
-            guard connection.lane == lane, let next = connection.next, next.isAhead else { return }
-            effects.append(.interrupt(ConnectionID(key), transaction: next.id))
-        }
-    }
-
-    // MARK: Keys
-
-    func connection(_ id: ConnectionID) -> LaneConnection? {
-        connections.contains(id.key) ? connections[id.key] : nil
-    }
-
-    mutating func update(_ id: ConnectionID, _ change: (inout LaneConnection) -> Void) {
-        guard connections.contains(id.key) else { return }
-        change(&connections[id.key])
     }
 }
 

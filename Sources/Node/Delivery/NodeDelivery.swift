@@ -16,81 +16,81 @@ extension Node {
         guard state == .serving else { return }
         // Asked in any case: a hold whose time has come is no deadline any more.
         let health = router.isOpen(lane, at: now.instant)
-        guard health.isUsable, review.domains.isEmpty else { return }
+        guard health.isUsable, waits.review.domains.isEmpty else { return }
         releasePaced(lane, now)
         let lent = router.limits.connections(upstream: lane, at: now.instant)
         // One too many is given back to those whose turn it is. One that was never used takes a message first: a slow
         // upstream's greeting can outlast a turn, and then nobody's mail would move.
-        while lanes[lane].open > lent, let spare = lanes[lane].idle.first {
-            if connection(spare)?.used == 0 {
-                lanes[lane].idle.removeFirst()
+        while outbound.lanes[lane].open > lent, let spare = outbound.lanes[lane].idle.first {
+            if outbound.connection(spare)?.used == 0 {
+                outbound.lanes[lane].idle.removeFirst()
                 hand(to: spare, now, &effects)
             }
-            if connection(spare)?.present == nil { close(spare, now, &effects) }
+            if outbound.connection(spare)?.present == nil { close(spare, now, &effects) }
         }
-        if lanes[lane].domains != nil {
+        if outbound.lanes[lane].domains != nil {
             let allowed = min(health.connections, lent)
-            let mayOpen = health.mayOpen || lanes[lane].open == 0
+            let mayOpen = health.mayOpen || outbound.lanes[lane].open == 0
             return pumpDirect(lane, allowed: allowed, mayOpen: mayOpen && lent > 0, now, &effects)
         }
-        while lanes[lane].reusableCount > 0 || hasUnusedIdle(lane), let connection = lanes[lane].idle.popLast() {
+        while outbound.lanes[lane].reusableCount > 0 || outbound.hasUnusedIdle(lane),
+            let connection = outbound.lanes[lane].idle.popLast()
+        {
             hand(to: connection, now, &effects)
         }
         let allowed = min(health.connections, lent)
-        if lent > 0, health.mayOpen || lanes[lane].open == 0 {
+        if lent > 0, health.mayOpen || outbound.lanes[lane].open == 0 {
             // A used connection makes way for a job that needs a fresh one.
-            while lanes[lane].open >= allowed, lanes[lane].freshCount > lanes[lane].connecting,
-                let used = lanes[lane].idle.first
+            while outbound.lanes[lane].open >= allowed,
+                outbound.lanes[lane].freshCount > outbound.lanes[lane].connecting,
+                let used = outbound.lanes[lane].idle.first
             {
                 close(used, now, &effects)
             }
-            while lanes[lane].open < allowed, lanes[lane].connecting < lanes[lane].readyCount {
+            while outbound.lanes[lane].open < allowed, outbound.lanes[lane].connecting < outbound.lanes[lane].readyCount
+            {
                 open(lane, now, &effects)
             }
         }
-        guard lanes[lane].open >= allowed else { return }
-        while lanes[lane].reusableCount > 0, let connection = lanes[lane].pipelinable.popLast() {
+        guard outbound.lanes[lane].open >= allowed else { return }
+        while outbound.lanes[lane].reusableCount > 0, let connection = outbound.lanes[lane].pipelinable.popLast() {
             hand(to: connection, now, &effects)
         }
     }
 
-    /// Whether the idle connection whose turn it is was never used, and a job waits for such a one.
-    private func hasUnusedIdle(_ lane: Int) -> Bool {
-        guard lanes[lane].freshCount > 0, let last = lanes[lane].idle.last else { return false }
-        return connection(last)?.used == 0
-    }
-
     mutating func open(_ lane: Int, for domain: DirectDomain? = nil, _ now: Now, _ effects: inout [NodeEffect]) {
-        let line = domain.flatMap { lanes[lane].domains?.opened(to: $0) }
-        let key = connections.insert(LaneConnection(lane: lane, for: line, at: now.instant))
-        lanes[lane].open += 1
-        router.limits.connectionsChanged(upstream: lane, open: lanes[lane].open, at: now.instant)
-        lanes[lane].connecting += 1
-        effects.append(.connect(ConnectionID(key), upstream: lanes[lane].upstream.name, domain: domain))
+        let line = domain.flatMap { outbound.lanes[lane].domains?.opened(to: $0) }
+        let key = outbound.connections.insert(LaneConnection(lane: lane, for: line, at: now.instant))
+        outbound.lanes[lane].open += 1
+        router.limits.connectionsChanged(upstream: lane, open: outbound.lanes[lane].open, at: now.instant)
+        outbound.lanes[lane].connecting += 1
+        effects.append(.connect(ConnectionID(key), upstream: outbound.lanes[lane].upstream.name, domain: domain))
     }
 
     /// Hands the next ready job to a connection that has room for it; gives the connection back if there is none.
     mutating func hand(to id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]) {
-        guard connections.contains(id.key) else { return }
-        let lane = connections[id.key].lane
-        let isFresh = connections[id.key].used == 0
+        guard outbound.connections.contains(id.key) else { return }
+        let lane = outbound.connections[id.key].lane
+        let isFresh = outbound.connections[id.key].used == 0
         let allowed = router.health[lane].allowedConnections
-        let isDirect = connections[id.key].domain != nil
+        let isDirect = outbound.connections[id.key].domain != nil
         var passedBy = 0
-        while review.domains.isEmpty,
-            let key = isDirect ? nextDirect(for: id, lane) : lanes[lane].dequeue(isFresh: isFresh, allowed: allowed)
+        while waits.review.domains.isEmpty,
+            let key = isDirect
+                ? nextDirect(for: id, lane) : outbound.lanes[lane].dequeue(isFresh: isFresh, allowed: allowed)
         {
-            if !isDirect, !refusedSenders.isEmpty, passedBy < Node.passedByAtOnce, standsBack(key, lane, now) {
+            if !isDirect, !outbound.refusedSenders.isEmpty, passedBy < Node.passedByAtOnce, standsBack(key, lane, now) {
                 passedBy += 1
                 continue
             }
             // Its destination may have been backed off while it stood here, or its route has closed.
             let provider = queue.jobs[key].provider
-            if !destinations.isEmpty && parkLimited(of: key, now) || router.hasWindows && takeBackLate(key, now) {
-                lanes[lane].count(-1, of: provider)
+            if !waits.destinations.isEmpty && parkLimited(of: key, now) || router.hasWindows && takeBackLate(key, now) {
+                outbound.lanes[lane].count(-1, of: provider)
                 continue
             }
-            if let lack = connections[id.key].lack(for: queue[queue.jobs[key].message], to: queue.jobs[key].recipients)
+            if let lack = outbound.connections[id.key].lack(
+                for: queue[queue.jobs[key].message], to: queue.jobs[key].recipients)
             {
                 queue.jobs[key].lacking |= 1 << Router.Mask(lane)
                 queue.jobs[key].lack = lack
@@ -99,14 +99,14 @@ extension Node {
                 continue
             }
             guard isGranted(key, lane, now) else { continue }
-            lanes[lane].count(-1, of: provider)
+            outbound.lanes[lane].count(-1, of: provider)
             queue.jobs[key].hasToken = false
             return transact(key, on: id, now, &effects)
         }
-        if connections[id.key].present == nil {
-            lanes[lane].idle.append(id)
-        } else if connections[id.key].present?.isDotSent == true {
-            lanes[lane].pipelinable.append(id)
+        if outbound.connections[id.key].present == nil {
+            outbound.lanes[lane].idle.append(id)
+        } else if outbound.connections[id.key].present?.isDotSent == true {
+            outbound.lanes[lane].pipelinable.append(id)
         }
     }
 
@@ -114,7 +114,7 @@ extension Node {
     /// refusals.
     private mutating func standsBack(_ key: JobKey, _ lane: Int, _ now: Now) -> Bool {
         guard !queue.jobs[key].isRetry, !queue.jobs[key].hasBegun,
-            refusedSenders.contains(queue[queue.jobs[key].message].senderKey, at: .upstream(lane), now.instant)
+            outbound.refusedSenders.contains(queue[queue.jobs[key].message].senderKey, at: .upstream(lane), now.instant)
         else { return false }
         queue.jobs[key].isRetry = true
         standInLine(key, lane)
@@ -122,15 +122,15 @@ extension Node {
     }
 
     private mutating func transact(_ key: JobKey, on id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]) {
-        let lane = connections[id.key].lane
-        splitIfLong(key, lane, domainLimit: connections[id.key].capabilities.domainLimit)
+        let lane = outbound.connections[id.key].lane
+        splitIfLong(key, lane, domainLimit: outbound.connections[id.key].capabilities.domainLimit)
         let (message, recipients) = (queue.jobs[key].message, queue.jobs[key].recipients)
         let journal = queue[message].journal
-        let transaction = transactions.insert(TransactionState(connection: id, journal: journal)).number
+        let transaction = outbound.transactions.insert(TransactionState(connection: id, journal: journal)).number
         queue[message].attempts += 1
         queue[message].begunEpoch = journals.epoch(of: journal)
         let attempt = queue[message].attempts
-        let upstream = lanes[lane].upstream.name
+        let upstream = outbound.lanes[lane].upstream.name
         for recipient in recipients {
             queue[message].recipients[Int(recipient)].openAttempt = attempt
             queue[message].recipients[Int(recipient)].upstream = upstream
@@ -138,22 +138,22 @@ extension Node {
         queue.jobs[key].place = .running(id)
         queue.jobs[key].hasBegun = true
         queue.jobs[key].needsFreshConnection = false
-        if queue.jobs[key].isRetry { lanes[lane].busyRetries += 1 }
+        if queue.jobs[key].isRetry { outbound.lanes[lane].busyRetries += 1 }
         let handed = LaneConnection.Handed(
             id: transaction, job: key, attempt: attempt, recipients: recipients, provider: queue.jobs[key].provider,
             isRetry: queue.jobs[key].isRetry, began: now.instant, queued: queue.jobs[key].queued,
-            isAhead: connections[id.key].present?.isDotSent == false)
-        if connections[id.key].present == nil {
-            connections[id.key].present = handed
+            isAhead: outbound.connections[id.key].present?.isDotSent == false)
+        if outbound.connections[id.key].present == nil {
+            outbound.connections[id.key].present = handed
         } else {
-            connections[id.key].next = handed
+            outbound.connections[id.key].next = handed
         }
-        connections[id.key].used += 1
+        outbound.connections[id.key].used += 1
         let record = AttemptRecord(
             message: queue[message].id, number: attempt, time: now.wall, upstream: upstream, recipients: recipients)
         _ = journals.append(record, to: journal)
         journals.follow(journal, by: .attempt(id, transaction: transaction))
-        let senderOfReports = lanes[lane].namesSenderOfReports ? senderOfReports : nil
+        let senderOfReports = outbound.lanes[lane].namesSenderOfReports ? senderOfReports : nil
         effects.append(
             .transact(
                 id,
@@ -167,7 +167,7 @@ extension Node {
     ///
     /// - Parameter domainLimit: How many domains of recipients one transaction may have (RFC 9422).
     private mutating func splitIfLong(_ key: JobKey, _ lane: Int, domainLimit: Int?) {
-        let limit = lanes[lane].maximumRecipients
+        let limit = outbound.lanes[lane].maximumRecipients
         let all = queue.jobs[key].recipients
         guard all.count > limit || domainLimit != nil && all.count > 1 else { return }
         var now = Array(all.prefix(limit))
@@ -189,18 +189,18 @@ extension Node {
         rest.recipients = all.filter { !chosen.contains($0) }
         rest.place = .ready(upstream: lane)
         rest.hasToken = false
-        lanes[lane].count(1, of: rest.provider)
+        outbound.lanes[lane].count(1, of: rest.provider)
         rest.countedBy = nil
         queue.jobs[key].recipients = now
         queue[rest.message].jobs += 1
         let restKey = queue.jobs.insert(rest)
         queue.claim(restKey)
-        if lanes[lane].domains == nil {
-            queue.jobs[restKey].standing = lanes[lane].enqueueFirst(
+        if outbound.lanes[lane].domains == nil {
+            queue.jobs[restKey].standing = outbound.lanes[lane].enqueueFirst(
                 restKey, priority: rest.priority, isRetry: rest.isRetry)
         } else {
             let domain = domain(of: restKey)
-            queue.jobs[restKey].standing = lanes[lane].enqueue(
+            queue.jobs[restKey].standing = outbound.lanes[lane].enqueue(
                 restKey, at: domain, for: rest.fairKey, priority: rest.priority, isRetry: rest.isRetry, isFirst: true)
         }
     }
@@ -210,15 +210,15 @@ extension Node {
         let (fairKey, priority) = (queue.jobs[key].fairKey, queue.jobs[key].priority)
         let (isRetry, hasBegun) = (queue.jobs[key].isRetry, queue.jobs[key].hasBegun)
         queue.jobs[key].standing =
-            if lanes[lane].domains != nil {
-                lanes[lane].enqueue(
+            if outbound.lanes[lane].domains != nil {
+                outbound.lanes[lane].enqueue(
                     key, at: domain(of: key), for: fairKey, priority: priority, isRetry: isRetry, isFirst: hasBegun)
             } else if queue.jobs[key].needsFreshConnection {
-                lanes[lane].enqueueFresh(key)
+                outbound.lanes[lane].enqueueFresh(key)
             } else if hasBegun {
-                lanes[lane].enqueueFirst(key, priority: priority, isRetry: isRetry)
+                outbound.lanes[lane].enqueueFirst(key, priority: priority, isRetry: isRetry)
             } else {
-                lanes[lane].enqueue(key, for: fairKey, priority: priority, isRetry: isRetry)
+                outbound.lanes[lane].enqueue(key, for: fairKey, priority: priority, isRetry: isRetry)
             }
     }
 
@@ -234,37 +234,39 @@ extension Node {
     mutating func transactionEnded(
         _ id: ConnectionID, _ result: TransactionResult, _ now: Now, _ effects: inout [NodeEffect]
     ) {
-        guard connections.contains(id.key) else { return }
-        let source = connections[id.key].source
+        guard outbound.connections.contains(id.key) else { return }
+        let source = outbound.connections[id.key].source
         let lane = source.lane
-        if connections[id.key].next?.id == result.id, let next = connections[id.key].next.take() {
+        if outbound.connections[id.key].next?.id == result.id, let next = outbound.connections[id.key].next.take() {
             // Stopped before any of it was written: the present one goes on.
             return settle(next, source, results: result.recipients, isStale: result.staleConnection, now, &effects)
         }
-        guard connections[id.key].present?.id == result.id, let present = connections[id.key].present.take() else {
+        guard outbound.connections[id.key].present?.id == result.id,
+            let present = outbound.connections[id.key].present.take()
+        else {
             return
         }
-        var next = connections[id.key].next.take()
+        var next = outbound.connections[id.key].next.take()
         let wasPipelined = next?.isAhead == false
         if result.connectionUsable {
             next?.begin(at: now.instant)
-            connections[id.key].present = next.take()
-            connections[id.key].idleSince = now.instant
-            lanes[lane].pipelinable.removeAll { $0 == id }
-            if connections[id.key].present == nil {
-                if connections[id.key].used >= connections[id.key].messageLimit || state != .serving
-                    || router.health[lane].isOff || router.health[lane].isRefusing && lanes[lane].open > 1
-                    || lanes[lane].open > router.limits.connections(upstream: lane, at: now.instant)
+            outbound.connections[id.key].present = next.take()
+            outbound.connections[id.key].idleSince = now.instant
+            outbound.lanes[lane].pipelinable.removeAll { $0 == id }
+            if outbound.connections[id.key].present == nil {
+                if outbound.connections[id.key].used >= outbound.connections[id.key].messageLimit || state != .serving
+                    || router.health[lane].isOff || router.health[lane].isRefusing && outbound.lanes[lane].open > 1
+                    || outbound.lanes[lane].open > router.limits.connections(upstream: lane, at: now.instant)
                 {
                     close(id, now, &effects)
                 } else {
-                    lanes[lane].idle.append(id)
+                    outbound.lanes[lane].idle.append(id)
                 }
             }
         } else {
             remove(id)
         }
-        lanes[lane].times.record(now.instant - present.began, at: now.instant)
+        outbound.lanes[lane].times.record(now.instant - present.began, at: now.instant)
         settle(present, source, results: result.recipients, isStale: result.staleConnection, now, &effects)
         if let next {
             endStale(next, source, "the connection ended before its turn", now, &effects)
@@ -276,25 +278,27 @@ extension Node {
     /// Whether a connection gets its next message as its present transaction begins, and not at the final dot: where the upstream is
     /// faster than a commit, two attempts are then under way to the disks (`queue.md`, 'Uncertain').
     private mutating func mayHandAhead(to id: ConnectionID, _ now: Now) -> Bool {
-        guard state == .serving, connections.contains(id.key), connections[id.key].mayPipeline,
-            connections[id.key].domain == nil, let present = connections[id.key].present,
-            !transactions[SlabKey(number: present.id)].isAttemptCommitted, queue.jobs.contains(present.job)
+        guard state == .serving, outbound.connections.contains(id.key), outbound.connections[id.key].mayPipeline,
+            outbound.connections[id.key].domain == nil, let present = outbound.connections[id.key].present,
+            !outbound.transactions[SlabKey(number: present.id)].isAttemptCommitted, queue.jobs.contains(present.job)
         else { return false }
-        let lane = connections[id.key].lane
+        let lane = outbound.connections[id.key].lane
         // No other connection would take it sooner, and it waits behind no long message.
-        return lanes[lane].reusableCount > lanes[lane].open && lanes[lane].upstream.pipelining
+        return outbound.lanes[lane].reusableCount > outbound.lanes[lane].open
+            && outbound.lanes[lane].upstream.pipelining
             && queue[queue.jobs[present.job].message].contentCount <= Node.inlineLimit
             && router.isOpen(lane, at: now.instant).isUsable && !router.health[lane].isRefusing
-            && lanes[lane].open <= router.limits.connections(upstream: lane, at: now.instant)
+            && outbound.lanes[lane].open <= router.limits.connections(upstream: lane, at: now.instant)
     }
 
     package mutating func permitsFinalDot(transaction: UInt64, at now: Now) -> Bool {
         let key = SlabKey(number: transaction)
-        guard transactions.contains(key), transactions[key].isAttemptCommitted || has(.dotWithoutAttempt)
+        guard outbound.transactions.contains(key),
+            outbound.transactions[key].isAttemptCommitted || has(.dotWithoutAttempt)
         else { return false }
         if has(.dotWithoutLease) { return true }
-        let journal = transactions[key].journal
-        return transactions[key].orphan == nil && isActive(journal)
+        let journal = outbound.transactions[key].journal
+        return outbound.transactions[key].orphan == nil && isActive(journal)
             && cluster.holdsLease(journal, for: ClusterSettings.leaseGuard, at: now.instant)
     }
 }

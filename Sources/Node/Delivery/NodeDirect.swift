@@ -96,61 +96,66 @@ extension Node {
     /// Gives what is ready to its domains' connections, and opens further ones in turns.
     mutating func pumpDirect(_ lane: Int, allowed: Int, mayOpen: Bool, _ now: Now, _ effects: inout [NodeEffect]) {
         var position = 0
-        while position < lanes[lane].idle.count {
-            let id = lanes[lane].idle[position]
-            if lanes[lane].hasJobs(for: connections[id.key].domain) {
-                lanes[lane].idle.remove(at: position)
+        while position < outbound.lanes[lane].idle.count {
+            let id = outbound.lanes[lane].idle[position]
+            if outbound.lanes[lane].hasJobs(for: outbound.connections[id.key].domain) {
+                outbound.lanes[lane].idle.remove(at: position)
                 hand(to: id, now, &effects)
             } else {
                 position += 1
             }
         }
         guard mayOpen else { return }
-        let limit = max(1, lanes[lane].upstream.maximumConnectionsPerDomain / max(1, peers.alive.count))
+        let limit = max(1, outbound.lanes[lane].upstream.maximumConnectionsPerDomain / max(1, peers.alive.count))
         var turns = Node.turnsAtOnce
         // Idle connections are to domains that need none now: the longest idle makes way.
-        while turns > 0, lanes[lane].open < allowed || !lanes[lane].idle.isEmpty,
-            let key = lanes[lane].dequeue(isFresh: false, allowed: allowed)
+        while turns > 0, outbound.lanes[lane].open < allowed || !outbound.lanes[lane].idle.isEmpty,
+            let key = outbound.lanes[lane].dequeue(isFresh: false, allowed: allowed)
         {
             turns -= 1
             guard case .domain(let line, _, _, _) = queue.jobs[key].standing else { continue }
-            if let until = lanes[lane].paced[queue.jobs[key].provider]?.until, until > now.instant,
+            if let until = outbound.lanes[lane].paced[queue.jobs[key].provider]?.until, until > now.instant,
                 isPaced(key, lane, now)
             {
-                lanes[lane].remove(key, at: queue.jobs[key].standing)
+                outbound.lanes[lane].remove(key, at: queue.jobs[key].standing)
                 pace(key, lane, until: until)
                 renewTurn(at: line, lane)
                 continue
             }
-            guard lanes[lane].domains?.wantsConnection(line, limit: limit) == true else { continue }
-            if lanes[lane].open >= allowed, let unused = lanes[lane].idle.first { close(unused, now, &effects) }
+            guard outbound.lanes[lane].domains?.wantsConnection(line, limit: limit) == true else { continue }
+            if outbound.lanes[lane].open >= allowed, let unused = outbound.lanes[lane].idle.first {
+                close(unused, now, &effects)
+            }
             open(lane, for: domain(of: key), now, &effects)
         }
     }
 
     /// Where one connection turned out dead the others that were idle as long are no better.
     mutating func closeIdle(_ lane: Int, to domain: DirectDomain, _ now: Now, _ effects: inout [NodeEffect]) {
-        for id in lanes[lane].idle {
-            guard let line = connection(id)?.domain, lanes[lane].domains?.name(line) == domain else { continue }
+        for id in outbound.lanes[lane].idle {
+            guard let line = outbound.connection(id)?.domain, outbound.lanes[lane].domains?.name(line) == domain else {
+                continue
+            }
             close(id, now, &effects)
         }
     }
 
     /// The next one of the connection's domain.
     mutating func nextDirect(for id: ConnectionID, _ lane: Int) -> JobKey? {
-        guard let line = connections[id.key].domain, let key = lanes[lane].domains?.popFirst(of: line) else {
+        guard let line = outbound.connections[id.key].domain, let key = outbound.lanes[lane].domains?.popFirst(of: line)
+        else {
             return nil
         }
         // Its turn for another connection goes with it.
-        lanes[lane].remove(key, at: queue.jobs[key].standing)
+        outbound.lanes[lane].remove(key, at: queue.jobs[key].standing)
         return key
     }
 
     /// A connection of the domain is gone: who is next in its line gets a turn again, if it had one before.
     mutating func renewTurn(at line: DomainKey, _ lane: Int) {
-        guard let (key, place) = lanes[lane].domains?.renewFirst(of: line) else { return }
-        lanes[lane].remove(key, at: queue.jobs[key].standing)
-        queue.jobs[key].standing = lanes[lane].takeTurn(
+        guard let (key, place) = outbound.lanes[lane].domains?.renewFirst(of: line) else { return }
+        outbound.lanes[lane].remove(key, at: queue.jobs[key].standing)
+        queue.jobs[key].standing = outbound.lanes[lane].takeTurn(
             key, at: line, place, for: queue.jobs[key].fairKey, priority: queue.jobs[key].priority,
             isRetry: queue.jobs[key].isRetry)
     }
@@ -161,11 +166,11 @@ extension Node {
     mutating func domainFailed(
         _ id: ConnectionID, _ failure: DomainFailure, _ now: Now, _ effects: inout [NodeEffect]
     ) {
-        guard let connection = connection(id), let line = connection.domain else { return }
+        guard let connection = outbound.connection(id), let line = connection.domain else { return }
         let lane = connection.lane
-        guard let domain = lanes[lane].domains?.name(line) else { return }
+        guard let domain = outbound.lanes[lane].domains?.name(line) else { return }
         remove(id)
-        if lanes[lane].domains?.refusedMore(line) != true { failJobs(of: line, lane, failure, now, &effects) }
+        if outbound.lanes[lane].domains?.refusedMore(line) != true { failJobs(of: line, lane, failure, now, &effects) }
         hearNetwork(lane, domain, failure, now, &effects)
         pump(lane, now, &effects)
     }
@@ -176,11 +181,11 @@ extension Node {
     ) {
         let isDown = router.health[lane].condition != .up
         guard failure.isSilent else {
-            lanes[lane].domains?.wasHeard()
+            outbound.lanes[lane].domains?.wasHeard()
             if isDown, router.health[lane].connected(at: now.instant) { cameBack(lane, now, &effects) }
             return
         }
-        let isOutage = lanes[lane].domains?.wasSilent(domain) == true
+        let isOutage = outbound.lanes[lane].domains?.wasSilent(domain) == true
         guard isOutage || isDown else { return }
         takeDown(
             lane, "several domains in a row gave no answer, \(domain) the last: \(failure.reply)", stage: .connect,
@@ -192,18 +197,18 @@ extension Node {
         of line: DomainKey, _ lane: Int, _ failure: DomainFailure, _ now: Now, _ effects: inout [NodeEffect]
     ) {
         var count = 0
-        while count < Node.failedAtOnce, let key = lanes[lane].domains?.popFirst(of: line) {
+        while count < Node.failedAtOnce, let key = outbound.lanes[lane].domains?.popFirst(of: line) {
             count += 1
-            lanes[lane].remove(key, at: queue.jobs[key].standing)
+            outbound.lanes[lane].remove(key, at: queue.jobs[key].standing)
             leaveLine(key, lane)
             let reply = failure.reply
-            if reply.isTransient, !destinations.isEmpty, parkLimited(of: key, now) { continue }
+            if reply.isTransient, !waits.destinations.isEmpty, parkLimited(of: key, now) { continue }
             let address = queue[queue.jobs[key].message].recipients[Int(queue.jobs[key].recipients[0])].address
             hearDestination(address, deferral: reply.isTransient ? reply : nil, key, now)
             let isFinal = reply.isPermanent && !configuration.softBounce
             let verdict: Verdict = isFinal ? .failed(reply) : .deferred(reply)
             var settlement = Settlement(
-                message: queue.jobs[key].message, job: key, upstream: lanes[lane].upstream.name,
+                message: queue.jobs[key].message, job: key, upstream: outbound.lanes[lane].upstream.name,
                 remote: failure.remote,
                 verdicts: queue.jobs[key].recipients.map { ($0, verdict) })
             finish(&settlement, now, &effects)

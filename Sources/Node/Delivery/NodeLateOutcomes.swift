@@ -22,8 +22,8 @@ extension Node {
     /// Ends the jobs of a journal that was lost. Before the dot a transaction is stopped; after it what the upstream says is
     /// told to those who have the journal now.
     mutating func orphanTransactions(of id: JournalID, _ epoch: UInt64, _ now: Now, _ effects: inout [NodeEffect]) {
-        for (ticket, settlement) in settling where queue[settlement.message].journal == id {
-            settling[ticket] = nil
+        for (ticket, settlement) in outbound.settling where queue[settlement.message].journal == id {
+            outbound.settling[ticket] = nil
             tellLate(settlement, now, &effects)
         }
         for key in unfinished(in: id) {
@@ -40,9 +40,9 @@ extension Node {
             guard case .busy(let job) = queue[key].recipients[recipient].state, queue.jobs.contains(job) else {
                 continue
             }
-            if !withdraw(job), case .running(let id) = queue.jobs[job].place, let connection = connection(id) {
+            if !withdraw(job), case .running(let id) = queue.jobs[job].place, let connection = outbound.connection(id) {
                 for handed in [connection.present, connection.next].compactMap({ $0 }) where handed.job == job {
-                    transactions[SlabKey(number: handed.id)].orphan = Orphan(
+                    outbound.transactions[SlabKey(number: handed.id)].orphan = Orphan(
                         journal: queue[key].journal, epoch: epoch, message: queue[key].id,
                         attempt: handed.attempt, recipients: handed.recipients)
                     if !handed.isDotSent { effects.append(.interrupt(id, transaction: handed.id)) }
@@ -60,7 +60,7 @@ extension Node {
     ) {
         var record = OutcomeRecord(
             message: orphan.message, attempt: orphan.attempt, time: now.wall,
-            upstream: lanes[source.lane].upstream.name, remote: source.remote, results: [])
+            upstream: outbound.lanes[source.lane].upstream.name, remote: source.remote, results: [])
         for (recipient, result) in zip(orphan.recipients, results) {
             switch result.outcome {
             case .delivered(let reply):
@@ -143,7 +143,7 @@ extension Node {
             queue[key].pendingCommand == nil, !has(.lateOutcomeIgnored)
         else { return }
         for recipient in queue[key].recipients.indices
-        where !queue[key].recipients[recipient].isFinished && !isSettling(key, UInt32(recipient)) {
+        where !queue[key].recipients[recipient].isFinished && !outbound.isSettling(key, UInt32(recipient)) {
             guard
                 let late = cluster.lateOutcomes.usable(
                     for: queue[key].id, recipient: UInt32(recipient), in: held.id, ownerEpoch: held.epoch),
@@ -163,16 +163,6 @@ extension Node {
             finish(&settlement, now, &effects)
             guard queue.contains(key) else { return }
         }
-    }
-
-    /// Its outcome waits for the message's header.
-    private func isSettling(_ key: MessageKey, _ recipient: UInt32) -> Bool {
-        settling.values.contains { $0.message == key && $0.verdicts.contains { $0.recipient == recipient } }
-    }
-
-    /// A late outcome waits for the message's header: no job or command holds the message meanwhile.
-    func isSettlingLate(_ key: MessageKey) -> Bool {
-        settling.values.contains { $0.message == key && $0.job == nil }
     }
 
     /// Takes a job that has not begun away from its lane; its recipients wait again. False when a connection has it.

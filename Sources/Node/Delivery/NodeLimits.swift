@@ -10,7 +10,7 @@ extension Node {
     mutating func isGranted(_ key: JobKey, _ lane: Int, _ now: Now) -> Bool {
         if queue.jobs[key].hasToken { return true }
         let provider = queue.jobs[key].provider
-        if let until = lanes[lane].paced[provider]?.until, until > now.instant, isPaced(key, lane, now) {
+        if let until = outbound.lanes[lane].paced[provider]?.until, until > now.instant, isPaced(key, lane, now) {
             pace(key, lane, until: until)
             return false
         }
@@ -33,34 +33,37 @@ extension Node {
     /// 'Too fast' may have been said to others for their own sake: it slows down those who heard it.
     mutating func isPaced(_ key: JobKey, _ lane: Int, _ now: Now) -> Bool {
         guard router.limits.hasPaces else { return true }
-        return refusedSenders.contains(queue[queue.jobs[key].message].senderKey, at: .upstream(lane), now.instant)
+        return outbound.refusedSenders.contains(
+            queue[queue.jobs[key].message].senderKey, at: .upstream(lane), now.instant)
     }
 
     /// Of a long job its next transaction.
     mutating func nextRecipients(of key: JobKey, _ lane: Int) -> Int {
-        min(queue.jobs[key].recipients.count, lanes[lane].maximumRecipients)
+        min(queue.jobs[key].recipients.count, outbound.lanes[lane].maximumRecipients)
     }
 
     mutating func pace(_ key: JobKey, _ lane: Int, until: Instant) {
         let provider = queue.jobs[key].provider
-        queue.jobs[key].standing = lanes[lane].pace(
+        queue.jobs[key].standing = outbound.lanes[lane].pace(
             key, of: provider, for: queue.jobs[key].fairKey, priority: queue.jobs[key].priority, until: until)
     }
 
     /// Those whose limit is free again go before what came later, as far as connections may take them soon.
     mutating func releasePaced(_ lane: Int, _ now: Now) {
-        guard !lanes[lane].paced.isEmpty else { return }
+        guard !outbound.lanes[lane].paced.isEmpty else { return }
         let enough = max(4, Node.grantedAhead * router.health[lane].allowedConnections)
-        for provider in lanes[lane].paced.keys.sorted() {
-            while lanes[lane].readyCount < enough, let key = lanes[lane].popPaced(of: provider, at: now.instant) {
+        for provider in outbound.lanes[lane].paced.keys.sorted() {
+            while outbound.lanes[lane].readyCount < enough,
+                let key = outbound.lanes[lane].popPaced(of: provider, at: now.instant)
+            {
                 switch reserve(key, lane, now) {
-                case .granted where lanes[lane].domains != nil: standInLine(key, lane)
+                case .granted where outbound.lanes[lane].domains != nil: standInLine(key, lane)
                 case .granted:
-                    queue.jobs[key].standing = lanes[lane].enqueue(
+                    queue.jobs[key].standing = outbound.lanes[lane].enqueue(
                         key, for: queue.jobs[key].fairKey, priority: queue.jobs[key].priority,
                         isRetry: queue.jobs[key].isRetry)
                 case .wait(let until):
-                    queue.jobs[key].standing = lanes[lane].paceFirst(
+                    queue.jobs[key].standing = outbound.lanes[lane].paceFirst(
                         key, of: provider, priority: queue.jobs[key].priority, until: until)
                 }
             }
@@ -69,7 +72,7 @@ extension Node {
 
     /// It is not in line there any more: what was lent to it is given back.
     mutating func leaveLine(_ key: JobKey, _ lane: Int) {
-        lanes[lane].count(-1, of: queue.jobs[key].provider)
+        outbound.lanes[lane].count(-1, of: queue.jobs[key].provider)
         if queue.jobs[key].hasToken {
             router.limits.giveBack(
                 upstream: lane, provider: queue.jobs[key].provider, recipients: nextRecipients(of: key, lane),

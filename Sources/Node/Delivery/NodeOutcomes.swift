@@ -21,7 +21,7 @@ extension Node {
     /// Fetches the header if someone has to be told, then writes.
     mutating func finish(_ settlement: inout Settlement, _ now: Now, _ effects: inout [NodeEffect]) {
         expireLate(&settlement, now)
-        settlement.isLate = lifetimes.isWarningDue(queue[settlement.message], now)
+        settlement.isLate = waits.lifetimes.isWarningDue(queue[settlement.message], now)
         settlement.needsNotice = needsNotice(settlement)
         if settlement.isLate, !settlement.needsNotice {
             // These do not want the warning for whose sake their wait was interrupted: once is enough.
@@ -42,21 +42,21 @@ extension Node {
         }
         if let job = settlement.job { queue.jobs[job].place = .settling }
         let ticket = self.ticket()
-        settling[ticket] = settlement
+        outbound.settling[ticket] = settlement
         effects.append(.readContent(ticket, content, limit: limit))
     }
 
     mutating func contentRead(_ ticket: Ticket, _ bytes: [UInt8]?, _ now: Now, _ effects: inout [NodeEffect]) {
-        if let settlement = settling.removeValue(forKey: ticket) {
+        if let settlement = outbound.settling.removeValue(forKey: ticket) {
             write(settlement, original: bytes ?? [], now, &effects)
-        } else if let key = damage.reaccepting.removeValue(forKey: ticket) {
+        } else if let key = storage.damage.reaccepting.removeValue(forKey: ticket) {
             reaccept(key, bytes, now, &effects)
         }
     }
 
     private mutating func expireLate(_ settlement: inout Settlement, _ now: Now) {
         guard settlement.verdicts.contains(where: { $0.verdict.isDeferred }), let job = settlement.job,
-            lifetimes.isOver(
+            waits.lifetimes.isOver(
                 queue[settlement.message], route: router.lifetime(route: queue.jobs[job].route),
                 begun: queue.jobs[job].begun,
                 now)
@@ -181,7 +181,7 @@ extension Node {
             return
         }
         // Its route may lead nowhere any more.
-        let isOutdated = queue.jobs[job].generation != review.generation && queue.jobs[job].tried == 0
+        let isOutdated = queue.jobs[job].generation != waits.review.generation && queue.jobs[job].tried == 0
         if queue[key].pendingCommand != nil || settlement.continuing.isEmpty || state != .serving || isOutdated {
             for recipient in settlement.continuing {
                 queue[key].recipients[Int(recipient)].tries -= 1
@@ -213,7 +213,7 @@ extension Node {
         if journals.isReclaimed(queue[key].journal), record.results.contains(where: { $0.status == .delivered }) {
             noteReclaimed(queue[key].journal, now, &effects)
         }
-        let lane = lanes.index(of: record.upstream)
+        let lane = outbound.lanes.index(of: record.upstream)
         for result in record.results { note(result, of: key, record, facts, lane, now, &effects) }
         if let asker { effects.append(.commandAnswer(asker.ticket, asker.answer)) }
         if let notice, let accept = record.notice {
@@ -246,8 +246,8 @@ extension Node {
         if result.status == .unanswered { statistics.counters.uncertain += 1 }
         statistics.recent.add(kind, at: now.instant)
         if let lane {
-            lanes[lane].recent.add(kind, at: now.instant)
-            lanes[lane].totals.add(status)
+            outbound.lanes[lane].recent.add(kind, at: now.instant)
+            outbound.lanes[lane].totals.add(status)
         }
         let recipient = queue[key].recipients.read(Int(result.recipient)) { $0.address }
         let provider = facts.provider ?? router.providers.provider(of: recipient.domainKey)

@@ -71,7 +71,7 @@ extension Node {
             reportingHost: configuration.hostname, originalID: queue[key].id, arrival: queue[key].accepted,
             recipients: told,
             original: returnsWhole(settlement) ? .whole(original) : .header(original))
-        report.retriedUntil = queue[key].start + lifetimes.lifetime(of: queue[key], route: route)
+        report.retriedUntil = queue[key].start + waits.lifetimes.lifetime(of: queue[key], route: route)
         report.envelopeID = queue[key].options.envelopeID
         report.hold = queue[key].options.hold
         let content = report.content()
@@ -95,10 +95,10 @@ extension Node {
     /// What is signed becomes 7-bit first, so that no server on the way has to change it (RFC 6376 §5.3).
     private mutating func signed(_ content: DeliveryReport.Content, _ now: Now) -> (bytes: [UInt8], isEightBit: Bool) {
         var (report, isEightBit) = (content.bytes, content.body == .eightBit)
-        guard !configuration.domainKeys.isEmpty, signatures < Node.signaturesPerTurn else {
+        guard !configuration.domainKeys.isEmpty, outbound.signatures < Node.signaturesPerTurn else {
             return (report, isEightBit)
         }
-        signatures += 1
+        outbound.signatures += 1
         if isEightBit {
             var encoder = SevenBitContent(signing: report, isWhole: true, smtputf8: content.smtputf8)
             report = encoder.append(report[...]) + encoder.finish()
@@ -114,7 +114,7 @@ extension Node {
         guard let rate = configuration.bounces.rate else { return true }
         let name = String(decoding: sender.localPart, as: UTF8.self)
         let client = ClientBook.Client.reported(name + "@" + sender.domainKey)
-        guard clients.reserve(.reports, of: client, within: [rate], at: now.wall) != nil else { return true }
+        guard inbound.clients.reserve(.reports, of: client, within: [rate], at: now.wall) != nil else { return true }
         statistics.counters.bouncesDropped += 1
         effects.append(
             .note(.bounceDropped(message, reason: "\(sender) has got as many as delivery.bounces.rate allows")))

@@ -22,7 +22,7 @@ extension Node {
         if let before = queue.jobs[job].firstOpinion {
             // Refused alike: it is the message's own fault, and no upstream's.
             for refusal in doubtful { settlement.verdicts.append((refusal.recipient, end(refusal.reply, lane))) }
-            clients.add(.confirmations, of: .judged(sender.key), within: [Node.opinions], at: now.wall)
+            inbound.clients.add(.confirmations, of: .judged(sender.key), within: [Node.opinions], at: now.wall)
             if before.isSpam, first.isSpam { wasCalledSpam(sender, first.reply, now, &effects) }
             return
         }
@@ -52,13 +52,13 @@ extension Node {
             router.reputation.trust(upstream: lane, provider: queue.jobs[job].provider, at: now.instant).state != .open
         let isAllowed =
             isBlocked
-            || clients.reserve(.opinions, of: .judged(sender.key), within: [Node.opinions], at: now.wall) == nil
+            || inbound.clients.reserve(.opinions, of: .judged(sender.key), within: [Node.opinions], at: now.wall) == nil
         guard isAllowed else {
             // While some answers are still out, or one was better, it is too early to bounce.
             let period = Node.opinions.period
-            let confirmed = clients.used(
+            let confirmed = inbound.clients.used(
                 .confirmations, of: .judged(sender.key), per: period, at: now.wall)
-            let asked = clients.used(.opinions, of: .judged(sender.key), per: period, at: now.wall)
+            let asked = inbound.clients.used(.opinions, of: .judged(sender.key), per: period, at: now.wall)
             for refusal in doubtful {
                 let verdict = confirmed >= asked ? end(refusal.reply, lane) : .deferred(refusal.reply)
                 settlement.verdicts.append((refusal.recipient, verdict))
@@ -79,12 +79,12 @@ extension Node {
     /// Upstreams whose refusals at a domain of the long tail another one did not confirm: such domains have no reputation of
     /// their own. Its mail goes by the others of their tier for a while.
     mutating func doubted(for key: JobKey, _ now: Now) -> Router.Mask {
-        guard !doubtedUpstreams.isEmpty, queue.jobs[key].tried == 0, queue.jobs[key].provider == .other else {
+        guard !outbound.doubtedUpstreams.isEmpty, queue.jobs[key].tried == 0, queue.jobs[key].provider == .other else {
             return 0
         }
         let place = place(of: queue.jobs[key].message, queue.jobs[key].recipients[0], .other)
-        return lanes.indices.reduce(0) {
-            doubtedUpstreams.contains(UInt64($1), at: place, now.instant) ? $0 | 1 << Router.Mask($1) : $0
+        return outbound.lanes.indices.reduce(0) {
+            outbound.doubtedUpstreams.contains(UInt64($1), at: place, now.instant) ? $0 | 1 << Router.Mask($1) : $0
         }
     }
 
@@ -94,7 +94,7 @@ extension Node {
         let provider = queue.jobs[job].provider
         guard provider != .other else {
             let place = place(of: queue.jobs[job].message, queue.jobs[job].recipients[0], provider)
-            return doubtedUpstreams.add(UInt64(first.upstream), at: place, now.instant)
+            return outbound.doubtedUpstreams.add(UInt64(first.upstream), at: place, now.instant)
         }
         router.reputation.record(
             .refused, upstream: first.upstream, provider: provider, reply: first.reply.description, fromFeedback: false,
@@ -113,16 +113,17 @@ extension Node {
     private mutating func wasCalledSpam(
         _ sender: MailRule.Subject, _ reply: Reply, _ now: Now, _ effects: inout [NodeEffect]
     ) {
-        clients.add(.spam, of: .judged(sender.key), within: [Node.opinions], at: now.wall)
-        let count = clients.used(.spam, of: .judged(sender.key), per: Node.opinions.period, at: now.wall)
-        guard count >= Node.spamToHold, records.value(MailRule.key(suspending: sender), at: now.wall) == nil else {
+        inbound.clients.add(.spam, of: .judged(sender.key), within: [Node.opinions], at: now.wall)
+        let count = inbound.clients.used(.spam, of: .judged(sender.key), per: Node.opinions.period, at: now.wall)
+        guard count >= Node.spamToHold, shared.records.value(MailRule.key(suspending: sender), at: now.wall) == nil
+        else {
             return
         }
         let rule = MailRule(
             sender, .hold, by: Node.ownName, reason: "two upstreams called \(Int(count)) messages spam: \(reply)",
             at: now.wall)
         // Where there is no room for the record, status says so.
-        guard (try? records.set([rule.write], at: now.wall)) != nil else { return }
+        guard (try? shared.records.set([rule.write], at: now.wall)) != nil else { return }
         recordsChanged(now, &effects)
     }
 

@@ -38,9 +38,9 @@ extension Node {
         isStale: Bool,
         _ now: Now, _ effects: inout [NodeEffect]
     ) {
-        let orphan = transactions.remove(SlabKey(number: handed.id))?.orphan
+        let orphan = outbound.transactions.remove(SlabKey(number: handed.id))?.orphan
         let lane = source.lane
-        if handed.isRetry { lanes[lane].busyRetries -= 1 }
+        if handed.isRetry { outbound.lanes[lane].busyRetries -= 1 }
         if isStale {
             router.limits.giveBack(
                 upstream: lane, provider: handed.provider, recipients: handed.recipients.count, at: now.instant)
@@ -61,7 +61,7 @@ extension Node {
             queue.jobs[handed.job].needsFreshConnection = true
         }
         var settlement = Settlement(
-            message: key, job: handed.job, attempt: handed.attempt, upstream: lanes[lane].upstream.name,
+            message: key, job: handed.job, attempt: handed.attempt, upstream: outbound.lanes[lane].upstream.name,
             remote: source.remote, verdicts: [])
         settlement.isReportedOn = source.isReportedOn
         settlement.facts = DeliveryFacts(
@@ -80,7 +80,7 @@ extension Node {
                 if queue[key].recipients.read(Int(recipient), { $0.accessRefused != nil }) {
                     evidence.hasAccessAgain = true
                 }
-                lanes[lane].results.add(isStrange: false, at: now.instant)
+                outbound.lanes[lane].results.add(isStrange: false, at: now.instant)
                 settlement.verdicts.append((recipient, .delivered(reply)))
             case .unanswered(let reason): settlement.verdicts.append((recipient, .unanswered(reason)))
             case .failed(let reply), .deferred(let reply):
@@ -116,9 +116,9 @@ extension Node {
     private mutating func noteRefused(_ handed: LaneConnection.Handed, by lane: Int, _ now: Now) {
         let key = queue.jobs[handed.job].message
         let sender = queue[key].senderKey
-        refusedSenders.add(sender, at: .upstream(lane), now.instant)
+        outbound.refusedSenders.add(sender, at: .upstream(lane), now.instant)
         for recipient in handed.recipients {
-            refusedSenders.add(sender, at: place(of: key, recipient, handed.provider), now.instant)
+            outbound.refusedSenders.add(sender, at: place(of: key, recipient, handed.provider), now.instant)
         }
     }
 
@@ -131,12 +131,12 @@ extension Node {
         let provider = queue.jobs[job].provider
         let meaning = classify(reply, at: stage, provider, settlement.message, recipient)
         let speaksOfRecipient = meaning.against == .recipient || meaning.against == .domain
-        let isDirect = lanes[lane].domains != nil
+        let isDirect = outbound.lanes[lane].domains != nil
         // One domain's host that wants a login, or does not relay, says nothing of all others.
         let isAccess = !isDirect && (meaning.against == .access || reply.speaksOfUpstream(at: stage))
         // What does not bounce makes no storm of bounces.
         if !isAccess {
-            lanes[lane].results.add(isStrange: reply.isPermanent && !speaksOfRecipient, at: present.instant)
+            outbound.lanes[lane].results.add(isStrange: reply.isPermanent && !speaksOfRecipient, at: present.instant)
         }
         if !speaksOfRecipient { evidence.refusal = reply }
         if meaning.against == .destination || meaning.against == .nothing && speaksOfDestination(reply, at: stage) {
@@ -174,7 +174,8 @@ extension Node {
 
     /// A refusal for good. One that no recipient explains is not believed while nearly everything is refused so.
     func end(_ reply: Reply, _ lane: Int, _ speaksOfRecipient: Bool = false) -> Verdict {
-        !speaksOfRecipient && lanes[lane].results.isRaging(at: present.instant) ? .withheld(reply) : .failed(reply)
+        !speaksOfRecipient && outbound.lanes[lane].results.isRaging(at: present.instant)
+            ? .withheld(reply) : .failed(reply)
     }
 
     /// Notes that our right to relay was refused for this recipient. True when that was so an hour ago too, and the upstream
@@ -184,7 +185,8 @@ extension Node {
             queue[key].recipients[recipient].accessRefused = present.instant
             return false
         }
-        return present.instant - first >= Node.accessBelievedAfter && lanes[lane].results.hasDelivered(since: first)
+        return present.instant - first >= Node.accessBelievedAfter
+            && outbound.lanes[lane].results.hasDelivered(since: first)
     }
 
     /// Whether those that this upstream refused go to the next one within this try, or what their end is.
@@ -225,16 +227,16 @@ extension Node {
         _ results: [SMTP.RecipientResult], _ handed: LaneConnection.Handed, _ lane: Int
     ) -> String? {
         if results.count > 1, results.allSatisfy({ $0.reply?.countsRecipients == true }) {
-            lanes[lane].refusedCount = results.count
+            outbound.lanes[lane].refusedCount = results.count
             return "too many recipients for one transaction"
         }
         let isReport = queue[queue.jobs[handed.job].message].reversePath == nil
-        guard isReport, lanes[lane].upstream.nullSender, lanes[lane].domains == nil,
+        guard isReport, outbound.lanes[lane].upstream.nullSender, outbound.lanes[lane].domains == nil,
             results.allSatisfy({ $0.refusesSender })
         else { return nil }
         // Once: if the other sender is refused too, it is not for the null reverse-path.
-        lanes[lane].namesSenderOfReports.toggle()
-        return lanes[lane].namesSenderOfReports ? "the upstream refuses the null reverse-path" : nil
+        outbound.lanes[lane].namesSenderOfReports.toggle()
+        return outbound.lanes[lane].namesSenderOfReports ? "the upstream refuses the null reverse-path" : nil
     }
 
     // MARK: What is learnt of the upstream
@@ -244,12 +246,14 @@ extension Node {
         _ effects: inout [NodeEffect]
     ) {
         if evidence.delivered > 0 {
-            lanes[lane].results.delivered(at: now.instant)
+            outbound.lanes[lane].results.delivered(at: now.instant)
             router.cost.sent(upstream: lane, recipients: evidence.delivered, at: now)
             let wasPaced = router.limits.hasPaces
             router.limits.succeeded(upstream: lane, provider: provider, at: now.instant)
             // What waits for a pace that is no more would hold up those who came after it.
-            if wasPaced, !router.limits.hasPaces { lanes.indices.forEach { lanes[$0].askLimits(at: now.instant) } }
+            if wasPaced, !router.limits.hasPaces {
+                outbound.lanes.indices.forEach { outbound.lanes[$0].askLimits(at: now.instant) }
+            }
         }
         if let stage = evidence.tooFastAt {
             // Said of MAIL it is no matter of where the mail goes.
@@ -269,16 +273,16 @@ extension Node {
             cameBack(lane, now, &effects)
         }
         // One domain's host says nothing of all others.
-        guard lanes[lane].domains == nil else { return }
+        guard outbound.lanes[lane].domains == nil else { return }
         if evidence.delivered > 0 {
             let wasRefusing = router.health[lane].accepted()
-            if wasRefusing { effects.append(.note(.upstreamUp(lanes[lane].upstream.name))) }
-            if evidence.hasAccessAgain { tryRefused(by: lane, now) }
+            if wasRefusing { effects.append(.note(.upstreamUp(outbound.lanes[lane].upstream.name))) }
+            if evidence.hasAccessAgain { waits.upstreams.tryRefused(by: lane, now) }
         } else if !evidence.isOfDestination, let reply = evidence.refusal,
             router.health[lane].refused(reply.description)
         {
             effects.append(
-                .note(.upstreamRefusing(lanes[lane].upstream.name, reply: reply.description)))
+                .note(.upstreamRefusing(outbound.lanes[lane].upstream.name, reply: reply.description)))
         }
     }
 

@@ -41,7 +41,7 @@ extension Node {
     /// What this turn appended goes out, one message to each replica.
     package mutating func endTurn(at now: Now, into effects: inout [NodeEffect]) {
         guard journals.hasWritten || !journals.unwritten.isEmpty else { return }
-        signatures = 0
+        outbound.signatures = 0
         run(.flush, now, &effects)
         journals.hasWritten = false
     }
@@ -63,7 +63,7 @@ extension Node {
         journals[id]?.wonAt = now.instant
         journals[id]?.predecessor = predecessor
         if replica.copy.isEmpty {
-            journals[id]?.accepter = repeats.accepts.number(of: configuration.replica)
+            journals[id]?.accepter = inbound.repeats.accepts.number(of: configuration.replica)
             let open = OpenRecord(
                 cluster: configuration.cluster, origin: configuration.replica, replicas: replica.replicas,
                 time: now.wall)
@@ -93,13 +93,13 @@ extension Node {
         }
         // One that was buried was finished: all were answered.
         if reason != .buried {
-            repeats.accepts.doubt(configuration.replica)
+            inbound.repeats.accepts.doubt(configuration.replica)
             if reason != .released { tellLastAccepts(in: id, now, &effects) }
         }
         // What the core never had stands nowhere.
         if let unwritten = journals.takeUnwritten(of: id) { journals[id]?.end = unwritten.start }
         journals[id]?.unwritten = []
-        for stream in arrivals.end(in: id) { effects.append(.streamLost(stream)) }
+        for stream in inbound.arrivals.end(in: id) { effects.append(.streamLost(stream)) }
         while let pending = journals[id]?.pending.popFirst() { void(pending, in: id, epoch, now, &effects) }
         _ = journals[id]?.ends.drain()
         orphanTransactions(of: id, epoch, now, &effects)
@@ -141,7 +141,7 @@ extension Node {
     private mutating func retired(_ id: JournalID, _ effects: inout [NodeEffect]) {
         forgetMessages(of: id)
         // A copy that lacked the end may have had frames that nobody else had: they were never committed.
-        if journals[id]?.hasRetire == false { repeats.accepts.cut(id, to: 0) }
+        if journals[id]?.hasRetire == false { inbound.repeats.accepts.cut(id, to: 0) }
         journals[id] = nil
         effects.append(.note(.retired(id)))
     }
@@ -191,6 +191,6 @@ extension Node {
 
     /// Whether a person said that this disk is gone for good.
     package func isForgotten(_ disk: ReplicaID, at now: Now) -> Bool {
-        records.value(RecordKey.forgotten(disk), at: now.wall) != nil
+        shared.records.value(RecordKey.forgotten(disk), at: now.wall) != nil
     }
 }

@@ -33,7 +33,7 @@ extension Node {
         case .release(let command): fold(command, .release, in: id)
         case .cancel(let command):
             fold(command, .cancel, in: id)
-            if command.by == Node.ownName { repeats.accepts.forget(command.message) }
+            if command.by == Node.ownName { inbound.repeats.accepts.forget(command.message) }
         case .takeover(let takeover):
             journals[id]?.lastWriter = takeover.owner.node
             // A takeover seals.
@@ -44,7 +44,7 @@ extension Node {
         case .seal: journals[id]?.isSealed = true
         case .open(let open):
             journals[id]?.lastWriter = open.origin.node
-            journals[id]?.accepter = repeats.accepts.number(of: open.origin)
+            journals[id]?.accepter = inbound.repeats.accepts.number(of: open.origin)
         case .redirect(let command, let upstream): fold(command, .redirect, in: id, upstream: upstream)
         case .retire: journals[id]?.hasRetire = true
         case .replicas, .body, .abort, .unknown: break

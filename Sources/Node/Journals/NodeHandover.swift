@@ -22,8 +22,8 @@ extension Node {
         state = .draining
         describeSelf()
         run(.mayClaim(false), now, &effects)
-        for key in lanes.indices.flatMap({ lanes[$0].idle }) { close(key, now, &effects) }
-        for lane in lanes.indices { takeBackAhead(lane, &effects) }
+        for key in outbound.lanes.indices.flatMap({ outbound.lanes[$0].idle }) { close(key, now, &effects) }
+        for lane in outbound.lanes.indices { outbound.takeBackAhead(lane, &effects) }
         effects.append(.drainSessions)
         handOver(now, &effects)
     }
@@ -41,7 +41,7 @@ extension Node {
         guard state == .draining else { return }
         draining.isOverdue = true
         draining.haveSessionsEnded = true
-        connections.forEach { key, connection in
+        outbound.connections.forEach { key, connection in
             for handed in [connection.present, connection.next].compactMap({ $0 }) where !handed.isDotSent {
                 effects.append(.interrupt(ConnectionID(key), transaction: handed.id))
             }
@@ -69,12 +69,12 @@ extension Node {
     mutating func handOver(_ now: Now, _ effects: inout [NodeEffect]) {
         guard state == .draining || state == .drained else { return }
         var busy: Set<JournalID> = []
-        transactions.forEach { key, transaction in
-            if transaction.orphan == nil, !(draining.isOverdue && isDotSent(transaction, key)) {
+        outbound.transactions.forEach { key, transaction in
+            if transaction.orphan == nil, !(draining.isOverdue && outbound.isDotSent(transaction, key)) {
                 busy.insert(transaction.journal)
             }
         }
-        for settlement in settling.values { busy.insert(queue[settlement.message].journal) }
+        for settlement in outbound.settling.values { busy.insert(queue[settlement.message].journal) }
         for id in journals.all where !draining.isPaused {
             guard let held = journals[id], held.isOwned else { continue }
             let isQuiet =
@@ -90,10 +90,5 @@ extension Node {
         state = .drained
         describeSelf()
         effects.append(.drained)
-    }
-
-    private func isDotSent(_ transaction: TransactionState, _ key: SlabKey) -> Bool {
-        guard let connection = connection(transaction.connection) else { return false }
-        return [connection.present, connection.next].contains { $0?.id == key.number && $0?.isDotSent == true }
     }
 }

@@ -11,8 +11,8 @@ extension Node {
     mutating func heal(_ now: Now, _ effects: inout [NodeEffect]) {
         let owned = journals.all.filter { isHealed($0) }.sorted()
         var isCopying = owned.contains { cluster.journals[$0]?.owner?.joining != nil }
-        if healingPace.look(at: statistics.counters.acceptTime, isCopying: isCopying, now.instant) {
-            run(.healRate(UInt64(Double(configuration.healRate.bytes) * healingPace.share)), now, &effects)
+        if storage.healingPace.look(at: statistics.counters.acceptTime, isCopying: isCopying, now.instant) {
+            run(.healRate(UInt64(Double(configuration.healRate.bytes) * storage.healingPace.share)), now, &effects)
         }
         for id in owned {
             guard let owner = cluster.journals[id]?.owner, mayChange(owner) else { continue }

@@ -10,7 +10,7 @@ extension Node {
     /// Sees to it that there is a journal for new mail, or soon will be: moves on to the one that was opened ahead, or
     /// opens one. Asked again at each tick while there is none.
     mutating func moveOn(_ now: Now, _ effects: inout [NodeEffect]) {
-        guard state == .serving, recovery.isOver else { return }
+        guard state == .serving, storage.recovery.isOver else { return }
         if journals.current == nil, let next = journals.upcoming, isActive(next) {
             journals.moveOn()
             lookForRoom()
@@ -40,7 +40,7 @@ extension Node {
 
     /// Opens a journal ahead of need, if there is room and as many live replicas as a majority of it takes.
     private mutating func openJournal(_ now: Now, _ effects: inout [NodeEffect]) {
-        guard disk.isKnown, !disk.isLow, let replicas = replicasOfNext(now) else { return }
+        guard storage.disk.isKnown, !storage.disk.isLow, let replicas = replicasOfNext(now) else { return }
         let id = JournalID(identifiers.next(at: now.wall))
         journals.opened(id, at: now.instant)
         run(.open(id, replicas), now, &effects)
@@ -79,7 +79,7 @@ extension Node {
     /// What others want to know when they choose whom to open a journal with.
     mutating func describeSelf() {
         cluster.describe("state", Array(state.rawValue.utf8))
-        cluster.describe("disk", Array((disk.isLow ? "low" : "ok").utf8))
+        cluster.describe("disk", Array((storage.disk.isLow ? "low" : "ok").utf8))
         cluster.describe("zone", Array(configuration.zone.utf8))
         announceVersions()
         // Version 0.1 offers REQUIRETLS and FUTURERELEASE only while all nodes say so.
@@ -127,7 +127,7 @@ extension Node {
         journals.committed(id, upTo: offset)
         while let pending = journals.popCommitted(of: id) { follow(pending, in: id, now, &effects) }
         retireIfFinished(id, now, &effects)
-        for damaged in damage.journals { setAsideIfMoved(damaged, &effects) }
+        for damaged in storage.damage.journals { setAsideIfMoved(damaged, &effects) }
     }
 
     private mutating func follow(_ pending: Pending, in id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
@@ -137,8 +137,8 @@ extension Node {
         case .accepted(let key, let since, let note): acceptCommitted(key, since: since, note, now, &effects)
         case .piece(let stream, let bytes): effects.append(.streamDurable(stream, bytes: bytes))
         case .attempt(let connection, let transaction):
-            guard transactions.contains(SlabKey(number: transaction)) else { return }
-            transactions[SlabKey(number: transaction)].isAttemptCommitted = true
+            guard outbound.transactions.contains(SlabKey(number: transaction)) else { return }
+            outbound.transactions[SlabKey(number: transaction)].isAttemptCommitted = true
             effects.append(.attemptCommitted(connection, transaction: transaction))
         case .outcome(let key, let record, let facts, let notice, let ticket):
             outcomeCommitted(key, record, facts, notice: notice, ticket, now, &effects)
@@ -194,14 +194,14 @@ extension Node {
     // MARK: The disk's space
 
     mutating func diskSpace(free: ByteCount, total: ByteCount, _ now: Now, _ effects: inout [NodeEffect]) {
-        disk.measured(free: free, total: total)
-        setDiskLow(disk.isBelowMark(configuration), &effects)
-        if disk.isLow { removeCancelled(now, &effects) } else { moveOn(now, &effects) }
+        storage.disk.measured(free: free, total: total)
+        setDiskLow(storage.disk.isBelowMark(configuration), &effects)
+        if storage.disk.isLow { removeCancelled(now, &effects) } else { moveOn(now, &effects) }
     }
 
     mutating func setDiskLow(_ isLow: Bool, _ effects: inout [NodeEffect]) {
-        if isLow != disk.isLow { effects.append(.note(isLow ? .diskLow(free: disk.free) : .diskOK)) }
-        disk.isLow = isLow
+        if isLow != storage.disk.isLow { effects.append(.note(isLow ? .diskLow(free: storage.disk.free) : .diskOK)) }
+        storage.disk.isLow = isLow
         describeSelf()
     }
 

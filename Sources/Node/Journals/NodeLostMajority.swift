@@ -21,7 +21,7 @@ extension Node {
     mutating func goOnWithoutGivenUp(_ now: Now, _ effects: inout [NodeEffect]) {
         for id in cluster.journals.keys {
             let disks = (cluster.journals[id]?.replicas ?? []).filter {
-                records.value(RecordKey.forgotten($0), at: now.wall) == Node.givenUp
+                shared.records.value(RecordKey.forgotten($0), at: now.wall) == Node.givenUp
             }
             if !disks.isEmpty { run(.giveUp(id, Set(disks)), now, &effects) }
         }

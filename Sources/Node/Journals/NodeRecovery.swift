@@ -38,18 +38,18 @@ extension Node {
     /// Announces a journal and its promise, before its frames; a promise may stand alone.
     package mutating func recover(journal id: JournalID, promise: Promise?, isMarkedDamaged: Bool, at now: Now) {
         present = now
-        recovery.journals[id] = Recovery.Found(promise: promise)
-        recovery.journals[id]?.copy.isWhole = !isMarkedDamaged
+        storage.recovery.journals[id] = Recovery.Found(promise: promise)
+        storage.recovery.journals[id]?.copy.isWhole = !isMarkedDamaged
         journals[id] = HeldJournal(id)
         identifiers.raise(to: id.ulid)
     }
 
     /// Takes one frame. What stands behind a gap is read once more by `recovered`.
     package mutating func recover(frame: ScannedFrame, of id: JournalID) {
-        guard let found = recovery.journals[id] else { return }
+        guard let found = storage.recovery.journals[id] else { return }
         guard frame.offset == found.copy.end else { return }
-        recovery.journals[id]?.copy.append(frame)
-        if case .retire = frame.record { recovery.journals[id]?.isRetired = true }
+        storage.recovery.journals[id]?.copy.append(frame)
+        if case .retire = frame.record { storage.recovery.journals[id]?.isRetired = true }
         fold(frame, of: id)
     }
 
@@ -61,12 +61,12 @@ extension Node {
     ) rethrows -> Repair {
         guard let damage = scan.damage else { return .none }
         if has(.flipTakenForTorn), !scan.framesAfterDamage { return .cut(to: scan.end, isMarked: false) }
-        recovery.effects.append(.note(.damage(id, at: damage.at, reason: damage.description)))
-        self.damage.reports.append("journal \(id): \(damage.description)")
+        storage.recovery.effects.append(.note(.damage(id, at: damage.at, reason: damage.description)))
+        self.storage.damage.reports.append("journal \(id): \(damage.description)")
         // An empty copy may be one of many: whose it is stands in the frame that is gone.
-        let isAlone = configuration.replicas == 1 && recovery.journals[id]?.copy.replicas?.count ?? 1 == 1
+        let isAlone = configuration.replicas == 1 && storage.recovery.journals[id]?.copy.replicas?.count ?? 1 == 1
         guard isAlone else {
-            recovery.journals[id]?.copy.isWhole = false
+            storage.recovery.journals[id]?.copy.isWhole = false
             return .cut(to: scan.end, isMarked: true)
         }
         // Nothing of it is left: cut, it would be an empty journal that nobody claims and nobody retires.
@@ -76,7 +76,7 @@ extension Node {
         let report = salvage.finish(scan, tail: .torn)
         // Only a newer version may salvage what this one does not understand.
         guard report.unknownKinds.isEmpty else { return .leave }
-        recovery.journals[id]?.isTorn = true
+        storage.recovery.journals[id]?.isTorn = true
         takeSalvaged(report, of: id)
         return .leave
     }
@@ -85,14 +85,14 @@ extension Node {
     /// to have room.
     package mutating func start(at now: Now, into effects: inout [NodeEffect]) {
         present = now
-        recovery.isOver = true
-        effects.append(contentsOf: recovery.effects)
-        recovery.effects = []
-        for (id, found) in recovery.journals.sorted(by: { $0.key < $1.key }) {
+        storage.recovery.isOver = true
+        effects.append(contentsOf: storage.recovery.effects)
+        storage.recovery.effects = []
+        for (id, found) in storage.recovery.journals.sorted(by: { $0.key < $1.key }) {
             if found.isTorn, !found.isRetired {
                 journals[id]?.isSealed = true
                 journals[id]?.role = .setAside(moved: nil)
-                damage.journals.append(id)
+                storage.damage.journals.append(id)
             } else {
                 // It was finished before the end of the process, whatever a gap hides.
                 if found.isRetired { forgetMessages(of: id) }
@@ -102,9 +102,9 @@ extension Node {
                 }
             }
         }
-        recovery.journals = [:]
+        storage.recovery.journals = [:]
         // Whoever's process ended meanwhile, this one's did.
-        repeats.accepts.doubtAll()
+        inbound.repeats.accepts.doubtAll()
         state = .serving
         describeSelf()
         applyRecords(now, &effects)

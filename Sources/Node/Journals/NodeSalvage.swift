@@ -18,10 +18,10 @@ struct Damage: Sendable {
 extension Node {
     /// Begins to move the messages of damaged journals, once there is a journal to move them to.
     mutating func moveDamaged(_ now: Now, _ effects: inout [NodeEffect]) {
-        for id in damage.journals {
+        for id in storage.damage.journals {
             for key in unfinished(in: id) {
                 let ticket = self.ticket()
-                damage.reaccepting[ticket] = key
+                storage.damage.reaccepting[ticket] = key
                 effects.append(.readContent(ticket, content(of: queue[key]), limit: .max))
             }
             // Each is read once.
@@ -55,10 +55,11 @@ extension Node {
             _ = insert(message, salvaged.accept)
         }
         for message in report.unreadable {
-            damage.reports.append("message \(message): a part of its content is damaged; it stays in the damaged file")
+            storage.damage.reports.append(
+                "message \(message): a part of its content is damaged; it stays in the damaged file")
         }
         for message in report.lost {
-            damage.reports.append(
+            storage.damage.reports.append(
                 "message \(message): the frame that accepted it is damaged; it stays in the damaged file")
         }
     }
@@ -84,7 +85,8 @@ extension Node {
                 : reacceptLong(&record, bytes, in: current, now, &effects)
             if let new { carryOver(from: old, to: new, now, &effects) }
         } else {
-            damage.reports.append("message \(old.id): its content could not be read; it stays in the damaged file")
+            storage.damage.reports.append(
+                "message \(old.id): its content could not be read; it stays in the damaged file")
         }
         let target = HeldJournal.MovedTo(journal: current, end: journals.end(of: current))
         journals[old.journal]?.role = .setAside(moved: target)
@@ -95,7 +97,7 @@ extension Node {
     private mutating func reacceptLong(
         _ record: inout AcceptRecord, _ bytes: [UInt8], in id: JournalID, _ now: Now, _ effects: inout [NodeEffect]
     ) -> MessageKey? {
-        let stream = arrivals.begin(in: id)
+        let stream = inbound.arrivals.begin(in: id)
         journals[id]?.openStreams += 1
         var rest = bytes[...]
         while !rest.isEmpty {
@@ -103,7 +105,7 @@ extension Node {
             rest = rest.dropFirst(piece.count)
             streamed(stream, Array(piece), now, &effects)
         }
-        guard let arriving = arrivals.end(stream) else { return nil }
+        guard let arriving = inbound.arrivals.end(stream) else { return nil }
         let key = acceptStream(&record, arriving, stream, prefix: [], now, &effects)
         endStream(in: id, now, &effects)
         return key
@@ -150,7 +152,7 @@ extension Node {
         // Nor is what an earlier start had moved, before the takeover of where it lies.
         if journals.values.contains(where: { awaitsTakeover($0) }) { return }
         journals[id] = nil
-        damage.journals.removeAll { $0 == id }
+        storage.damage.journals.removeAll { $0 == id }
         effects.append(.cluster(.disk(.setAside(id))))
     }
 

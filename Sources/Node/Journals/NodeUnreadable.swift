@@ -8,9 +8,9 @@ extension Node {
     mutating func unreadable(
         _ id: JournalID, _ message: MessageID?, _ reason: String, _ now: Now, _ effects: inout [NodeEffect]
     ) {
-        let isNew = damage.unreadable.insert(id).inserted
+        let isNew = storage.damage.unreadable.insert(id).inserted
         if isNew {
-            damage.reports.append("journal \(id): \(reason)")
+            storage.damage.reports.append("journal \(id): \(reason)")
             effects.append(.note(.damage(id, at: 0, reason: reason)))
         }
         guard journals.isOwned(id) else { return }

@@ -110,7 +110,7 @@ struct Message: ~Copyable, Sendable {
     var isUncertain = false
     /// A delay warning was sent, or nobody wants one.
     var hasWarned: Bool
-    /// It is among `upstreamWaits`, or among `StalledMessages`.
+    /// It is among `UpstreamWaits`, or among `StalledMessages`.
     var isAmongRefused = false
     var isAmongStalled = false
     /// A recipient's route delivers at other times only.

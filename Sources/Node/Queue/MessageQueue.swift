@@ -61,6 +61,28 @@ struct MessageQueue: ~Copyable, Sendable {
         return nil
     }
 
+    /// Whether a message that its sender wants to go later still has to wait. Its due time was reckoned from what the wall clock
+    /// said then.
+    mutating func isHeldBack(_ key: MessageKey, _ now: Now) -> Bool {
+        guard let due = self[key].nextDue, due <= now.instant else { return true }
+        if case .until = self[key].options.hold, self[key].start > now.wall {
+            self[key].scheduleStart(now)
+            return true
+        }
+        self[key].isScheduled = false
+        return false
+    }
+
+    /// Makes it due, so that its route's hours are looked at again.
+    mutating func endWaitForOpening(of key: MessageKey, _ now: Now) {
+        self[key].awaitsOpening = false
+        for position in self[key].recipients.indices {
+            guard case .waiting = self[key].recipients[position].state else { continue }
+            self[key].recipients[position].state = .waiting(until: now.instant)
+        }
+        schedule(key)
+    }
+
     // MARK: Jobs
 
     /// Marks a job's recipients as its own.

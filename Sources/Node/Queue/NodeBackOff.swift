@@ -18,8 +18,8 @@ extension Node {
         for position in due {
             let address = queue[key].recipients[position].address
             // What others were refused there may have been for their own sake.
-            guard let destination = destinations.limited(address),
-                refusedSenders.contains(sender, at: .domain(address.destinationKey), now.instant)
+            guard let destination = waits.destinations.limited(address),
+                outbound.refusedSenders.contains(sender, at: .domain(address.destinationKey), now.instant)
             else {
                 left.append(position)
                 continue
@@ -27,10 +27,10 @@ extension Node {
             // A message waits once for a destination, with all its recipients there.
             let entry =
                 last?.destination == destination
-                ? last?.entry : queue[key].parkedEntry { destinations.parked[$0].destination == destination }
+                ? last?.entry : queue[key].parkedEntry { waits.destinations.parked[$0].destination == destination }
             let parked =
                 entry
-                ?? destinations.park(
+                ?? waits.destinations.park(
                     key, user: queue[key].user, accepted: queue[key].accepted,
                     hasSender: queue[key].reversePath != nil, isWarned: queue[key].hasWarned, at: destination,
                     now.instant)
@@ -66,7 +66,7 @@ extension Node {
     /// Whoever of the message waits for a destination or an upstream is just due again.
     mutating func unpark(_ key: MessageKey, _ now: Now) {
         endStall(of: key, now)
-        if destinations.parkedCount == 0 { return }
+        if waits.destinations.parkedCount == 0 { return }
         for position in queue[key].recipients.indices { leaveParked(position, of: key, now) }
     }
 
@@ -74,21 +74,21 @@ extension Node {
         if queue[key].recipients[position].state == .stalled { endStall(of: key, now) }
         guard case .parked(let entry) = queue[key].recipients[position].state else { return }
         queue[key].recipients[position].state = .waiting(until: now.instant)
-        if !queue[key].recipients.contains(where: { $0.state == .parked(entry) }) { destinations.unpark(entry) }
+        if !queue[key].recipients.contains(where: { $0.state == .parked(entry) }) { waits.destinations.unpark(entry) }
     }
 
     /// Everything that `entry` stood for: due, and no more parked.
     private mutating func takeParked(_ entry: ParkedKey, of key: MessageKey, _ now: Now) -> [Int] {
         let taken = queue[key].recipients.indices.filter { queue[key].recipients[$0].state == .parked(entry) }
         for position in taken { queue[key].recipients[position].state = .waiting(until: now.instant) }
-        destinations.unpark(entry)
+        waits.destinations.unpark(entry)
         return taken
     }
 
     /// The end of a job, wherever it comes from.
     mutating func removeJob(_ key: JobKey) {
         guard let job = queue.jobs.remove(key), let destination = job.countedBy else { return }
-        destinations.ended(destination, hadEvidence: job.hasEvidence, at: present.instant)
+        waits.destinations.ended(destination, hadEvidence: job.hasEvidence, at: present.instant)
     }
 
     // MARK: Hearing
@@ -98,7 +98,7 @@ extension Node {
         _ handed: LaneConnection.Handed, _ results: [SMTP.RecipientResult], isDirect: Bool, _ now: Now
     ) {
         // Most of the time all is well, and nothing is known of any domain.
-        if destinations.isEmpty, results.allSatisfy({ if case .delivered = $0.outcome { true } else { false } }) {
+        if waits.destinations.isEmpty, results.allSatisfy({ if case .delivered = $0.outcome { true } else { false } }) {
             return
         }
         let provider = queue.jobs[handed.job].provider
@@ -106,7 +106,7 @@ extension Node {
         let deferrals = zip(handed.recipients, results).map { recipient, result in
             (isDirect ? result.directDeferral : nil) ?? deferral(in: result, provider, message, recipient)
         }
-        if destinations.isEmpty, deferrals.allSatisfy({ $0 == nil }) { return }
+        if waits.destinations.isEmpty, deferrals.allSatisfy({ $0 == nil }) { return }
         var heard: [(name: UInt64, recipient: Int, isGood: Bool, deferral: Reply?)] = []
         for (recipient, (result, deferral)) in zip(handed.recipients, zip(results, deferrals)) {
             let isGood = result.isHeardOf
@@ -127,15 +127,16 @@ extension Node {
 
     /// What one job's end says of a domain in it; without a deferral, that it is there.
     mutating func hearDestination(_ address: Address, deferral: Reply?, _ job: JobKey, _ now: Now) {
-        let isProbe = queue.jobs[job].countedBy != nil && destinations.known(address) == queue.jobs[job].countedBy
+        let isProbe = queue.jobs[job].countedBy != nil && waits.destinations.known(address) == queue.jobs[job].countedBy
         if isProbe { queue.jobs[job].hasEvidence = true }
-        guard let deferral else { return destinations.succeeded(address, at: now.instant) }
-        refusedSenders.add(queue[queue.jobs[job].message].senderKey, at: .domain(address.destinationKey), now.instant)
-        destinations.failed(
+        guard let deferral else { return waits.destinations.succeeded(address, at: now.instant) }
+        outbound.refusedSenders.add(
+            queue[queue.jobs[job].message].senderKey, at: .domain(address.destinationKey), now.instant)
+        waits.destinations.failed(
             address, deferral, isProbe: isProbe, longest: configuration.retry.max() ?? .minutes(5),
             spread: random.fraction(), at: now.instant)
         if isProbe, let destination = queue.jobs[job].countedBy {
-            destinations.failedProbes.append(
+            waits.destinations.failedProbes.append(
                 FailedProbe(destination: destination, reply: deferral, begun: queue.jobs[job].begun))
         }
     }
@@ -146,16 +147,16 @@ extension Node {
     mutating func attendDestinations(_ now: Now, _ effects: inout [NodeEffect]) {
         guard state == .serving else { return }
         var turns = Node.parkedPerTurn
-        while let probe = destinations.failedProbes.first, turns > 0 {
+        while let probe = waits.destinations.failedProbes.first, turns > 0 {
             turns -= 1
-            if !giveUpOldest(probe, now, &effects) { destinations.failedProbes.removeFirst() }
+            if !giveUpOldest(probe, now, &effects) { waits.destinations.failedProbes.removeFirst() }
         }
-        while turns > 0, let parked = destinations.release(at: now.instant) {
+        while turns > 0, let parked = waits.destinations.release(at: now.instant) {
             turns -= 1
             let key = parked.message
             var due = queue[key].recipients.indices.filter {
                 guard case .parked(let entry) = queue[key].recipients[$0].state else { return false }
-                return !destinations.parked.contains(entry)
+                return !waits.destinations.parked.contains(entry)
             }
             for position in due { queue[key].recipients[position].state = .waiting(until: now.instant) }
             let isActive = isActive(queue[key].journal)
@@ -167,7 +168,7 @@ extension Node {
                 queue.schedule(key)
             }
             guard isActive, !due.isEmpty else {
-                destinations.ended(parked.destination, hadEvidence: true, at: now.instant)
+                waits.destinations.ended(parked.destination, hadEvidence: true, at: now.instant)
                 continue
             }
             makeJobs(of: due, key, releasedBy: parked.destination, now, &effects)
@@ -178,16 +179,16 @@ extension Node {
     /// began, or warns its sender. False when there is none.
     private mutating func giveUpOldest(_ probe: FailedProbe, _ now: Now, _ effects: inout [NodeEffect]) -> Bool {
         for waiting in Destinations.Waiting.allCases {
-            guard let entry = destinations.oldest(waiting, of: probe.destination) else { continue }
-            let key = destinations.parked[entry].message
+            guard let entry = waits.destinations.oldest(waiting, of: probe.destination) else { continue }
+            let key = waits.destinations.parked[entry].message
             guard isActive(queue[key].journal) else {
                 unpark(key, now)
                 return true
             }
             if probe.isOfUpstream, hasWay(key, entry) { continue }
-            let isOver = lifetimes.isOver(
+            let isOver = waits.lifetimes.isOver(
                 queue[key], route: lifetimeOfRoute(key, entry), begun: probe.begun, now)
-            guard isOver || lifetimes.isWarningDue(queue[key], now) else { continue }
+            guard isOver || waits.lifetimes.isWarningDue(queue[key], now) else { continue }
             for job in claimJobs(of: takeParked(entry, of: key, now), key, begun: probe.begun, now) {
                 // It waits on unless it is given up: without a count of its own it is parked again.
                 uncount(job)
@@ -202,16 +203,17 @@ extension Node {
     /// What becomes of the job says nothing of the destination that let it go.
     mutating func uncount(_ job: JobKey) {
         if let destination = queue.jobs[job].countedBy.take() {
-            destinations.ended(destination, hadEvidence: true, at: present.instant)
+            waits.destinations.ended(destination, hadEvidence: true, at: present.instant)
         }
     }
 
     /// An upstream was tried once more in vain: what is parked and has no other way counts as tried too.
     mutating func reviewParked(after lane: Int, _ now: Now, _ effects: inout [NodeEffect]) {
         let reason = router.health[lane].lastFailure ?? "unreachable"
-        let reply = Reply(451, 4, 4, 1, "No upstream could be reached: \(lanes[lane].upstream.name): \(reason)")
-        for destination in destinations.waitedFor {
-            destinations.failedProbes.append(
+        let reply = Reply(
+            451, 4, 4, 1, "No upstream could be reached: \(outbound.lanes[lane].upstream.name): \(reason)")
+        for destination in waits.destinations.waitedFor {
+            waits.destinations.failedProbes.append(
                 FailedProbe(destination: destination, reply: reply, begun: now.wall, isOfUpstream: true))
         }
     }
@@ -249,7 +251,7 @@ extension Node {
             guard $0.state == .parked(entry) else { return false }
             let route = router.route(sender: sender, recipient: $0.address, marks: queue[key].marks)
             let ways = router.mask(route: route, isNullSender: sender == nil)
-            return lanes.indices.contains { ways & (1 << Router.Mask($0)) != 0 && router.health[$0].isUsable }
+            return outbound.lanes.indices.contains { ways & (1 << Router.Mask($0)) != 0 && router.health[$0].isUsable }
         }
     }
 }

@@ -19,7 +19,7 @@ extension Node {
         }
         // Nothing is written to a journal that is not this node's, or not any more.
         guard state == .serving, isActive(queue[key].journal),
-            queue[key].pendingCommand == nil, !isSettlingLate(key)
+            queue[key].pendingCommand == nil, !outbound.isSettlingLate(key)
         else {
             effects.append(.commandAnswer(ticket, .tryAgain))
             return
@@ -56,7 +56,7 @@ extension Node {
         guard isWaiting else { return .nothingToDo }
         // What is parked goes as a probe.
         beginTry(key, isAsked: true, now, &effects)
-        for lane in lanes.indices where stalled.count(for: lane) > 0 {
+        for lane in outbound.lanes.indices where waits.stalled.count(for: lane) > 0 {
             router.health[lane].probeNow(at: now.instant)
             probe(lane, now, &effects)
         }
@@ -106,7 +106,7 @@ extension Node {
                 }
                 removeJob(job)
                 queue[key].jobs -= 1
-            } else if case .running(let id) = queue.jobs[job].place, let connection = connection(id) {
+            } else if case .running(let id) = queue.jobs[job].place, let connection = outbound.connection(id) {
                 for handed in [connection.present, connection.next].compactMap({ $0 }) where handed.job == job {
                     if !handed.isDotSent { effects.append(.interrupt(id, transaction: handed.id)) }
                 }
@@ -253,16 +253,16 @@ extension Node {
     }
 
     mutating func enableUpstream(_ lane: Int, _ isEnabled: Bool, _ now: Now, _ effects: inout [NodeEffect]) {
-        if !isEnabled { takeBackAhead(lane, &effects) }
+        if !isEnabled { outbound.takeBackAhead(lane, &effects) }
         router.health[lane].isDisabled = !isEnabled
         if isEnabled {
             router.health[lane].probeNow(at: now.instant)
-            stalled.look(returned: 1 << Router.Mask(lane))
+            waits.stalled.look(returned: 1 << Router.Mask(lane))
             attendStalled(now, &effects)
             probe(lane, now, &effects)
         } else {
-            for key in lanes[lane].idle { close(key, now, &effects) }
-            for key in lanes[lane].drain() {
+            for key in outbound.lanes[lane].idle { close(key, now, &effects) }
+            for key in outbound.lanes[lane].drain() {
                 leaveLine(key, lane)
                 place(key, now, &effects)
             }

@@ -18,35 +18,23 @@ extension Node {
         }
     }
 
-    /// Whether a message that its sender wants to go later still has to wait. Its due time was reckoned from what the wall clock
-    /// said then.
-    private mutating func isHeldBack(_ key: MessageKey, _ now: Now) -> Bool {
-        guard let due = queue[key].nextDue, due <= now.instant else { return true }
-        if case .until = queue[key].options.hold, queue[key].start > now.wall {
-            queue[key].scheduleStart(now)
-            return true
-        }
-        queue[key].isScheduled = false
-        return false
-    }
-
     /// Makes jobs of the due recipients; who is due for a backed-off destination is parked, unless a person asks.
     mutating func beginTry(_ key: MessageKey, isAsked: Bool = false, _ now: Now, _ effects: inout [NodeEffect]) {
         guard queue[key].isCommitted, queue[key].pendingCommand == nil,
             isActive(queue[key].journal)
         else { return }
         if let removal = queue[key].removal {
-            guard removal.at <= now.instant || disk.isLow else { return queue.schedule(key) }
+            guard removal.at <= now.instant || storage.disk.isLow else { return queue.schedule(key) }
             return appendCancel(key, by: "queue", reason: "nobody restored it", now, &effects)
         }
-        if queue[key].isScheduled, isHeldBack(key, now) { return queue.schedule(key) }
+        if queue[key].isScheduled, queue.isHeldBack(key, now) { return queue.schedule(key) }
         decideWhatIsOpen(key, now, &effects)
         applyRules(to: key, now, &effects)
         var due = queue[key].recipients.due(at: now.instant)
         if router.hasWindows, !isAsked { waitForOpening(&due, of: key, now) }
         // It may have been looked at before its time.
         if !due.isEmpty { queue[key].awaited = 0 }
-        if !destinations.isEmpty, !isAsked { park(&due, of: key, now) }
+        if !waits.destinations.isEmpty, !isAsked { park(&due, of: key, now) }
         makeJobs(of: due, key, now, &effects)
         if queue.contains(key) { queue.schedule(key) }
     }
@@ -123,7 +111,7 @@ extension Node {
         return WayOfTry(
             route: redirection(of: recipient, now) ?? router.route(sender: sender, recipient: address, marks: marks),
             provider: router.providers.provider(of: address.domainKey),
-            counted: releasedBy ?? (destinations.isEmpty ? nil : destinations.limited(address)),
+            counted: releasedBy ?? (waits.destinations.isEmpty ? nil : waits.destinations.limited(address)),
             isInternationalized: address.isInternationalized)
     }
 
@@ -134,13 +122,13 @@ extension Node {
         let first = Int(recipients[0])
         let destination = queue[key].recipients.read(first) { $0.address }.destinationKey
         let job = Job(
-            message: key, recipients: recipients, route: way.route, generation: review.generation,
+            message: key, recipients: recipients, route: way.route, generation: waits.review.generation,
             provider: way.provider,
             isRetry: isRetry,
             begun: begun, queued: now.instant, fairKey: FairKey(user: queue[key].user, destination: destination),
             priority: queue[key].options.priority ?? 0, countedBy: way.counted,
             preferred: queue[key].recipients.read(first) { $0.returnsTo })
-        if let counted = way.counted, !isCounted { destinations.began(counted) }
+        if let counted = way.counted, !isCounted { waits.destinations.began(counted) }
         queue[key].jobs += 1
         for recipient in recipients { queue[key].recipients[Int(recipient)].returnsTo = -1 }
         let jobKey = queue.jobs.insert(job)
@@ -159,16 +147,16 @@ extension Node {
 
     /// Gives a job to the upstream whose turn it is, or ends its try.
     mutating func place(_ key: JobKey, _ now: Now, _ effects: inout [NodeEffect]) {
-        if !destinations.isEmpty, parkLimited(of: key, now) { return }
+        if !waits.destinations.isEmpty, parkLimited(of: key, now) { return }
         let isNullSender = queue[queue.jobs[key].message].reversePath == nil
         let choice = choose(for: key, isNullSender: isNullSender, now)
         switch choice {
         case .upstream(let lane), .probe(let lane):
             var next: JobKey? = key
             while let key = next {
-                next = lanes[lane].domains == nil ? nil : splitByDomain(key)
+                next = outbound.lanes[lane].domains == nil ? nil : splitByDomain(key)
                 queue.jobs[key].place = .ready(upstream: lane)
-                lanes[lane].count(1, of: queue.jobs[key].provider)
+                outbound.lanes[lane].count(1, of: queue.jobs[key].provider)
                 standInLine(key, lane)
                 if queue.jobs[key].needsFreshConnection { closeIdle(lane, to: domain(of: key), now, &effects) }
             }
@@ -213,10 +201,10 @@ extension Node {
         let message = queue.jobs[key].message
         let recipients = queue.jobs[key].recipients
         let lifetime = router.lifetime(route: queue.jobs[key].route)
-        if lifetimes.isOver(queue[message], route: lifetime, begun: queue.jobs[key].begun, now) {
+        if waits.lifetimes.isOver(queue[message], route: lifetime, begun: queue.jobs[key].begun, now) {
             return end(key, with: recipients.map { ($0, .expired(reply)) }, now, &effects)
         }
-        if lifetimes.isWarningDue(queue[message], now) {
+        if waits.lifetimes.isWarningDue(queue[message], now) {
             return end(key, with: recipients.map { ($0, .stillWaiting(reply)) }, now, &effects)
         }
         let isNullSender = queue[message].reversePath == nil
@@ -234,9 +222,9 @@ extension Node {
 
     private mutating func choose(for key: JobKey, isNullSender: Bool, _ now: Now) -> Router.Choice {
         var idle: Router.Mask = 0
-        for lane in lanes.indices {
-            router.ready[lane] = lanes[lane].countLine()
-            if lanes[lane].idle.isEmpty || lanes[lane].domains != nil { continue }
+        for lane in outbound.lanes.indices {
+            router.ready[lane] = outbound.lanes[lane].countLine()
+            if outbound.lanes[lane].idle.isEmpty || outbound.lanes[lane].domains != nil { continue }
             idle |= 1 << Router.Mask(lane)
         }
         let preferred = Int(queue.jobs[key].preferred)
@@ -269,7 +257,7 @@ extension Node {
         // Others were refused there. That may have been for their own sake.
         let message = queue.jobs[key].message
         let place = place(of: message, queue.jobs[key].recipients[0], provider)
-        if refusedSenders.contains(queue[message].senderKey, at: place, now.instant) { return choice }
+        if outbound.refusedSenders.contains(queue[message].senderKey, at: place, now.instant) { return choice }
         return router.choose(
             route: route, provider: provider, excluding: excluded, isNullSender: isNullSender, idle: idle,
             heedsOthers: false, random: &random, at: now.instant)
@@ -280,7 +268,7 @@ extension Node {
         switch queue.jobs[key].place {
         case .ready(let lane):
             let standing = queue.jobs[key].standing
-            lanes[lane].remove(key, at: standing)
+            outbound.lanes[lane].remove(key, at: standing)
             leaveLine(key, lane)
             // Those behind it in its domain's line may have had theirs.
             if case .domain(let line, _, _, _) = standing { renewTurn(at: line, lane) }

@@ -18,6 +18,20 @@ struct UpstreamWaits: Sendable {
     /// Per upstream that refused our account or our right to relay: when one message is tried again.
     var probes: [Int: Instant] = [:]
     var lastEnded: [Int: Instant] = [:]
+
+    /// It relays for us again: what it refused is tried now. Some of it may be refused again, so not all the time.
+    mutating func tryRefused(by lane: Int, _ now: Now) {
+        if let last = lastEnded[lane], now.instant - last < UpstreamWaits.probeInterval { return }
+        endWaits(for: lane, now)
+    }
+
+    /// Everything that waits because of this upstream is due.
+    mutating func endWaits(for lane: Int, _ now: Now) {
+        lastEnded[lane] = now.instant
+        probes[lane] = nil
+        ending |= 1 << Router.Mask(lane)
+        left = messages.count
+    }
 }
 
 extension Node {
@@ -29,60 +43,47 @@ extension Node {
         queue[key].awaited |= upstreams
         if !queue[key].isAmongRefused {
             queue[key].isAmongRefused = true
-            upstreamWaits.messages.append(key)
+            waits.upstreams.messages.append(key)
         }
         guard isAccess else { return }
-        for lane in lanes.indices where upstreams & 1 << Router.Mask(lane) != 0 && upstreamWaits.probes[lane] == nil {
-            upstreamWaits.probes[lane] = now.instant + UpstreamWaits.probeInterval
+        for lane in outbound.lanes.indices
+        where upstreams & 1 << Router.Mask(lane) != 0 && waits.upstreams.probes[lane] == nil {
+            waits.upstreams.probes[lane] = now.instant + UpstreamWaits.probeInterval
         }
-    }
-
-    /// It relays for us again: what it refused is tried now. Some of it may be refused again, so not all the time.
-    mutating func tryRefused(by lane: Int, _ now: Now) {
-        if let last = upstreamWaits.lastEnded[lane], now.instant - last < UpstreamWaits.probeInterval { return }
-        endWaits(for: lane, now)
-    }
-
-    /// Everything that waits because of this upstream is due.
-    mutating func endWaits(for lane: Int, _ now: Now) {
-        upstreamWaits.lastEnded[lane] = now.instant
-        upstreamWaits.probes[lane] = nil
-        upstreamWaits.ending |= 1 << Router.Mask(lane)
-        upstreamWaits.left = upstreamWaits.messages.count
     }
 
     /// When `attendWaits` has something to do.
-    var nextWait: Instant? { upstreamWaits.left > 0 ? present.instant : upstreamWaits.probes.values.min() }
+    var nextWait: Instant? { waits.upstreams.left > 0 ? present.instant : waits.upstreams.probes.values.min() }
 
     mutating func attendWaits(_ now: Now) {
         var turns = Node.waitsPerTurn
-        while upstreamWaits.left > 0, turns > 0 {
+        while waits.upstreams.left > 0, turns > 0 {
             turns -= 1
-            upstreamWaits.left -= 1
-            _ = tryNext(of: upstreamWaits.ending, now)
+            waits.upstreams.left -= 1
+            _ = tryNext(of: waits.upstreams.ending, now)
         }
-        if upstreamWaits.left == 0 { upstreamWaits.ending = 0 }
-        for (lane, at) in upstreamWaits.probes.sorted(by: { $0.key < $1.key }) where at <= now.instant {
-            var looks = min(upstreamWaits.messages.count, Node.waitsPerTurn)
+        if waits.upstreams.left == 0 { waits.upstreams.ending = 0 }
+        for (lane, at) in waits.upstreams.probes.sorted(by: { $0.key < $1.key }) where at <= now.instant {
+            var looks = min(waits.upstreams.messages.count, Node.waitsPerTurn)
             var isTried = false
             while looks > 0, !isTried {
                 looks -= 1
                 isTried = tryNext(of: 1 << Router.Mask(lane), now)
             }
-            upstreamWaits.probes[lane] =
-                upstreamWaits.messages.isEmpty ? nil : now.instant + UpstreamWaits.probeInterval
+            waits.upstreams.probes[lane] =
+                waits.upstreams.messages.isEmpty ? nil : now.instant + UpstreamWaits.probeInterval
         }
     }
 
     /// Looks at the next one: makes it due if it waits for one of these, or puts it behind the others. False if it stays.
     private mutating func tryNext(of upstreams: Router.Mask, _ now: Now) -> Bool {
-        guard let key = upstreamWaits.messages.popFirst(), queue.contains(key) else { return false }
+        guard let key = waits.upstreams.messages.popFirst(), queue.contains(key) else { return false }
         guard queue[key].awaited != 0 else {
             queue[key].isAmongRefused = false
             return false
         }
         guard queue[key].awaited & upstreams != 0, !queue[key].isScheduled else {
-            upstreamWaits.messages.append(key)
+            waits.upstreams.messages.append(key)
             return false
         }
         queue[key].isAmongRefused = false

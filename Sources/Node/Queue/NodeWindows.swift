@@ -34,14 +34,4 @@ extension Node {
         queue.schedule(message)
         return true
     }
-
-    /// Makes it due, so that its route's hours are looked at again.
-    mutating func endWaitForOpening(of key: MessageKey, _ now: Now) {
-        queue[key].awaitsOpening = false
-        for position in queue[key].recipients.indices {
-            guard case .waiting = queue[key].recipients[position].state else { continue }
-            queue[key].recipients[position].state = .waiting(until: now.instant)
-        }
-        queue.schedule(key)
-    }
 }

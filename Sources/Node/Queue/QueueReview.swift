@@ -20,8 +20,8 @@ struct QueueReview: Sendable {
 extension Node {
     /// What waits in a lane may have another route or rule now.
     mutating func reviewJobs(_ now: Now, _ effects: inout [NodeEffect]) {
-        let places = review.jobs.prefix(QueueReview.perTurn)
-        review.jobs.removeFirst(places.count)
+        let places = waits.review.jobs.prefix(QueueReview.perTurn)
+        waits.review.jobs.removeFirst(places.count)
         var outdated: [(id: MessageID, job: JobKey)] = []
         queue.jobs.forEach(in: places) { key, job in
             if isOutdated(job) { outdated.append((queue[job.message].id, key)) }
@@ -32,22 +32,22 @@ extension Node {
             guard queue[key].pendingCommand == nil, withdrawWhole(job, of: key, now) else { continue }
             beginTry(key, now, &effects)
         }
-        guard review.jobs.isEmpty, !review.domains.isEmpty else { return }
-        review.domains = []
-        for lane in lanes.indices { pump(lane, now, &effects) }
+        guard waits.review.jobs.isEmpty, !waits.review.domains.isEmpty else { return }
+        waits.review.domains = []
+        for lane in outbound.lanes.indices { pump(lane, now, &effects) }
     }
 
     private func isOutdated(_ job: Job) -> Bool {
-        job.generation != review.generation
+        job.generation != waits.review.generation
             || job.recipients.contains {
-                review.domains.contains(queue[job.message].recipients[Int($0)].address.domainKey)
+                waits.review.domains.contains(queue[job.message].recipients[Int($0)].address.domainKey)
             }
     }
 
     /// The wall clock has stepped, or routes have other hours: what waits for a time of day has another due time.
     mutating func reviewMessages(_ now: Now) {
-        let places = review.messages.prefix(QueueReview.perTurn)
-        review.messages.removeFirst(places.count)
+        let places = waits.review.messages.prefix(QueueReview.perTurn)
+        waits.review.messages.removeFirst(places.count)
         var (scheduled, awaitingOpening) = ([MessageKey](), [MessageKey]())
         queue.forEach(in: places) { key, message in
             if message.isScheduled, case .until = message.options.hold { scheduled.append(key) }
@@ -59,6 +59,6 @@ extension Node {
             // One that is looked at too early is scheduled again then.
             if let before, let due = queue[key].nextDue, before - due > .seconds(1) { queue.schedule(key) }
         }
-        for key in awaitingOpening { endWaitForOpening(of: key, now) }
+        for key in awaitingOpening { queue.endWaitForOpening(of: key, now) }
     }
 }

@@ -55,17 +55,18 @@ extension Node {
         let message = queue.jobs[key].message
         let isNullSender = queue[message].reversePath == nil
         let upstreams = router.mask(route: queue.jobs[key].route, isNullSender: isNullSender) & ~queue.jobs[key].lacking
-        for lane in lanes.indices where upstreams & 1 << Router.Mask(lane) != 0 && lanes[lane].domains != nil {
+        for lane in outbound.lanes.indices
+        where upstreams & 1 << Router.Mask(lane) != 0 && outbound.lanes[lane].domains != nil {
             let domain = domain(of: key)
-            lanes[lane].domains?.want(domain)
+            outbound.lanes[lane].domains?.want(domain)
         }
         for recipient in queue.jobs[key].recipients {
             queue[message].recipients[Int(recipient)].state = .stalled
         }
         queue[message].isBacklog = true
-        stalled.count(1, for: upstreams & ~queue[message].stalledBy)
+        waits.stalled.count(1, for: upstreams & ~queue[message].stalledBy)
         queue[message].stalledBy |= upstreams
-        if !queue[message].isAmongStalled { stalled.append(message) }
+        if !queue[message].isAmongStalled { waits.stalled.append(message) }
         queue[message].isAmongStalled = true
         endJob(key, now, &effects)
     }
@@ -73,7 +74,7 @@ extension Node {
     /// Those of its recipients that wait for an upstream are just due again: the try that waited is no try.
     mutating func endStall(of key: MessageKey, _ now: Now) {
         guard queue[key].stalledBy != 0 else { return }
-        stalled.count(-1, for: queue[key].stalledBy)
+        waits.stalled.count(-1, for: queue[key].stalledBy)
         queue[key].stalledBy = 0
         for position in queue[key].recipients.indices where queue[key].recipients[position].state == .stalled {
             queue[key].recipients[position].tries -= 1
@@ -86,19 +87,19 @@ extension Node {
     mutating func attendStalled(_ now: Now, _ effects: inout [NodeEffect]) {
         guard state == .serving else { return }
         var turns = Node.stalledPerTurn
-        while turns > 0, let key = stalled.next() {
+        while turns > 0, let key = waits.stalled.next() {
             turns -= 1
             guard queue.contains(key) else { continue }
             queue[key].isAmongStalled = false
             let upstreams = queue[key].stalledBy
-            if upstreams & stalled.returned != 0 {
+            if upstreams & waits.stalled.returned != 0 {
                 endStall(of: key, now)
                 beginTry(key, now, &effects)
-            } else if upstreams & stalled.failed != 0, lifetimes.mayBeOver(queue[key], now) {
-                giveUpStalled(key, after: upstreams & stalled.failed, now, &effects)
+            } else if upstreams & waits.stalled.failed != 0, waits.lifetimes.mayBeOver(queue[key], now) {
+                giveUpStalled(key, after: upstreams & waits.stalled.failed, now, &effects)
             } else if upstreams != 0 {
                 queue[key].isAmongStalled = true
-                stalled.append(key)
+                waits.stalled.append(key)
             }
         }
     }
@@ -108,16 +109,17 @@ extension Node {
     ) {
         let lane = failed.trailingZeroBitCount
         let reason = router.health[lane].lastFailure ?? "unreachable"
-        let reply = Reply(451, 4, 4, 1, "No upstream could be reached: \(lanes[lane].upstream.name): \(reason)")
+        let reply = Reply(
+            451, 4, 4, 1, "No upstream could be reached: \(outbound.lanes[lane].upstream.name): \(reason)")
         let waiting = queue[key].recipients.indices.filter { queue[key].recipients[$0].state == .stalled }
         endStall(of: key, now)
         for job in claimJobs(of: waiting, key, begun: now.wall, now) {
             uncount(job)
             let recipients = queue.jobs[job].recipients
             let lifetime = router.lifetime(route: queue.jobs[job].route)
-            if lifetimes.isOver(queue[key], route: lifetime, begun: now.wall, now) {
+            if waits.lifetimes.isOver(queue[key], route: lifetime, begun: now.wall, now) {
                 end(job, with: recipients.map { ($0, .expired(reply)) }, now, &effects)
-            } else if lifetimes.isWarningDue(queue[key], now) {
+            } else if waits.lifetimes.isWarningDue(queue[key], now) {
                 // One warning is for all jobs of a message.
                 end(job, with: recipients.map { ($0, .stillWaiting(reply)) }, now, &effects)
             } else {

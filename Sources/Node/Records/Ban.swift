@@ -41,11 +41,13 @@ package struct Ban: Hashable, Sendable {
 extension Node {
     /// Nil when logins from this address are taken.
     package func ban(of address: String, at now: Now) -> Ban? {
-        guard records.has(kind: Ban.kind), records.value(Ban.prefix + address, at: now.wall) != nil else { return nil }
-        return records.record(Ban.prefix + address).flatMap { Ban($0) }
+        guard shared.records.has(kind: Ban.kind), shared.records.value(Ban.prefix + address, at: now.wall) != nil else {
+            return nil
+        }
+        return shared.records.record(Ban.prefix + address).flatMap { Ban($0) }
     }
 
-    package func banCount(at now: Now) -> Int { records.count(ofKind: Ban.kind, at: now.wall) }
+    package func banCount(at now: Now) -> Int { shared.records.count(ofKind: Ban.kind, at: now.wall) }
 
     /// What the other living nodes say of themselves under this key.
     package func said(_ key: String, at now: Now) -> [[UInt8]] {

@@ -27,15 +27,15 @@ extension Node {
 
     /// The records' file, before `start`; nil when there is none yet.
     package mutating func recover(records file: [UInt8]?) throws(RecordsError) {
-        if let file { records = try ClusterRecords(me: configuration.replica, file: file) }
+        if let file { shared.records = try ClusterRecords(me: configuration.replica, file: file) }
     }
 
     mutating func record(
         _ ticket: Ticket, _ writes: [RecordWrite], by: String, _ now: Now, _ effects: inout [NodeEffect]
     ) {
         do throws(RecordsError) {
-            let version = try records.set(writes, at: now.wall)
-            recordsExchange.askers.append(RecordsExchange.Asker(ticket: ticket, version: version))
+            let version = try shared.records.set(writes, at: now.wall)
+            shared.exchange.askers.append(RecordsExchange.Asker(ticket: ticket, version: version))
             noteSuppressions(writes, by: by, &effects)
             recordsChanged(now, &effects)
         } catch {
@@ -47,9 +47,9 @@ extension Node {
 
     /// With each pulse every peer hears what is on this disk.
     mutating func exchangeRecords(_ now: Now, _ effects: inout [NodeEffect]) {
-        guard now.instant >= recordsExchange.next else { return }
-        recordsExchange.next = now.instant + cluster.settings.pulseInterval
-        records.expire(at: now.wall)
+        guard now.instant >= shared.exchange.next else { return }
+        shared.exchange.next = now.instant + cluster.settings.pulseInterval
+        shared.records.expire(at: now.wall)
         readRules(now, &effects)
         countSuppressions(now)
         storeRecords(&effects)
@@ -59,26 +59,26 @@ extension Node {
 
     private func tellRecords(_ effects: inout [NodeEffect]) {
         for peer in cluster.acquainted.sorted() {
-            effects.append(.cluster(.send(peer, .recordsDigest(records.digest(for: peer)))))
+            effects.append(.cluster(.send(peer, .recordsDigest(shared.records.digest(for: peer)))))
         }
     }
 
     mutating func recordsDigestCame(
         _ digest: RecordsDigest, from peer: ReplicaID, _ now: Now, _ effects: inout [NodeEffect]
     ) {
-        records.acknowledged(by: peer, digest)
-        if let delta = records.delta(for: digest) { effects.append(.cluster(.send(peer, .recordsDelta(delta)))) }
+        shared.records.acknowledged(by: peer, digest)
+        if let delta = shared.records.delta(for: digest) { effects.append(.cluster(.send(peer, .recordsDelta(delta)))) }
         answerRecordAskers(&effects)
     }
 
     mutating func recordsDeltaCame(
         _ delta: RecordsDelta, from peer: ReplicaID, _ now: Now, _ effects: inout [NodeEffect]
     ) {
-        switch records.merge(delta, from: peer) {
+        switch shared.records.merge(delta, from: peer) {
         case .nothing: break
         case .changed: recordsChanged(now, &effects)
         case .wantsMore:
-            effects.append(.cluster(.send(peer, .recordsDigest(records.digest(for: peer)))))
+            effects.append(.cluster(.send(peer, .recordsDigest(shared.records.digest(for: peer)))))
             recordsChanged(now, &effects)
         }
     }
@@ -86,25 +86,27 @@ extension Node {
     // MARK: The disk
 
     private mutating func storeRecords(_ effects: inout [NodeEffect]) {
-        guard let writing = records.fileToStore() else { return }
+        guard let writing = shared.records.fileToStore() else { return }
         effects.append(.cluster(.disk(.storeRecords(writing.bytes, at: writing.offset, version: writing.mark.number))))
     }
 
     mutating func recordsStored(_ version: UInt64, _ now: Now, _ effects: inout [NodeEffect]) {
-        records.stored(through: DiskMark(version))
+        shared.records.stored(through: DiskMark(version))
         storeRecords(&effects)
         for peer in cluster.acquainted.sorted() {
-            effects.append(.cluster(.send(peer, .recordsDigest(records.digest(for: peer)))))
-            if let delta = records.delta(forPeer: peer) { effects.append(.cluster(.send(peer, .recordsDelta(delta)))) }
+            effects.append(.cluster(.send(peer, .recordsDigest(shared.records.digest(for: peer)))))
+            if let delta = shared.records.delta(forPeer: peer) {
+                effects.append(.cluster(.send(peer, .recordsDelta(delta))))
+            }
         }
         answerRecordAskers(&effects)
     }
 
     private mutating func answerRecordAskers(_ effects: inout [NodeEffect]) {
-        guard !recordsExchange.askers.isEmpty else { return }
+        guard !shared.exchange.askers.isEmpty else { return }
         let known = cluster.acquainted
-        recordsExchange.askers.removeAll { asker in
-            guard records.isHeld(asker.version, byMajorityOf: known) else { return false }
+        shared.exchange.askers.removeAll { asker in
+            guard shared.records.isHeld(asker.version, byMajorityOf: known) else { return false }
             effects.append(.recorded(asker.ticket, refused: nil))
             return true
         }
@@ -120,21 +122,21 @@ extension Node {
 
     /// Asked again whenever something changed; what is so already is left alone.
     mutating func applyRecords(_ now: Now, _ effects: inout [NodeEffect]) {
-        guard recovery.isOver else { return }
+        guard storage.recovery.isOver else { return }
         followVersion(now, &effects)
         applyRoutingRecords(now)
         readRules(now, &effects)
-        for lane in lanes.indices {
-            let isOff = records.value(RecordKey.off(lanes[lane].upstream.name), at: now.wall) != nil
+        for lane in outbound.lanes.indices {
+            let isOff = shared.records.value(RecordKey.off(outbound.lanes[lane].upstream.name), at: now.wall) != nil
             if router.health[lane].isDisabled != isOff { enableUpstream(lane, !isOff, now, &effects) }
         }
         goOnWithoutGivenUp(now, &effects)
         for disk in cluster.acquainted where isForgotten(disk, at: now) {
             carryOut(cluster.forget(disk, at: now.instant), now, &effects)
-            records.forget(disk)
+            shared.records.forget(disk)
             effects.append(.forgotten(disk))
         }
-        let isDrained = records.value(RecordKey.drain(configuration.replica.node), at: now.wall) != nil
+        let isDrained = shared.records.value(RecordKey.drain(configuration.replica.node), at: now.wall) != nil
         if isDrained, !draining.isByRecord {
             draining.isByRecord = true
             drain(now, &effects)
@@ -157,7 +159,8 @@ extension Node {
             let value = Array("forgotten".utf8)
             if disk == last {
                 record(ticket, [RecordWrite(key: RecordKey.forgotten(disk), value: value)], by: "", now, &effects)
-            } else if (try? records.set(RecordKey.forgotten(disk), to: value, expiry: nil, at: now.wall)) == nil {
+            } else if (try? shared.records.set(RecordKey.forgotten(disk), to: value, expiry: nil, at: now.wall)) == nil
+            {
                 return effects.append(.recorded(ticket, refused: RecordsError.full.description))
             }
         }
@@ -165,7 +168,7 @@ extension Node {
 
     /// The names that a kind of record speaks of: `upstream/NAME/off`.
     func recordedNames(prefix: String, suffix: String = "", at now: Now) -> [String] {
-        records.records(prefix: prefix, at: now.wall).compactMap { record in
+        shared.records.records(prefix: prefix, at: now.wall).compactMap { record in
             guard record.key.hasSuffix(suffix) else { return nil }
             return String(record.key.dropFirst(prefix.count).dropLast(suffix.count))
         }
@@ -173,7 +176,7 @@ extension Node {
 
     /// What a record says now; nil when there is none. Its writer and the time of writing with it.
     package func recorded(_ key: String, at now: Now) -> ClusterRecord? {
-        guard records.value(key, at: now.wall) != nil else { return nil }
-        return records.record(key)
+        guard shared.records.value(key, at: now.wall) != nil else { return nil }
+        return shared.records.record(key)
     }
 }

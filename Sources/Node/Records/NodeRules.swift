@@ -8,15 +8,16 @@ package import SMTP
 extension Node {
     /// Those of people, as the records say them now; asked again when one changed or ended.
     mutating func readRules(_ now: Now, _ effects: inout [NodeEffect]) {
-        let changes = records.changes(ofKind: "rule")
-        guard changes != rules.changes || rules.nextEnd.map({ $0 <= now.wall }) ?? false else { return }
-        let before = rules
-        rules = MailRules(
-            records.records(prefix: MailRule.prefix, at: now.wall).compactMap { MailRule($0) }, changes: changes)
-        for key in Set(before.all.keys).union(rules.all.keys).sorted() where before.all[key] != rules.all[key] {
+        let changes = shared.records.changes(ofKind: "rule")
+        guard changes != shared.rules.changes || shared.rules.nextEnd.map({ $0 <= now.wall }) ?? false else { return }
+        let before = shared.rules
+        shared.rules = MailRules(
+            shared.records.records(prefix: MailRule.prefix, at: now.wall).compactMap { MailRule($0) }, changes: changes)
+        for key in Set(before.all.keys).union(shared.rules.all.keys).sorted()
+        where before.all[key] != shared.rules.all[key] {
             // Every node sees it; the one that was told says so.
-            guard records.record(key)?.version.node == configuration.replica else { continue }
-            if let rule = rules.all[key] {
+            guard shared.records.record(key)?.version.node == configuration.replica else { continue }
+            if let rule = shared.rules.all[key] {
                 effects.append(.note(.ruled(rule)))
             } else if let rule = before.all[key] {
                 effects.append(.note(.ruleEnded(rule)))
@@ -29,31 +30,32 @@ extension Node {
     /// What waits for its next try meets the rule there, and what is on its way goes on.
     private mutating func applyNewRules(since before: MailRules, _ now: Now, _ effects: inout [NodeEffect]) {
         var domains: Set<String> = []
-        for key in Set(before.all.keys).union(rules.all.keys) where before.all[key] != rules.all[key] {
-            guard case .toDomain(let domain)? = (rules.all[key] ?? before.all[key])?.subject else { continue }
+        for key in Set(before.all.keys).union(shared.rules.all.keys) where before.all[key] != shared.rules.all[key] {
+            guard case .toDomain(let domain)? = (shared.rules.all[key] ?? before.all[key])?.subject else { continue }
             domains.insert(domain)
         }
         guard !domains.isEmpty, state == .serving else { return }
-        review.domains.formUnion(domains)
-        review.jobs = 0..<queue.jobs.places
+        waits.review.domains.formUnion(domains)
+        waits.review.jobs = 0..<queue.jobs.places
         reviewJobs(now, &effects)
-        stalled.look(returned: .max)
+        waits.stalled.look(returned: .max)
         attendStalled(now, &effects)
     }
 
     package func rulesInForce(at now: Now) -> [MailRule] {
-        rules.all.values.filter { $0.isInForce(at: now.wall) }.sorted { $0.key < $1.key }
+        shared.rules.all.values.filter { $0.isInForce(at: now.wall) }.sorted { $0.key < $1.key }
     }
 
     /// What a client hears at MAIL; nil: it may go on. `user` is empty for one who did not authenticate.
     package mutating func suspensionReply(forSender sender: Address?, user: String, at now: Now) -> Reply? {
-        rules.suspensionReply(user: user, sender: sender, at: now.wall)
+        shared.rules.suspensionReply(user: user, sender: sender, at: now.wall)
     }
 
     /// A rule may be newer than the replies to the envelope.
     mutating func suspensionReply(for submission: Submission, _ now: Now) -> Reply? {
-        guard !rules.isEmpty else { return nil }
-        return rules.suspensionReply(user: submission.user, sender: submission.envelope.reversePath, at: now.wall)
+        guard !shared.rules.isEmpty else { return nil }
+        return shared.rules.suspensionReply(
+            user: submission.user, sender: submission.envelope.reversePath, at: now.wall)
     }
 
     // MARK: At a try
@@ -61,8 +63,8 @@ extension Node {
     /// Holds and fails those due recipients that rules and suppressions keep from being tried.
     mutating func applyRules(to key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]) {
         let looksForSuppressions =
-            configuration.suppressions.check == .routing && records.has(kind: Suppression.kind)
-        guard !rules.isEmpty || looksForSuppressions else { return }
+            configuration.suppressions.check == .routing && shared.records.has(kind: Suppression.kind)
+        guard !shared.rules.isEmpty || looksForSuppressions else { return }
         var held: [(reason: String, recipients: [Int])] = []
         var suppressed: [(recipient: UInt32, verdict: Verdict)] = []
         for position in queue[key].recipients.indices {
@@ -95,17 +97,17 @@ extension Node {
 
     /// What a person released is not held again by a rule that stood then.
     private func hold(on recipient: Recipient, of key: MessageKey, _ now: Now) -> MailRule? {
-        guard !rules.isEmpty else { return nil }
+        guard !shared.rules.isEmpty else { return nil }
         func holds(_ rule: MailRule?) -> Bool { rule.map { $0.action == .hold && $0.at > recipient.released } ?? false }
-        if let rule = rules.suspension(to: recipient.address, at: now.wall), holds(rule) { return rule }
+        if let rule = shared.rules.suspension(to: recipient.address, at: now.wall), holds(rule) { return rule }
         let domain = recipient.address.domainKey
         let provider = router.providers.known(domain)
         let place = provider == .other ? domain : router.providers.name(provider)
-        let sender = rules.suspension(
+        let sender = shared.rules.suspension(
             user: queue[key].userName, client: queue[key].clientName, at: place, at: now.wall)
         if let sender, holds(sender) { return sender }
         guard recipient.tries == 0 else { return nil }
-        let rule = rules.suspension(
+        let rule = shared.rules.suspension(
             user: queue[key].userName, sender: queue[key].reversePath, at: now.wall)
         return holds(rule) ? rule : nil
     }
@@ -113,10 +115,10 @@ extension Node {
     /// The one upstream that a command or a rule put in the place of its route; nil where there is none, or where this
     /// node's configuration has it not.
     mutating func redirection(of recipient: Recipient, _ now: Now) -> Int? {
-        if recipient.redirect.isEmpty, rules.isEmpty { return nil }
+        if recipient.redirect.isEmpty, shared.rules.isEmpty { return nil }
         let name =
             recipient.redirect.isEmpty
-            ? rules.redirection(to: recipient.address, at: now.wall) : recipient.redirect
+            ? shared.rules.redirection(to: recipient.address, at: now.wall) : recipient.redirect
         guard let name, let upstream = router.upstream(named: name) else { return nil }
         return router.route(by: upstream)
     }

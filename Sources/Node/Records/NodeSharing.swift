@@ -29,21 +29,21 @@ extension Node {
 
     /// With each pulse: hear, tell, and write down.
     mutating func shareRouting(_ now: Now, _ effects: inout [NodeEffect]) {
-        guard now.instant >= sharing.next else { return }
-        sharing.next = now.instant + (isAlone ? Node.recordInterval : cluster.settings.pulseInterval)
+        guard now.instant >= shared.routing.next else { return }
+        shared.routing.next = now.instant + (isAlone ? Node.recordInterval : cluster.settings.pulseInterval)
         let live = cluster.live(at: now.instant)
         // A node whose disk was replaced lives with both for a moment; it is one node.
         let peers = cluster.otherNodes.filter { live.contains($0) }
         let names = (peers + [configuration.replica]).map(\.node).sorted()
         router.limits.nodes(alive: names, known: cluster.otherNodes.count + 1, at: now.instant)
-        for lane in lanes.indices { router.health[lane].nodes(alive: names) }
-        clients.nodes(alive: names)
+        for lane in outbound.lanes.indices { router.health[lane].nodes(alive: names) }
+        inbound.clients.nodes(alive: names)
         // A dead one's last word would look fresh.
         for peer in peers { hear(peer, now) }
         publishDemand()
         publish(now)
-        if now.instant >= sharing.nextRecords {
-            sharing.nextRecords = now.instant + Node.recordInterval
+        if now.instant >= shared.routing.nextRecords {
+            shared.routing.nextRecords = now.instant + Node.recordInterval
             writeRoutingRecords(now, &effects)
         }
         noteReputation(now, &effects)
@@ -52,11 +52,11 @@ extension Node {
     private var isAlone: Bool { cluster.otherNodes.isEmpty }
 
     /// Nil where nothing is shared and no limit needs the time.
-    var sharingDeadline: Instant? { isAlone && !router.needsTime ? nil : sharing.next }
+    var sharingDeadline: Instant? { isAlone && !router.needsTime ? nil : shared.routing.next }
 
     private mutating func hear(_ peer: ReplicaID, _ now: Now) {
-        let (records, seen) = cluster.gossip.news(of: peer, since: sharing.heard[peer])
-        sharing.heard[peer] = seen
+        let (records, seen) = cluster.gossip.news(of: peer, since: shared.routing.heard[peer])
+        shared.routing.heard[peer] = seen
         let name = peer.node
         for record in records {
             if record.key.hasPrefix(SharedKey.reputation) {
@@ -65,10 +65,10 @@ extension Node {
             } else if record.key.hasPrefix(SharedKey.limits) {
                 router.limits.absorb(from: name, key: record.key, value: record.value, at: now)
             } else if record.key == ClientBook.record {
-                clients.absorb(from: name, record.value)
+                inbound.clients.absorb(from: name, record.value)
             } else if record.key.hasPrefix(SharedKey.health) {
                 let upstream = record.key.dropFirst(SharedKey.health.count)
-                guard let lane = lanes.index(of: String(upstream)) else { continue }
+                guard let lane = outbound.lanes.index(of: String(upstream)) else { continue }
                 router.health[lane].absorb(from: name, value: record.value, at: now.instant)
             }
         }
@@ -79,17 +79,17 @@ extension Node {
             cluster.describe(key, value)
         }
         for (key, value) in router.limits.publish(at: now) { cluster.describe(key, value) }
-        if let value = clients.publish(at: now.wall) { cluster.describe(ClientBook.record, value) }
-        for lane in lanes.indices {
+        if let value = inbound.clients.publish(at: now.wall) { cluster.describe(ClientBook.record, value) }
+        for lane in outbound.lanes.indices {
             guard let value = router.health[lane].publish(at: now.instant) else { continue }
-            cluster.describe(SharedKey.health + lanes[lane].upstream.name, value)
+            cluster.describe(SharedKey.health + outbound.lanes[lane].upstream.name, value)
         }
     }
 
     /// Lines of shares follow what waits.
     private mutating func publishDemand() {
-        for lane in lanes.indices {
-            for (provider, count) in lanes[lane].demand {
+        for lane in outbound.lanes.indices {
+            for (provider, count) in outbound.lanes[lane].demand {
                 router.limits.demand(upstream: lane, provider: provider, due: count)
             }
         }
@@ -97,7 +97,7 @@ extension Node {
 
     private mutating func noteReputation(_ now: Now, _ effects: inout [NodeEffect]) {
         for event in router.reputation.events() {
-            let upstream = lanes[event.upstream].upstream.name
+            let upstream = outbound.lanes[event.upstream].upstream.name
             let provider = router.providers.name(event.provider)
             switch event.change {
             case .blocked(let reply):
@@ -112,7 +112,7 @@ extension Node {
 
     /// What is in line for an upstream that its provider blocks goes another way, if there is one.
     private mutating func moveBlocked(_ lane: Int, _ provider: ProviderID, _ now: Now, _ effects: inout [NodeEffect]) {
-        for key in lanes[lane].remove(
+        for key in outbound.lanes[lane].remove(
             of: provider, where: { [jobs = queue.jobs] in jobs[$0].provider == provider })
         {
             leaveLine(key, lane)
@@ -126,7 +126,7 @@ extension Node {
         let wanted = router.limits.recordsToWrite(at: now) + router.cost.recordsToWrite(at: now)
         guard !wanted.isEmpty else { return }
         do throws(RecordsError) {
-            _ = try records.set(
+            _ = try shared.records.set(
                 wanted.map { RecordWrite(key: $0.key, value: $0.value, expiry: $0.expiry) }, at: now.wall)
         } catch {
             // Full: it is counted on in memory, and `status` says `records-full`.
@@ -137,9 +137,9 @@ extension Node {
 
     /// Others' counts, and this node's own of before its restart.
     mutating func applyRoutingRecords(_ now: Now) {
-        for kind in SharedKey.recorded where records.changes(ofKind: kind) != sharing.recordsRead[kind] {
-            sharing.recordsRead[kind] = records.changes(ofKind: kind)
-            for record in records.records(prefix: kind + "/", at: now.wall) {
+        for kind in SharedKey.recorded where shared.records.changes(ofKind: kind) != shared.routing.recordsRead[kind] {
+            shared.routing.recordsRead[kind] = shared.records.changes(ofKind: kind)
+            for record in shared.records.records(prefix: kind + "/", at: now.wall) {
                 router.limits.recordChanged(key: record.key, value: record.value, at: now)
                 router.cost.recordChanged(key: record.key, value: record.value, at: now)
             }

@@ -20,14 +20,14 @@ extension Node {
 
     /// The entry of this address or of its whole domain.
     package mutating func suppression(of address: Address, at now: Now) -> Suppression? {
-        guard records.has(kind: Suppression.kind) else { return nil }
+        guard shared.records.has(kind: Suppression.kind) else { return nil }
         return suppression(key: Suppression.key(address.description), at: now)
             ?? suppression(key: Suppression.key("@" + address.domainKey), at: now)
     }
 
     private mutating func suppression(key: String, at now: Now) -> Suppression? {
-        guard records.value(key, at: now.wall) != nil else { return nil }
-        return records.record(key).flatMap { Suppression($0) }
+        guard shared.records.value(key, at: now.wall) != nil else { return nil }
+        return shared.records.record(key).flatMap { Suppression($0) }
     }
 
     /// An upstream refused this recipient for good, and the reply is of the class `bad-recipient`.
@@ -39,9 +39,11 @@ extension Node {
     ) {
         guard configuration.suppressions.hardBounces, reply.code >= 500 else { return }
         let key = Suppression.key(address.description)
-        if !reply.saysNoMailbox, suppressions.bouncedOnce.remove(key) == nil {
-            if suppressions.bouncedOnce.count >= Node.bouncedOnceLimit { suppressions.bouncedOnce.removeAll() }
-            suppressions.bouncedOnce.insert(key)
+        if !reply.saysNoMailbox, shared.suppressions.bouncedOnce.remove(key) == nil {
+            if shared.suppressions.bouncedOnce.count >= Node.bouncedOnceLimit {
+                shared.suppressions.bouncedOnce.removeAll()
+            }
+            shared.suppressions.bouncedOnce.insert(key)
             return
         }
         suppress(address, cause: .bounce, reason: reply.description, upstream: upstream, now, &effects)
@@ -66,19 +68,19 @@ extension Node {
         let entry = Suppression(
             address: address.description, cause: cause, reason: reason, by: "baton", upstream: upstream, at: now.wall,
             until: until)
-        guard (try? records.set([entry.write], at: now.wall)) != nil else { return }
+        guard (try? shared.records.set([entry.write], at: now.wall)) != nil else { return }
         effects.append(.note(.suppressed(entry)))
         recordsChanged(now, &effects)
     }
 
     /// How many there are now, for people: counted a second at most after one changed, and each minute for those that end.
     mutating func countSuppressions(_ now: Now) {
-        let changes = records.changes(ofKind: Suppression.kind)
-        let age = now.instant - suppressions.countedAt
-        let isDue = changes == suppressions.changes ? age >= .minutes(1) : age >= .seconds(1) || changes < 1000
+        let changes = shared.records.changes(ofKind: Suppression.kind)
+        let age = now.instant - shared.suppressions.countedAt
+        let isDue = changes == shared.suppressions.changes ? age >= .minutes(1) : age >= .seconds(1) || changes < 1000
         guard isDue else { return }
-        suppressions.count = records.count(ofKind: Suppression.kind, at: now.wall)
-        (suppressions.countedAt, suppressions.changes) = (now.instant, changes)
+        shared.suppressions.count = shared.records.count(ofKind: Suppression.kind, at: now.wall)
+        (shared.suppressions.countedAt, shared.suppressions.changes) = (now.instant, changes)
     }
 
     /// What people change is told in one line.
@@ -93,15 +95,15 @@ extension Node {
 
     /// All records of this kind that have a value, in no order: a long list is sorted elsewhere.
     package func records(prefix: String, at now: Now) -> [ClusterRecord] {
-        records.unsorted(prefix: prefix, at: now.wall)
+        shared.records.unsorted(prefix: prefix, at: now.wall)
     }
 
     /// Moves whenever a record of this kind changes.
-    package func recordChanges(ofKind kind: String) -> UInt64 { records.changes(ofKind: kind) }
+    package func recordChanges(ofKind kind: String) -> UInt64 { shared.records.changes(ofKind: kind) }
 
     /// What a client hears at RCPT; nil: it may be accepted.
     package mutating func blockedRecipientReply(for address: Address, at now: Now) -> Reply? {
-        if let refusal = rules.suspensionReply(to: address, at: now.wall) { return refusal }
+        if let refusal = shared.rules.suspensionReply(to: address, at: now.wall) { return refusal }
         guard configuration.suppressions.check == .rcpt, let entry = suppression(of: address, at: now) else {
             return nil
         }

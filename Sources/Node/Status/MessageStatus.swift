@@ -85,7 +85,7 @@ extension Node {
     private func due(of recipient: Recipient, at now: Now) -> WallTime? {
         switch recipient.state {
         case .waiting(let at): now.wall + (at - now.instant)
-        case .parked(let entry): now.wall + (destinations.wait(of: entry, at: now.instant) ?? .zero)
+        case .parked(let entry): now.wall + (waits.destinations.wait(of: entry, at: now.instant) ?? .zero)
         case .busy, .stalled, .held, .finished: nil
         }
     }

@@ -129,9 +129,9 @@ extension Node {
         }
         for index in router.upstreams.indices where upstream == nil || router.upstreams[index].name == upstream {
             router.reputation.reset(upstream: index, provider: id, at: now.instant)
-            endWaits(for: index, now)
+            waits.upstreams.endWaits(for: index, now)
             guard id == nil else { continue }
-            lanes[index].results.forget()
+            outbound.lanes[index].results.forget()
             router.health[index].forgetRefusals()
             router.health[index].probeNow(at: now.instant)
             probe(index, now, &effects)
@@ -140,6 +140,6 @@ extension Node {
 
     /// Upstreams with a connection that waits for a message, whichever it is.
     var idleMask: Router.Mask {
-        lanes.indices.reduce(0) { lanes[$1].isIdle ? $0 | 1 << Router.Mask($1) : $0 }
+        outbound.lanes.indices.reduce(0) { outbound.lanes[$1].isIdle ? $0 | 1 << Router.Mask($1) : $0 }
     }
 }

@@ -5,7 +5,7 @@ internal import Routing
 extension Node {
     func problems(at now: Now) -> [Problem] {
         var problems: [Problem] = []
-        for lane in lanes.indices {
+        for lane in outbound.lanes.indices {
             problems += upstreamProblems(lane, at: now)
         }
         if configuration.upstreams.isEmpty {
@@ -17,12 +17,12 @@ extension Node {
                 ))
         }
         problems += reputationProblems(at: now)
-        if let problem = destinations.problem(at: now) { problems.append(problem) }
-        if disk.isLow {
+        if let problem = waits.destinations.problem(at: now) { problems.append(problem) }
+        if storage.disk.isLow {
             problems.append(
                 Problem(
                     .diskLow, severity: .degraded,
-                    summary: "\(disk.free) of \(disk.total) free in the data directory",
+                    summary: "\(storage.disk.free) of \(storage.disk.total) free in the data directory",
                     effect: "no mail is accepted (452) until there is more; what is queued goes on being delivered",
                     baton: "accepts again by itself as soon as there is enough", you: "free some space: df -h"))
         }
@@ -34,7 +34,7 @@ extension Node {
                     effect: "no mail is accepted (452)", baton: "accepts again as messages leave",
                     you: "see why they stay: baton queue summary --by upstream"))
         }
-        for line in damage.reports {
+        for line in storage.damage.reports {
             problems.append(
                 Problem(
                     .journalDamaged, severity: .warning, summary: line,
@@ -43,7 +43,7 @@ extension Node {
                         "uses the other copies; without one it holds what it can't read (baton queue list --state held)",
                     you: "check the disk: dmesg · *.damaged files in the data directory stay for you to look at"))
         }
-        if records.fullness > 0.9 { problems.append(.recordsFull(records.fullness)) }
+        if shared.records.fullness > 0.9 { problems.append(.recordsFull(shared.records.fullness)) }
         for id in cluster.journals.keys where cluster.journals[id]?.copy.hasUnknownKinds == true {
             problems.append(
                 Problem(

@@ -166,25 +166,26 @@ extension Node {
             upstreams: presentLanes.map { upstreamStatus($0, at: now) },
             trust: router.reputation.notable(at: now.instant).map {
                 NodeStatus.PairTrust(
-                    upstream: lanes[$0.upstream].upstream.name, provider: router.providers.name($0.provider),
+                    upstream: outbound.lanes[$0.upstream].upstream.name, provider: router.providers.name($0.provider),
                     trust: $0.trust.trust)
             },
-            destinations: destinations.worst(NodeStatus.destinationsShown, at: now),
-            destinationsDeferred: destinations.limitedCount, parked: destinations.parkedCount,
+            destinations: waits.destinations.worst(NodeStatus.destinationsShown, at: now),
+            destinationsDeferred: waits.destinations.limitedCount, parked: waits.destinations.parkedCount,
             journals: journalStatuses(at: now), peers: peerStatuses(at: now), takeovers: statistics.takeovers,
             drainedNodes: recordedNames(prefix: "drain/", at: now),
             disabledUpstreams: recordedNames(prefix: RecordKey.upstream, suffix: "/off", at: now),
-            rules: rulesInForce(at: now), suppressions: suppressions.count, versions: versions,
+            rules: rulesInForce(at: now), suppressions: shared.suppressions.count, versions: shared.versions,
             bans: banCount(at: now),
             replicas: replicasOfNext(now)?.count ?? 0,
-            diskFree: disk.free, diskTotal: disk.total, problems: problems(at: now), counters: allCounters)
+            diskFree: storage.disk.free, diskTotal: storage.disk.total, problems: problems(at: now),
+            counters: allCounters)
     }
 
     private var allCounters: NodeCounters {
         var all = statistics.counters
         for (kind, count) in statistics.results {
             let key = NodeCounters.ResultKey(
-                upstream: kind.lane >= 0 ? lanes[kind.lane].upstream.name : "", status: kind.status.rawValue,
+                upstream: kind.lane >= 0 ? outbound.lanes[kind.lane].upstream.name : "", status: kind.status.rawValue,
                 provider: router.providers.name(kind.provider), replyClass: kind.replyClass?.rawValue ?? "")
             all.results[key, default: 0] += count
         }
@@ -192,5 +193,7 @@ extension Node {
     }
 
     /// Those of the configuration, and those that are gone from it while connections to them are open.
-    private var presentLanes: [Int] { lanes.indices.filter { !router.health[$0].isRemoved || lanes[$0].open > 0 } }
+    private var presentLanes: [Int] {
+        outbound.lanes.indices.filter { !router.health[$0].isRemoved || outbound.lanes[$0].open > 0 }
+    }
 }

@@ -15,7 +15,7 @@ extension Node {
     private func certificateProblem(_ lane: Int, at now: Now) -> Problem? {
         let health = router.health[lane]
         guard health.isCertificateNearExpiry(at: now.wall), let expiry = health.certificateExpiry else { return nil }
-        let upstream = lanes[lane].upstream
+        let upstream = outbound.lanes[lane].upstream
         let left = expiry - now.wall
         return Problem(
             .upstreamCertificate, severity: .warning, subject: upstream.name,
@@ -30,7 +30,7 @@ extension Node {
     private func circuitProblem(_ lane: Int, at now: Now) -> Problem? {
         let health = router.health[lane]
         guard let problem = health.problem(at: now.instant) else { return nil }
-        let name = lanes[lane].upstream.name
+        let name = outbound.lanes[lane].upstream.name
         var since = ""
         var next = "as soon as mail needs it"
         if case .down(let began, let probe) = health.condition {
@@ -38,7 +38,7 @@ extension Node {
             next = "in \(max(.zero, probe - now.instant).short)"
         }
         let others = router.health.indices.contains { $0 != lane && router.health[$0].isUsable }
-        let waiting = stalled.count(for: lane)
+        let waiting = waits.stalled.count(for: lane)
         let severity: Problem.Severity = others && waiting == 0 ? .warning : .degraded
         let messages = waiting > 0 ? waiting : nil
         let effect =
@@ -80,11 +80,11 @@ extension Node {
     }
 
     private func stormProblem(_ lane: Int, at now: Now) -> Problem? {
-        guard lanes[lane].results.isRaging(at: now.instant) else { return nil }
-        let name = lanes[lane].upstream.name
+        guard outbound.lanes[lane].results.isRaging(at: now.instant) else { return nil }
+        let name = outbound.lanes[lane].upstream.name
         return Problem(
             .bounceStorm, severity: .degraded, subject: name,
-            summary: "\(name) refuses nearly everything: \(lanes[lane].results.words) results are 5xx "
+            summary: "\(name) refuses nearly everything: \(outbound.lanes[lane].results.words) results are 5xx "
                 + "that speak neither of a recipient nor of a domain",
             effect: "what it refuses so is held, not bounced",
             baton: "goes on sending; stops holding once most results are good again",
@@ -94,7 +94,7 @@ extension Node {
 
     private func budgetProblem(_ lane: Int) -> Problem? {
         guard let budget = router.cost.overBudget(upstream: lane) else { return nil }
-        let name = lanes[lane].upstream.name
+        let name = outbound.lanes[lane].upstream.name
         let spent = router.cost.spent(upstream: lane)
         let (amount, period) = budget == .day ? (spent.day, "today") : (spent.month, "this month")
         return Problem(
@@ -109,7 +109,7 @@ extension Node {
     func reputationProblems(at now: Now) -> [Problem] {
         router.reputation.notable(at: now.instant).compactMap { upstream, provider, trust in
             guard trust.state != .open, !router.health[upstream].isOff else { return nil }
-            return blockProblem(lanes[upstream].upstream.name, router.providers.name(provider), trust, now)
+            return blockProblem(outbound.lanes[upstream].upstream.name, router.providers.name(provider), trust, now)
         }
     }
 

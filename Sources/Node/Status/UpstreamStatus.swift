@@ -70,25 +70,27 @@ package struct UpstreamStatus: Codable, Hashable, Sendable {
 extension Node {
     func upstreamStatus(_ lane: Int, at now: Now) -> UpstreamStatus {
         let health = router.health[lane]
-        let counts = lanes[lane].recent
+        let counts = outbound.lanes[lane].recent
         let sent = counts.total(.sent, at: now.instant)
         let deferred = counts.total(.deferred, at: now.instant)
         let failed = counts.total(.bounced, at: now.instant)
         let all = sent + deferred + failed
-        let everyLane = lanes.indices.reduce(0) { $0 + lanes[$1].recent.total(.sent, at: now.instant) }
+        let everyLane = outbound.lanes.indices.reduce(0) {
+            $0 + outbound.lanes[$1].recent.total(.sent, at: now.instant)
+        }
         var status = UpstreamStatus(
-            name: lanes[lane].upstream.name, state: state(ofUpstream: lane, at: now),
-            wantedShare: router.wantedShare(lane), connections: lanes[lane].open,
-            maximumConnections: lanes[lane].upstream.maximumConnections)
+            name: outbound.lanes[lane].upstream.name, state: state(ofUpstream: lane, at: now),
+            wantedShare: router.wantedShare(lane), connections: outbound.lanes[lane].open,
+            maximumConnections: outbound.lanes[lane].upstream.maximumConnections)
         status.share = everyLane > 0 ? Double(sent) / Double(everyLane) : nil
         status.sentPerSecond = counts.perSecond(.sent, at: now.instant)
         status.transientShare = all > 0 ? Double(deferred) / Double(all) : 0
         status.permanentShare = all > 0 ? Double(failed) / Double(all) : 0
-        status.medianSeconds = lanes[lane].times.median?.inSeconds
-        status.ready = lanes[lane].readyCount
-        status.sent = lanes[lane].totals.sent
-        status.deferred = lanes[lane].totals.deferred
-        status.failed = lanes[lane].totals.bounced
+        status.medianSeconds = outbound.lanes[lane].times.median?.inSeconds
+        status.ready = outbound.lanes[lane].readyCount
+        status.sent = outbound.lanes[lane].totals.sent
+        status.deferred = outbound.lanes[lane].totals.deferred
+        status.failed = outbound.lanes[lane].totals.bounced
         status.failure = health.lastFailure
         if status.state == .down { status.downAt = [configuration.replica.node] }
         if case .down(let since, let probe) = health.condition {
@@ -102,12 +104,13 @@ extension Node {
         status.tls = health.tls.isEmpty ? nil : health.tls
         status.trust = router.reputation.trust(upstream: lane, at: now.instant)
         status.blind =
-            !lanes[lane].upstream.isConfirmed && !router.reputation.hasFeedback(upstream: lane, at: now.instant)
+            !outbound.lanes[lane].upstream.isConfirmed
+            && !router.reputation.hasFeedback(upstream: lane, at: now.instant)
         if let lowest = router.reputation.lowest(upstream: lane, at: now.instant), lowest.trust < 100 {
             status.lowestAt = .init(provider: router.providers.name(lowest.provider), trust: lowest.trust)
         }
         status.limits = router.limits.used(upstream: lane, at: now.instant)
-        if lanes[lane].upstream.price != nil {
+        if outbound.lanes[lane].upstream.price != nil {
             let spent = router.cost.spent(upstream: lane)
             status.spentToday = spent.day
             status.spentThisMonth = spent.month

@@ -67,24 +67,25 @@ extension SMTPServer {
         let address = identity.address.host
         if identity.standing == .untrusted {
             if let rate = settings.perAddress.errorRate,
-                host.borrow({ $0.clients.used(.errors, of: client, per: rate.period, at: now) }) >= rate.count
+                host.borrow({ $0.inbound.clients.used(.errors, of: client, per: rate.period, at: now) }) >= rate.count
             {
                 return Reply(421, 4, 7, 0, "Too many errors from \(address) (limit \(rate)), try again later")
             }
             let limits = settings.perAddress.connectionRate.map { [$0] } ?? []
-            if let rate = host.borrow({ $0.clients.reserve(.connections, of: client, within: limits, at: now) }) {
+            if let rate = host.borrow({ $0.inbound.clients.reserve(.connections, of: client, within: limits, at: now) })
+            {
                 return Reply(421, 4, 7, 0, "Too many new connections from \(address) (limit \(rate)), try again later")
             }
         }
         let limit = connectionLimit(of: identity)
-        guard host.borrow({ $0.clients.open(by: client, limit: limit) }) else {
+        guard host.borrow({ $0.inbound.clients.open(by: client, limit: limit) }) else {
             return Reply(421, 4, 7, 0, "Too many connections from \(address) (limit \(limit)), close some or wait")
         }
         return nil
     }
 
     func leave(_ identity: ClientIdentity) {
-        if let client = identity.client { host.borrow { $0.clients.close(by: client) } }
+        if let client = identity.client { host.borrow { $0.inbound.clients.close(by: client) } }
     }
 
     /// A proxy says whose session it is: that client is let in like any other, or hears why not.
@@ -102,7 +103,7 @@ extension SMTPServer {
         else {
             return
         }
-        host.borrow { $0.clients.add(.errors, of: client, within: [rate], at: Clock.wall()) }
+        host.borrow { $0.inbound.clients.add(.errors, of: client, within: [rate], at: Clock.wall()) }
     }
 
     /// At MAIL: why this sender's message is not taken now, or not at all.
@@ -118,7 +119,9 @@ extension SMTPServer {
         guard !settings.perAddress.rates.isEmpty, let client = identity.client else { return nil }
         let counted: Rate.Counted = measure == .messages ? .messages : .recipients
         let limits = settings.perAddress.rates.filter { $0.counted == counted }
-        guard let rate = host.borrow({ $0.clients.reserve(measure, of: client, within: limits, at: Clock.wall()) })
+        guard
+            let rate = host.borrow({ $0.inbound.clients.reserve(measure, of: client, within: limits, at: Clock.wall()) }
+            )
         else {
             return nil
         }

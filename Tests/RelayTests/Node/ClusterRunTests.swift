@@ -118,7 +118,9 @@ struct ClusterRunTests {
         let (a, b) = (addresses[0], addresses[1])
         let relay = cluster["b"].handle
         @Sendable func known() async -> Int {
-            await relay.onLoop { [host = relay.host] in host.borrow { $0.clients.open(by: .address("127.0.0.1")) } }
+            await relay.onLoop { [host = relay.host] in
+                host.borrow { $0.inbound.clients.open(by: .address("127.0.0.1")) }
+            }
         }
         try await onLoop { loop in
             var open: [TestClient] = []

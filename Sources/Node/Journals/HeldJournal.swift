@@ -89,6 +89,8 @@ struct HeldJournal: Sendable {
     /// Its messages in the order of their accepts. Some are finished.
     var messages: [MessageKey] = []
     var scan: Scan?
+    /// This node took it over and has scheduled its messages.
+    var isTakenOver = false
     /// When this node came to own it, and how the owner before it went.
     var wonAt = Instant(nanoseconds: 0)
     var predecessor = Predecessor.gone

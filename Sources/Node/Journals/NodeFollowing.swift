@@ -40,6 +40,7 @@ extension Node {
         if !journals.contains(id) { journals[id] = HeldJournal(id) }
         journals[id]?.isSealed = false
         journals[id]?.hasRetire = false
+        journals[id]?.isTakenOver = false
         effects.append(.cluster(.disk(.scan(id, scan: journals.beginScan(of: id, upTo: end), upTo: end))))
     }
 

@@ -115,7 +115,8 @@ extension Node {
 
     /// The takeover is committed: its messages move, the uncertain ones as configured.
     mutating func tookOver(_ id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
-        guard let held = journals[id], held.scan == nil else { return }
+        guard let held = journals[id], held.scan == nil, !held.isTakenOver else { return }
+        journals[id]?.isTakenOver = true
         journals[id]?.refused = []
         let keys = unfinished(in: id)
         let uncertain = keys.filter { queue.hasOpenAttempt($0) }

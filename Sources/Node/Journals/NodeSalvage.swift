@@ -159,6 +159,7 @@ extension Node {
     /// Whether it was found at start-up with messages in it, and is not this node's yet.
     private func awaitsTakeover(_ journal: HeldJournal) -> Bool {
         if case .setAside = journal.role { return false }
+        if journal.hasRetire { return false }
         return !journal.messages.isEmpty && cluster.phase(of: journal.id) ?? .takingOver == .takingOver
     }
 }

@@ -274,6 +274,20 @@ struct RestartTests {
         #expect(!again.node.heldJournals.contains(journal))
     }
 
+    @Test("a damaged journal is set aside also while another one retires")
+    func besideRetiring() throws {
+        let first = NodeProbe("up").started()
+        let journal = try #require(first.files.keys.first)
+        let damagedAt = try #require(first.files[journal]?.count) + FrameHeader.size
+        let ids = (0..<2).map { _ in first.submit().id }
+        for id in ids { first.command(.hold, id) }
+        let second = try first.restarted()
+        try second.deliver(second.submit().id)
+        let probe = try second.restarted(damage: { $0[journal]?[damagedAt] ^= 1 })
+        #expect(probe.deleted.count == 1 && probe.setAside == [journal])
+        #expect(probe.message(ids[1])?.state == .held)
+    }
+
     @Test("where journals have more replicas, a copy damaged in its first frame is cut and marked, not set aside")
     func firstFrameOfMany() throws {
         let before = NodeProbe("up").started()

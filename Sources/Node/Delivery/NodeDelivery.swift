@@ -128,7 +128,7 @@ extension Node {
         let journal = queue[message].journal
         let transaction = outbound.transactions.insert(TransactionState(connection: id, journal: journal)).number
         queue[message].attempts += 1
-        queue[message].begunEpoch = journals.epoch(of: journal)
+        queue[message].hasBegun = true
         let attempt = queue[message].attempts
         let upstream = outbound.lanes[lane].upstream.name
         for recipient in recipients {

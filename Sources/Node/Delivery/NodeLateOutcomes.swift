@@ -138,15 +138,16 @@ extension Node {
 
     /// Commits what former owners learned of a message that this one has not begun itself.
     mutating func useLateOutcomes(_ key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]) {
-        guard cluster.lateOutcomes.count > 0, let held = journals[queue[key].journal], isActive(held.id),
-            state == .serving, queue[key].begunEpoch != held.epoch || has(.lateOutcomeWrongEpoch),
+        guard cluster.lateOutcomes.count > 0, isActive(queue[key].journal),
+            state == .serving, !queue[key].hasBegun || has(.lateOutcomeWrongEpoch),
             queue[key].pendingCommand == nil, !has(.lateOutcomeIgnored)
         else { return }
         for recipient in queue[key].recipients.indices
         where !queue[key].recipients[recipient].isFinished && !outbound.isSettling(key, UInt32(recipient)) {
             guard
                 let late = cluster.lateOutcomes.usable(
-                    for: queue[key].id, recipient: UInt32(recipient), in: held.id, ownerEpoch: held.epoch),
+                    for: queue[key].id, recipient: UInt32(recipient), in: queue[key].journal,
+                    ownerEpoch: journals.epoch(of: queue[key].journal)),
                 let (record, verdict) = verdict(of: late)
             else { continue }
             if case .busy(let job) = queue[key].recipients[recipient].state, !withdrawWhole(job, of: key, now) {

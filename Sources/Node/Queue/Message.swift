@@ -98,8 +98,6 @@ struct Message: ~Copyable, Sendable {
     let size: UInt64
     /// Which routes it satisfies as far as they ask of the message as a whole.
     var marks: Router.Marks = 0
-    /// The epoch under which this node began a transaction of it; 0 for none.
-    var begunEpoch: UInt64 = 0
     /// Upstreams whose refusal, or whose provider's, it waits out until its next try.
     var awaited: Router.Mask = 0
     /// The upstreams of its stalled recipients' routes.
@@ -134,6 +132,8 @@ struct Message: ~Copyable, Sendable {
     var segment: RecentSegments.Key?
     /// It waits for its start.
     var isScheduled: Bool
+    /// This node began a transaction of it in the present epoch: the index of a journal that is lost is made anew.
+    var hasBegun = false
 
     init(
         _ accept: borrowing AcceptRecord, in journal: JournalID, runs: [ContentPiece], at now: Now

@@ -165,6 +165,7 @@ package struct Node: ~Copyable, Sendable {
         consider(waits.destinations.failedProbes.isEmpty ? waits.destinations.nextProbe : present.instant)
         for index in outbound.lanes.indices {
             consider(nextProbe(index))
+            if outbound.lanes[index].isPaused { consider(present.instant) }
             if outbound.lanes[index].hasReady() { consider(router.health[index].holdOpeningUntil) }
             // One that is overdue waits for a connection, not for the time.
             if let at = outbound.lanes[index].nextPaced(), at > present.instant { consider(at) }
@@ -197,6 +198,7 @@ package struct Node: ~Copyable, Sendable {
         attendStalled(now, &effects)
         beginDueTries(now, &effects)
         for lane in outbound.lanes.indices {
+            outbound.lanes[lane].takenBack = 0
             probe(lane, now, &effects)
             closeIdle(lane, now, &effects)
             pump(lane, now, &effects)

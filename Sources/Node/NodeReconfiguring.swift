@@ -49,6 +49,7 @@ extension Node {
         applyRecords(now, &effects)
         for lane in outbound.lanes.indices { waits.upstreams.endWaits(for: lane, now) }
         waits.review.generation += 1
+        waits.review.routesChanged = waits.review.generation
         waits.review.jobs = 0..<queue.jobs.places
         waits.review.messages = 0..<queue.places
         waits.stalled.look(returned: .max)

@@ -33,6 +33,9 @@ struct Lane: ~Copyable, Sendable {
     var namesSenderOfReports: Bool
     /// So many recipients were once refused for their number alone.
     var refusedCount = Int.max
+    /// Jobs that could not go when their turn came, since the last tick. The whole lane may be such: the rest waits for the next.
+    var takenBack = 0
+    var isPaused: Bool { takenBack >= QueueReview.perTurn }
     /// Of an upstream that delivers directly, nil for others; `first` and `retries` then are the turns for new connections.
     var domains: DomainLines?
     private var first = PriorityQueue<JobKey>()

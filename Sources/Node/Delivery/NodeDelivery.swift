@@ -16,7 +16,7 @@ extension Node {
         guard state == .serving else { return }
         // Asked in any case: a hold whose time has come is no deadline any more.
         let health = router.isOpen(lane, at: now.instant)
-        guard health.isUsable, waits.review.domains.isEmpty else { return }
+        guard health.isUsable, !outbound.lanes[lane].isPaused else { return }
         releasePaced(lane, now)
         let lent = router.limits.connections(upstream: lane, at: now.instant)
         // One too many is given back to those whose turn it is. One that was never used takes a message first: a slow
@@ -33,7 +33,7 @@ extension Node {
             let mayOpen = health.mayOpen || outbound.lanes[lane].open == 0
             return pumpDirect(lane, allowed: allowed, mayOpen: mayOpen && lent > 0, now, &effects)
         }
-        while outbound.lanes[lane].reusableCount > 0 || outbound.hasUnusedIdle(lane),
+        while outbound.lanes[lane].reusableCount > 0 || outbound.hasUnusedIdle(lane), !outbound.lanes[lane].isPaused,
             let connection = outbound.lanes[lane].idle.popLast()
         {
             hand(to: connection, now, &effects)
@@ -53,7 +53,9 @@ extension Node {
             }
         }
         guard outbound.lanes[lane].open >= allowed else { return }
-        while outbound.lanes[lane].reusableCount > 0, let connection = outbound.lanes[lane].pipelinable.popLast() {
+        while outbound.lanes[lane].reusableCount > 0, !outbound.lanes[lane].isPaused,
+            let connection = outbound.lanes[lane].pipelinable.popLast()
+        {
             hand(to: connection, now, &effects)
         }
     }
@@ -75,7 +77,7 @@ extension Node {
         let allowed = router.health[lane].allowedConnections
         let isDirect = outbound.connections[id.key].domain != nil
         var passedBy = 0
-        while waits.review.domains.isEmpty,
+        while !outbound.lanes[lane].isPaused,
             let key = isDirect
                 ? nextDirect(for: id, lane) : outbound.lanes[lane].dequeue(isFresh: isFresh, allowed: allowed)
         {
@@ -83,10 +85,15 @@ extension Node {
                 passedBy += 1
                 continue
             }
+            if takeBackForRule(key, lane, now) {
+                outbound.lanes[lane].takenBack += 1
+                continue
+            }
             // Its destination may have been backed off while it stood here, or its route has closed.
             let provider = queue.jobs[key].provider
             if !waits.destinations.isEmpty && parkLimited(of: key, now) || router.hasWindows && takeBackLate(key, now) {
                 outbound.lanes[lane].count(-1, of: provider)
+                outbound.lanes[lane].takenBack += 1
                 continue
             }
             if let lack = outbound.connections[id.key].lack(

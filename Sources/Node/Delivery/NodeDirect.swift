@@ -96,7 +96,7 @@ extension Node {
     /// Gives what is ready to its domains' connections, and opens further ones in turns.
     mutating func pumpDirect(_ lane: Int, allowed: Int, mayOpen: Bool, _ now: Now, _ effects: inout [NodeEffect]) {
         var position = 0
-        while position < outbound.lanes[lane].idle.count {
+        while position < outbound.lanes[lane].idle.count, !outbound.lanes[lane].isPaused {
             let id = outbound.lanes[lane].idle[position]
             if outbound.lanes[lane].hasJobs(for: outbound.connections[id.key].domain) {
                 outbound.lanes[lane].idle.remove(at: position)
@@ -200,6 +200,7 @@ extension Node {
         while count < Node.failedAtOnce, let key = outbound.lanes[lane].domains?.popFirst(of: line) {
             count += 1
             outbound.lanes[lane].remove(key, at: queue.jobs[key].standing)
+            if takeBackForRule(key, lane, now) { continue }
             leaveLine(key, lane)
             let reply = failure.reply
             if reply.isTransient, !waits.destinations.isEmpty, parkLimited(of: key, now) { continue }

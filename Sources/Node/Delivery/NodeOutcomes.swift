@@ -181,7 +181,7 @@ extension Node {
             return
         }
         // Its route may lead nowhere any more.
-        let isOutdated = queue.jobs[job].generation != waits.review.generation && queue.jobs[job].tried == 0
+        let isOutdated = queue.jobs[job].generation < waits.review.routesChanged && queue.jobs[job].tried == 0
         if queue[key].pendingCommand != nil || settlement.continuing.isEmpty || state != .serving || isOutdated {
             for recipient in settlement.continuing {
                 queue[key].recipients[Int(recipient)].tries -= 1

@@ -322,7 +322,7 @@ struct Job: Sendable {
     let message: MessageKey
     var recipients: [UInt32]
     let route: Int
-    /// Which upstreams and routes there were then (`QueueReview.generation`).
+    /// Which upstreams, routes and rules there were then (`QueueReview.generation`).
     var generation: UInt32 = 0
     let provider: ProviderID
     /// Upstreams that refused it in this try.

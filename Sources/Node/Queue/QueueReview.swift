@@ -6,10 +6,11 @@ struct QueueReview: Sendable {
     /// Slots that one turn looks at.
     static let perTurn = 1000
 
-    /// Counts the changes of upstreams and routes. A job of an earlier generation is routed again.
+    /// Counts the changes of upstreams, routes and rules. Each job has the generation in which it was made.
     var generation: UInt32 = 0
-    /// Recipient domains with another rule. No transaction begins until their jobs were found.
-    var domains: Set<String> = []
+    /// The generation that began with the last change of upstreams or routes, and with that of each recipient domain's rules.
+    var routesChanged: UInt32 = 0
+    var rulesChanged: [String: UInt32] = [:]
     /// The slots that are still to be looked at.
     var jobs = 0..<0
     var messages = 0..<0
@@ -24,7 +25,9 @@ extension Node {
         waits.review.jobs.removeFirst(places.count)
         var outdated: [(id: MessageID, job: JobKey)] = []
         queue.jobs.forEach(in: places) { key, job in
-            if isOutdated(job) { outdated.append((queue[job.message].id, key)) }
+            if job.generation < waits.review.routesChanged || hasOtherRule(key) {
+                outdated.append((queue[job.message].id, key))
+            }
         }
         // As if its try had not begun, oldest message first. What is on its way goes on.
         for (_, job) in outdated.sorted(by: { $0.id < $1.id }) where queue.jobs.contains(job) {
@@ -32,16 +35,25 @@ extension Node {
             guard queue[key].pendingCommand == nil, withdrawWhole(job, of: key, now) else { continue }
             beginTry(key, now, &effects)
         }
-        guard waits.review.jobs.isEmpty, !waits.review.domains.isEmpty else { return }
-        waits.review.domains = []
-        for lane in outbound.lanes.indices { pump(lane, now, &effects) }
+        if queue.jobs.count == 0 { waits.review.rulesChanged = [:] }
     }
 
-    private func isOutdated(_ job: Job) -> Bool {
-        job.generation != waits.review.generation
-            || job.recipients.contains {
-                waits.review.domains.contains(queue[job.message].recipients[Int($0)].address.domainKey)
+    private func hasOtherRule(_ key: JobKey) -> Bool {
+        let (generation, message) = (queue.jobs[key].generation, queue.jobs[key].message)
+        return generation != waits.review.generation
+            && queue.jobs[key].recipients.contains {
+                generation < waits.review.rulesChanged[queue[message].recipients[Int($0)].address.domainKey] ?? 0
             }
+    }
+
+    /// Ends a job that was just taken from its lane, if the review has yet to apply a new rule to it; false when it may go.
+    mutating func takeBackForRule(_ key: JobKey, _ lane: Int, _ now: Now) -> Bool {
+        guard hasOtherRule(key), queue[queue.jobs[key].message].pendingCommand == nil else { return false }
+        let message = queue.jobs[key].message
+        leaveLine(key, lane)
+        returnRecipients(of: key, to: message, now)
+        queue.schedule(message)
+        return true
     }
 
     /// The wall clock has stepped, or routes have other hours: what waits for a time of day has another due time.

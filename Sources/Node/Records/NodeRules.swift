@@ -35,7 +35,8 @@ extension Node {
             domains.insert(domain)
         }
         guard !domains.isEmpty, state == .serving else { return }
-        waits.review.domains.formUnion(domains)
+        waits.review.generation += 1
+        for domain in domains { waits.review.rulesChanged[domain] = waits.review.generation }
         waits.review.jobs = 0..<queue.jobs.places
         reviewJobs(now, &effects)
         waits.stalled.look(returned: .max)

@@ -113,12 +113,14 @@ struct RuleTests {
     @Test("a new rule reaches a long lane in several turns, and nothing of it is sent meanwhile")
     func longLane() throws {
         let probe = NodeProbe("up").started()
-        let ids = (0..<QueueReview.perTurn + 50).map { _ in probe.submit().id }
+        let ids = (0..<2 * QueueReview.perTurn + 50).map { _ in probe.submit().id }
         let (other, _) = probe.submit(to: "r@c.example")
         set(.toDomain("b.example"), .hold, at: probe)
         #expect(ids.count { probe.message($0)?.state == .held } == QueueReview.perTurn)
         try probe.connect("up")
-        #expect(probe.runningCount == 0)
+        try probe.connect("up")
+        #expect(probe.runningTransactions.map(\.message) == [other], "other mail goes on")
+        #expect(probe.node.queue.jobs.count == 51, "the rest waits for the next turn")
         probe.advance(.zero)
         #expect(ids.allSatisfy { probe.message($0)?.state == .held })
         #expect(probe.runningTransactions.map(\.message) == [other])

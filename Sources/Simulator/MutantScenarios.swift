@@ -12,6 +12,7 @@ extension Simulation {
         case .changeInTakeover: twoChanges([.changeInTakeover])
         case .lateOutcomeIgnored: lateOutcome([.lateOutcomeIgnored])
         case .lateOutcomeWrongEpoch: lateRefusal([.lateOutcomeWrongEpoch])
+        case .releasedResent: releasedBehindDot([.releasedResent])
         case .versionUnready:
             (1...40).lazy.map { finalizing([.versionUnready], seed: $0) }.first { $0.violation != nil }
         default: nil
@@ -108,6 +109,22 @@ extension Simulation {
         simulation.cutOff([])
         simulation.run(for: .seconds(10))
         simulation.checkLateOutcomesUsed()
+        return simulation
+    }
+
+    /// A drain times out while the upstream has yet to answer a dot: the next owner waits for that answer.
+    package static func releasedBehindDot() -> Simulation { releasedBehindDot([]) }
+
+    private static func releasedBehindDot(_ mutations: Set<Mutation>) -> Simulation {
+        let simulation = threeNodes(mutations)
+        simulation.set("up1", [.dotSlow: 1])
+        simulation.dotDelay = .seconds(8)
+        simulation.send(to: ["r@example.net"])
+        simulation.run(for: .milliseconds(500))
+        // Its process stays.
+        for event in [NodeEvent.drain, .drainTimedOut] { simulation.feed(simulation.machines[0], event) }
+        simulation.step(simulation.machines[0])
+        simulation.run(for: .seconds(20))
         return simulation
     }
 

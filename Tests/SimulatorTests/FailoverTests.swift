@@ -242,7 +242,12 @@ struct FailoverTests {
         // One attempt was refused, the later one is of unknown fate: the first says nothing of it.
         let refused = Simulation.lateRefusal()
         #expect(refused?.violation == nil && refused?.backlog == 1 && refused?.totals.bounces == 0)
-        for mutant in ["dot-without-lease", "late-outcome-ignored", "late-outcome-wrong-epoch"] {
+        let released = Simulation.releasedBehindDot()
+        #expect(released.violation == nil && released.totals.deliveries == 1 && released.totals.lateOutcomes > 0)
+        #expect(released.backlog == 0)
+        for mutant in [
+            "dot-without-lease", "late-outcome-ignored", "late-outcome-wrong-epoch", "released-resent-at-once",
+        ] {
             #expect(Simulation.scenario(without: mutant)?.violation != nil, "\(mutant) is noticed")
         }
     }

@@ -162,8 +162,6 @@ struct JournalTable: Sendable {
 
     mutating func countFinished(in id: JournalID) { held[key(id)].unfinished -= 1 }
 
-    func unfinished(in id: JournalID) -> Int { index(id).map { held[keys[$0]].unfinished } ?? 0 }
-
     /// Whether nothing in it is unfinished and no mail can come into it any more.
     func isFinished(_ id: JournalID) -> Bool {
         guard let index = index(id) else { return false }

@@ -334,8 +334,10 @@ extension NodeHost {
         }
         var count = QueueCount()
         while !borrow({ $0.count(&count, most: NodeHost.countedPerTurn, at: Clock.now()) }) {
-            // Cancelled: whoever asked does not wait for the rest.
-            do { try await loop.sleep(until: Clock.instant()) } catch { break }
+            // Cancelled: whoever asked does not wait for the rest, and nobody else gets this partial count.
+            do { try await loop.sleep(until: Clock.instant()) } catch {
+                return borrow { $0.status(at: Clock.now(), queue: count.status) }
+            }
         }
         let (queue, now) = (count.status, Clock.now())
         if queue.messages > 10_000 { counted = (queue, until: now.instant + .microseconds(10) * queue.messages) }

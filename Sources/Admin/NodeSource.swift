@@ -109,5 +109,5 @@ extension NodeSource {
 
 /// The version that `baton version`, the API and the metrics give.
 package enum BatonVersion {
-    package static let current = "0.1.0"
+    package static let current = "0.2.0"
 }

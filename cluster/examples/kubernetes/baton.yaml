@@ -84,7 +84,7 @@ spec:
               labelSelector: { matchLabels: { app: baton } }
       initContainers:
         - name: configuration
-          image: baton:0.1.0
+          image: baton:0.2.0
           command: [sh, -c, 'sed "s/@POD@/$POD/g" /configuration/baton.json5 >/etc/baton/baton.json5']
           env: [{ name: POD, valueFrom: { fieldRef: { fieldPath: metadata.name } } }]
           securityContext: &restricted
@@ -96,7 +96,7 @@ spec:
             - { name: etc, mountPath: /etc/baton }
       containers:
         - name: baton
-          image: baton:0.1.0
+          image: baton:0.2.0
           ports:
             - { name: smtp, containerPort: 2525 }
             - { name: cluster, containerPort: 7400 }

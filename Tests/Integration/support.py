@@ -1,0 +1,156 @@
+"""Shared by the integration tests: the fixture of ops/stage.py, a scripted upstream, and client helpers."""
+
+import base64
+import email
+import email.policy
+import os
+import re
+import smtplib
+import socketserver
+import ssl
+import subprocess
+import sys
+import threading
+from dataclasses import dataclass
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "ops"))
+from stage import BATON, ROOT, Skipped, Stage, check, free_port, main, until
+
+__all__ = ["BATON", "ROOT", "Skipped", "Stage", "check", "free_port", "main", "until"]
+
+
+def equal(actual, expected, what):
+    check(actual == expected, f"{what}: expected {expected!r:.400}, got {actual!r:.400}")
+
+
+def write_file(stage, name, text, mode=0o600):
+    path = Path(stage.directory, name)
+    path.write_text(text)
+    os.chmod(path, mode)
+    return str(path)
+
+
+def certificate(stage):
+    """Returns the paths of a self-signed certificate for localhost and of its key."""
+    pem, key = f"{stage.directory}/tls.pem", f"{stage.directory}/tls.key"
+    subprocess.run(
+        ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj", "/CN=localhost",
+         "-addext", "subjectAltName=DNS:localhost", "-out", pem, "-keyout", key], check=True, capture_output=True)
+    return pem, key
+
+
+def command(node, *words, stdin=""):
+    """Runs an admin command against the node and returns the completed process."""
+    return subprocess.run(
+        [BATON, *words, "--config", node.path], input=stdin, capture_output=True, text=True, timeout=60, check=False)
+
+
+def connect(node, port=None):
+    return smtplib.SMTP("127.0.0.1", port or node.port, local_hostname="app.example.com", timeout=60)
+
+
+def submit(node, content, sender="app@example.com", to=("ann@example.net",), options=()):
+    """Sends one message; raises unless every recipient is accepted."""
+    with connect(node) as client:
+        equal(client.sendmail(sender, list(to), content, options), {}, "rejected recipients")
+
+
+@dataclass
+class Mail:
+    sender: str
+    parameters: list
+    recipients: list
+    content: bytes
+    source: str
+
+    def parsed(self):
+        return email.message_from_bytes(self.content, policy=email.policy.default)
+
+
+class Upstream(socketserver.ThreadingTCPServer):
+    """An SMTP server that accepts everything, unless `script(session, step, argument)` returns a reply.
+
+    A step is "connect", the first four letters of a command, or "." for the end of the content.
+    """
+
+    daemon_threads = True
+    request_queue_size = 128
+
+    def __init__(self, stage, script=lambda *_: None, offers=("PIPELINING", "8BITMIME", "SMTPUTF8"), tls=None):
+        self.port, self.script, self.offers, self.tls = free_port(), script, offers, tls
+        self.mail, self.sessions = [], []
+        super().__init__(("127.0.0.1", self.port), UpstreamSession)
+        threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
+        stage.cleanups += [self.server_close, self.shutdown]
+
+    def find(self, text, bounce=False):
+        """Waits for the first message (or bounce) that contains these bytes."""
+        return until(
+            lambda: next((mail for mail in self.mail if text in mail.content and bounce != bool(mail.sender)), None),
+            f"{'a bounce' if bounce else 'a message'} with {text!r} arrives")
+
+
+class UpstreamSession(socketserver.StreamRequestHandler):
+    disable_nagle_algorithm = True
+    sender = login = None
+    parameters = recipients = ()
+    content = b""
+
+    def handle(self):
+        self.source = self.client_address[0]
+        self.server.sessions.append(self)
+        try:
+            self.reply("connect", "", "220 up.example.net ESMTP")
+            while line := self.rfile.readline().decode(errors="replace"):
+                self.execute(line[:4].upper(), line)
+        except OSError:
+            return  # Either side may close the connection at any step.
+        finally:
+            self.server.sessions.remove(self)
+            self.connection.close()
+
+    def reply(self, step, argument, default):
+        reply = self.server.script(self, step, argument) or default
+        if step == "." and reply[0] == "2":
+            self.server.mail.append(Mail(self.sender, self.parameters, self.recipients, self.content, self.source))
+        self.connection.sendall(reply.encode() + b"\r\n")
+        if reply[:3] in ("221", "421"):
+            raise ConnectionAbortedError
+        return reply[0] in "23"
+
+    def execute(self, verb, line):
+        path = re.search(r"<(.*?)>(.*)", line)
+        if verb == "EHLO":
+            starttls = ["STARTTLS"] if self.server.tls and not isinstance(self.connection, ssl.SSLSocket) else []
+            lines = ["up.example.net", *self.server.offers, *starttls]
+            self.reply(verb, line, "".join(f"250-{text}\r\n" for text in lines) + "250 ENHANCEDSTATUSCODES")
+        elif verb == "STAR":
+            if self.reply(verb, line, "220 ready"):
+                self.connection = self.server.tls.wrap_socket(self.connection, server_side=True)
+                self.rfile = self.connection.makefile("rb")
+        elif verb == "AUTH":
+            if len(line.split()) == 2:
+                self.connection.sendall(b"334 \r\n")
+                line += self.rfile.readline().decode()
+            self.login = base64.b64decode(line.split()[2]).decode()
+            self.reply(verb, line, "235 2.7.0 authenticated")
+        elif verb == "MAIL":
+            self.sender, self.parameters, self.recipients = path[1], path[2].split(), []
+            if not self.reply(verb, line, "250 ok"):
+                self.sender = None
+        elif verb == "RCPT":
+            if self.reply(verb, path[1], "503 5.5.1 MAIL first" if self.sender is None else "250 ok"):
+                self.recipients.append(path[1])
+        elif verb == "DATA":
+            if self.reply(verb, line, "354 go ahead" if self.recipients else "554 5.5.1 no valid recipients"):
+                self.content = b"".join(self.content_lines())
+                self.reply(".", "", "250 2.0.0 accepted")
+        else:
+            self.reply(verb, line, "221 bye" if verb == "QUIT" else "250 ok")
+
+    def content_lines(self):
+        while (line := self.rfile.readline()) != b".\r\n":
+            if not line:
+                raise ConnectionAbortedError
+            yield line.removeprefix(b".")

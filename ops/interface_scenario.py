@@ -8,6 +8,7 @@ from __future__ import annotations
 import http.client
 import json
 import os
+import runpy
 import signal
 import smtplib
 import ssl
@@ -77,13 +78,42 @@ POSTS: list[tuple[str, Any]] = [
     ("/api/v1/nodes/b/resume", ACT), ("/api/v1/cluster/finalize", {"version": 1}),
 ]
 
+# History, the audit log, API keys and the sending API, which the first release lacks.
+HISTORY_COMMANDS = [
+    "key add crm --sender example.com --ses --messages-per-hour 9 --recipients-per-hour 9", "key list", "key remove crm",
+    "queue restore --to three@closed.example --yes", "queue cancel --to three@closed.example --now --yes",
+    "find --since 1d", "report --by provider --compare", "report --by cause", "audit", "erase user@good.example --yes",
+    "reload", "upgrade --check",
+]
+HISTORY_GETS = [
+    "/api/v1/me", "/api/v1/keys", "/api/v1/history", "/api/v1/salvage", "/api/v1/mail", "/api/v1/mail?id={sent}",
+    "/api/v1/mail?to=@bad.example&from=a@example.com&upstream=up3&state=bounced&reply=user&since=1d&limit=5",
+    "/api/v1/mail?messageId=x&user=ann&complained=1&late=1h&until=1d", "/api/v1/report?by=upstream&since=1d&compare=1",
+    "/api/v1/report?by=day&provider=google&upstream=up1&user=ann", "/api/v1/audit?since=1d&by=me&text=queue&limit=5",
+]
+HISTORY_POSTS: list[tuple[str, Any]] = [
+    ("/api/v1/keys", {"by": "me", "name": "crm", "senders": ["*"], "ses": True}), ("/api/v1/keys/remove", {"name": "crm"}),
+    ("/api/v1/mail/erase", {**ACT, "address": "one@bad.example"}), ("/api/v1/reload", None),
+    ("/api/v1/queue/import", {"id": "01JD9Q4X7M2T00000000000000", "sender": "a@example.com", "recipients": ["x@good.example"],
+                              "content": "U3ViamVjdDogeA0KDQp4DQo=", "hold": "why"}),
+]
+# One SDK request for each provider route, from Tests/MailAPITests/Samples.
+SDK_REQUESTS = [
+    "sendgrid.python", "mailgun.python", "mailgun-mime.python", "postmark.python", "postmark-batch.python", "resend.python",
+    "resend-batch.python", "ses-v1-simple.boto3", "ses-v1-raw.boto3", "ses-v2-simple.boto3", "ses-v2-bulk.boto3",
+]
+
+
+def has_history(program: str) -> bool:
+    return "baton audit" in subprocess.run([program, "--help"], capture_output=True, text=True, check=True).stdout
+
 
 class Scenario:
     def __init__(self, stage: Any, commands: str) -> None:
         self.stage, self.commands = stage, commands
         ports = [free_port() if options is None else stage.sink(*options).port for options in FATES.values()]
         self.closed = ports[list(FATES).index("closed.example")]
-        self.feedback = free_port()
+        self.feedback, self.api = free_port(), free_port()
         certificate, key = f"{stage.directory}/tls.pem", f"{stage.directory}/tls.key"
         subprocess.run(
             ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "9",
@@ -109,6 +139,8 @@ class Scenario:
                 perProvider={"*": {"rate": "90000/h"}})
             changes["log"] = {"format": "json" if node.name == "b" else "text"}
             changes["feedback"] = {"listen": f"127.0.0.1:{self.feedback if node.name == 'a' else free_port()}"}
+            if node.name == "a" and has_history(stages.BATON):
+                changes["api"] = {"listen": f"127.0.0.1:{self.api}"}
             node.write()
         self.cluster.start()
         self.names: dict[str, str] = {"directory": stage.directory, "nobody": str(free_port())}
@@ -214,6 +246,37 @@ class Scenario:
         event = {"event": "complained", "messageId": "one@good.example", "recipient": "one@good.example", "id": "1", "reason": "x"}
         yield "POST /feedback/up1", *self.ask("POST", "/feedback/up1", [event], port=self.feedback, token=SECRET)
 
+    def sending_pages(self) -> Iterator[tuple[str, int, str, bytes]]:
+        """Every route of the sending API."""
+        key = json.loads(self.run("key add shop --sender example.com --ses --json"))
+        mail = {"from": "shop@example.com", "to": "api@good.example", "subject": "x", "text": "x"}
+
+        def ask(method: str, path: str, body: Any = None) -> tuple[str, int, str, bytes]:
+            return f"{method} {path}", *self.ask(method, path, body, port=self.api, token=key["key"])
+
+        yield (sent := ask("POST", "/api/v1/messages", mail))
+        self.names["posted"] = json.loads(sent[3])["id"]
+        until(lambda: "delivered" in self.run("find --to api@good.example"), "the history has the delivery")
+        yield ask("GET", "/api/v1/messages/{posted}")
+        yield ask("POST", "/api/v1/messages/batch", {"messages": [mail]})
+        # The layout of this document is not part of the interface.
+        yield *ask("GET", "/api/v1/openapi.json")[:3], b"{}"
+        replay = runpy.run_path(f"{stages.ROOT}/ops/sending")["replay"]
+        for name in SDK_REQUESTS:
+            sample = f"{stages.ROOT}/Tests/MailAPITests/Samples/{name}.http"
+            with open(sample, "rb") as file:
+                path = file.readline().split()[1].decode()
+            status, headers, body = replay(sample, self.api, key["accessKeyId"], key["key"])
+            yield f"POST {path} {name}", status, headers.get("Content-Type", "-").partition(";")[0], body or b"{}"
+
+    def history(self) -> Iterator[tuple[str, Any]]:
+        yield from (("http", page) for page in self.sending_pages())
+        for path in HISTORY_GETS:
+            yield "http", (f"GET {path}", *self.ask("GET", path))
+        yield from (("json", answer) for answer in self.answers(HISTORY_COMMANDS))
+        for path, body in HISTORY_POSTS:
+            yield "http", (f"POST {path}", *self.ask("POST", path, body))
+
     def lose_one(self) -> None:
         """Kills c, whose mail the others take over."""
         self.cluster.nodes[2].kill()
@@ -244,6 +307,9 @@ def run(commands: str | None = None) -> Iterator[tuple[str, Any]]:
             yield "http", page
         for answer in scenario.answers(ORDERS):
             yield "json", answer
+        if has_history(scenario.commands):
+            until(lambda: scenario.cluster.nodes[1].get("/readyz")[0] == 200, "b has resumed")
+            yield from scenario.history()
         scenario.lose_one()
         for answer in scenario.answers(["status", "nodes", "leases", "journals", "events --limit 1000"]):
             yield "json", answer

@@ -126,6 +126,18 @@ static inline int baton_context_prepare_preshared(SSL_CTX *context) {
         && SSL_CTX_set_min_proto_version(context, TLS1_3_VERSION) == 1;
 }
 
+/// Accepts protocol versions from `minimum` up; 0 on failure. The server chooses the suite, so only a client that offers
+/// nothing better gets an old one.
+static inline int baton_context_accept_old_clients(SSL_CTX *context, int minimum) {
+    SSL_CTX_set_options(context, SSL_OP_CIPHER_SERVER_PREFERENCE | SSL_OP_PRIORITIZE_CHACHA);
+    if (minimum < TLS1_2_VERSION) {
+        // These versions sign with MD5 and SHA-1, which needs security level 0. Client certificates keep the system's level.
+        X509_VERIFY_PARAM_set_auth_level(SSL_CTX_get0_param(context), SSL_CTX_get_security_level(context));
+        SSL_CTX_set_security_level(context, 0);
+    }
+    return SSL_CTX_set_min_proto_version(context, minimum) == 1;
+}
+
 static inline int baton_set_server_name(SSL *ssl, const char *name) {
     return SSL_set_tlsext_host_name(ssl, name) == 1;
 }

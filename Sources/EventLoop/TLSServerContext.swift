@@ -3,10 +3,6 @@ internal import CTLS
 /// The certificates that a server shows, chosen by the name that a client asks for (SNI, RFC 6066 §3). Reload by making a new
 /// one: connections keep theirs.
 package final class TLSServerContext: Sendable {
-    /// TLS 1.2 with forward secrecy. No finite-field Diffie-Hellman, which costs a server more than whoever asks for it
-    /// (CVE-2002-20001); the suites of TLS 1.3 are OpenSSL's own.
-    private static let ciphers = "ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES:!SHA1:!aNULL"
-
     /// Certificates as they were read, in the order of their files.
     package let certificates: [(files: CertificateFiles, certificate: TLSCertificate)]
     private let contexts: [TLSContext]
@@ -14,14 +10,14 @@ package final class TLSServerContext: Sendable {
     private let byName: [String: Int]
 
     /// The first certificate, which there must be, is shown to whoever asks for a name that none has, or for no name.
-    package init(_ files: [CertificateFiles]) throws(TLSConfigurationError) {
+    package init(_ files: [CertificateFiles], profile: TLSServerProfile = .strict) throws(TLSConfigurationError) {
         var certificates: [(CertificateFiles, TLSCertificate)] = []
         var contexts: [TLSContext] = []
         var byName: [String: Int] = [:]
         for files in files {
             let context = try TLSContext(TLS_server_method())
             let certificate = try context.use(files)
-            guard SSL_CTX_set_cipher_list(context.pointer, TLSServerContext.ciphers) == 1 else {
+            guard profile.apply(to: context) else {
                 throw TLSConfigurationError(description: "OpenSSL: \(takeTLSErrors())")
             }
             SSL_CTX_set_num_tickets(context.pointer, 1)

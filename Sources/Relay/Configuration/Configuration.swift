@@ -112,6 +112,7 @@ package struct Configuration: Hashable, Sendable {
 
         package var address: HostPort
         package var tls = TLSMode.off
+        var minimumTLSVersion = TLSServerProfile.Version.tls12
         package var clientCertificate = ClientCertificate.off
         package var clientCAFile: String?
         package var authentication = Authentication.off

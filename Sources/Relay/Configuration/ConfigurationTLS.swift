@@ -4,7 +4,7 @@ import Routing
 /// Certificates and what they are good for: of listeners, of their clients, and towards upstreams.
 extension Configuration {
     static let smtpTLSKeys = ["certificateFile", "privateKeyFile", "certificates", "relayFromCertificates"]
-    static let listenerTLSKeys = ["tls", "clientCertificate", "clientCaFile"]
+    static let listenerTLSKeys = ["tls", "minimumTlsVersion", "clientCertificate", "clientCaFile"]
     static let upstreamTLSKeys = [
         "tls", "implicitTls", "serverName", "caFile", "certificateFile", "privateKeyFile", "publicKeyPins",
     ]
@@ -16,6 +16,11 @@ extension Configuration {
 
     func readTLS(_ entry: ConfigurationSection, into listener: inout Listener, _ directory: String) {
         listener.tls = entry.choice("tls", of: Listener.TLSMode.allCases) ?? .off
+        listener.minimumTLSVersion = entry.choice("minimumTlsVersion", of: TLSServerProfile.Version.allCases) ?? .tls12
+        if listener.minimumTLSVersion != .tls12, listener.tls != .optional {
+            entry.error(
+                "minimumTlsVersion", "a version below 1.2 needs tls: \"optional\"; give old devices their own listener")
+        }
         listener.clientCAFile = entry.string("clientCaFile").map { resolve($0, directory) }
         let asks = entry.choice("clientCertificate", of: Listener.ClientCertificate.allCases)
         listener.clientCertificate = asks ?? (listener.clientCAFile == nil ? .off : .optional)
@@ -140,6 +145,11 @@ extension Configuration {
             )
         }
     }
+}
+
+extension Configuration.Listener {
+    /// Where a client may send in the clear, an old cipher suite is better than none (RFC 7435 §3).
+    var tlsProfile: TLSServerProfile { tls == .optional ? .compatible(minimum: minimumTLSVersion) : .strict }
 }
 
 // MARK: - The files

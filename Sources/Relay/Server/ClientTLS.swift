@@ -6,6 +6,8 @@ internal import SMTP
 /// Made anew at each reload; sessions that are open keep what they began with.
 struct ClientTLS: Sendable {
     let server: TLSServerContext
+    /// One context per profile in use. Each has its own ticket keys, so a weak session cannot resume on a strict listener.
+    private var contexts: [TLSServerProfile: TLSServerContext] = [:]
     private let checks: [HostPort: TLSClientCheck]
     private let relayFrom: CertificateList
 
@@ -20,7 +22,12 @@ struct ClientTLS: Sendable {
         }
         self.checks = checks
         relayFrom = smtp.relayFromCertificates
+        for profile in Set(smtp.listeners.map(\.tlsProfile)) where profile != .strict {
+            contexts[profile] = try TLSServerContext(smtp.allCertificates, profile: profile)
+        }
     }
+
+    func context(for listener: Configuration.Listener) -> TLSServerContext { contexts[listener.tlsProfile] ?? server }
 
     func check(at listener: HostPort) -> TLSClientCheck? { checks[listener] }
 

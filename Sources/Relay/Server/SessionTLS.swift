@@ -36,7 +36,7 @@ extension SMTPSession {
         defer { server.handshakes.end(isDone: isDone) }
         guard let tls = server.tls else { throw End.closed }
         do throws(ConnectionError) {
-            try await go(tls.server, tls.check(at: listener.address), Clock.instant() + timeout)
+            try await go(tls.context(for: listener), tls.check(at: listener.address), Clock.instant() + timeout)
         } catch {
             server.host.log.log(
                 "tls-failed", .info, [.init("client", client.host), .init("reason", error.description)])

@@ -46,6 +46,10 @@ struct ConfigurationTLSTests {
         for (reading, path, text) in [
             (read(smtp: "maximumRecipients: 200"), "smtp.certificateFile", "missing: a listener with TLS needs"),
             (
+                read(listener: #"tls: "required", minimumTlsVersion: "1.0""#), "smtp.listeners[0].minimumTlsVersion",
+                "a version below 1.2"
+            ),
+            (
                 read(listener: #"tls: "off", clientCertificate: "optional""#), "smtp.listeners[0].clientCertificate",
                 "needs TLS"
             ),

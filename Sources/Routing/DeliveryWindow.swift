@@ -30,33 +30,43 @@ package struct DeliveryWindow: Hashable, Sendable {
         self.offsets = offsets
     }
 
-    /// When it opens next; nil while it is open.
+    /// When the window opens next; nil while it is open.
+    ///
+    /// The window is open whenever the local clock shows a time in it, so a repeated hour counts twice. If a clock change
+    /// skips the whole window, it opens at the change and stays open for its usual length.
     package func opening(after now: WallTime) -> WallTime? {
-        let local = now + .seconds(offset(at: now))
-        let civil = local.civil
-        let minute = civil.hour * 60 + civil.minute
-        let isPastMidnight = closes <= opens
-        let isOpen =
-            days.contains(civil.weekday) && minute >= opens && (isPastMidnight || minute < closes)
-            || isPastMidnight && minute < closes && days.contains((civil.weekday + 6) % 7)
-        guard !isOpen else { return nil }
-        let milliseconds = Int64(minute * 60_000 + civil.second * 1000 + civil.millisecond)
-        let midnight = WallTime(milliseconds: local.milliseconds - milliseconds)
-        for ahead in 0...7 where days.contains((civil.weekday + ahead) % 7) {
-            let opening = universal(midnight + .minutes(Int64(ahead * DeliveryWindow.day + opens)))
-            if opening > now { return opening }
+        var next = offsets.firstIndex { $0.from > now } ?? offsets.count
+        var time = now
+        // One iteration for each period in which the UTC offset is constant.
+        while true {
+            let offset = offsets.isEmpty ? 0 : offsets[max(0, next - 1)].seconds
+            guard let local = localOpening(closingAfter: time + .seconds(offset)) else { return now + .days(1) }
+            let opening = replacesSkippedWindow(time, change: next - 1) ? time : max(time, local + .seconds(-offset))
+            if next == offsets.count || opening < offsets[next].from { return opening == now ? nil : opening }
+            time = offsets[next].from
+            next += 1
         }
-        // Without a day there is no window.
-        return now + .days(1)
     }
 
-    private func offset(at time: WallTime) -> Int {
-        (offsets.last { $0.from <= time } ?? offsets.first)?.seconds ?? 0
+    private var length: Duration { .minutes(Int64(closes - opens + (closes > opens ? 0 : DeliveryWindow.day))) }
+
+    /// The start of the first window that closes after `local`, in local time. Nil if `days` is empty.
+    private func localOpening(closingAfter local: WallTime) -> WallTime? {
+        let civil = local.civil
+        let sinceMidnight = ((civil.hour * 60 + civil.minute) * 60 + civil.second) * 1000 + civil.millisecond
+        let midnight = WallTime(milliseconds: local.milliseconds - Int64(sinceMidnight))
+        for ahead in -1...7 where days.contains((civil.weekday + ahead + 7) % 7) {
+            let opening = midnight + .minutes(Int64(ahead * DeliveryWindow.day + opens))
+            if opening + length > local { return opening }
+        }
+        return nil
     }
 
-    /// Of the time that a clock there shows. One that is left out in spring is shown an hour later.
-    private func universal(_ local: WallTime) -> WallTime {
-        let guess = local + .seconds(-offset(at: local))
-        return local + .seconds(-offset(at: guess))
+    /// Whether the change to `offsets[change]` skipped a whole window, less than the window's length before `time`.
+    private func replacesSkippedWindow(_ time: WallTime, change: Int) -> Bool {
+        guard change > 0, time < offsets[change].from + length else { return false }
+        let gapStart = offsets[change].from + .seconds(offsets[change - 1].seconds)
+        let gapEnd = offsets[change].from + .seconds(offsets[change].seconds)
+        return localOpening(closingAfter: gapStart).map { $0 >= gapStart && $0 + length <= gapEnd } ?? false
     }
 }

@@ -29,6 +29,34 @@ struct DeliveryWindowTests {
         #expect(window.opening(after: Self.time(now)) == opening.map(Self.time))
     }
 
+    @Test(
+        "a window in the skipped hour opens at the clock change",
+        // Standard time and the shift, in minutes: New York, St. John's, London, Berlin, Lord Howe, Troll.
+        arguments: [(-300, 60), (-210, 60), (0, 60), (60, 60), (630, 30), (0, 120)],
+        [(120, 300), (135, 300), (120, 150), (130, 140), (120, 180)])
+    func skippedHour(zone: (standard: Int, shift: Int), hours: (opens: Int, closes: Int)) throws {
+        let change = Self.time("2027-03-14T02:00") + .seconds(-60 * zone.standard)
+        let offsets = [
+            DeliveryWindow.Offset(from: Self.time("2026-11-01T00:00"), seconds: 60 * zone.standard),
+            DeliveryWindow.Offset(from: change, seconds: 60 * (zone.standard + zone.shift)),
+        ]
+        let window = DeliveryWindow(opens: hours.opens, closes: hours.closes, days: [0], offsets: offsets)
+        for minutes in [-3000, -60, -1] { #expect(window.opening(after: change + .seconds(60 * minutes)) == change) }
+        for minutes in [0, 9] { #expect(window.opening(after: change + .seconds(60 * minutes)) == nil) }
+        #expect(try #require(window.opening(after: change + .hours(3))) > change + .days(6))
+    }
+
+    @Test("a window in the repeated hour opens both times")
+    func repeatedHour() {
+        let window = DeliveryWindow(opens: 130, closes: 150, days: Set(0..<7), offsets: Self.offsets)
+        let cases = [
+            ("2027-10-30T20:00", "2027-10-31T00:10"), ("2027-10-31T00:10", nil),
+            ("2027-10-31T00:30", "2027-10-31T01:10"),
+            ("2027-10-31T01:29", nil), ("2027-10-31T01:30", "2027-11-01T01:10"),
+        ]
+        for (now, opening) in cases { #expect(window.opening(after: Self.time(now)) == opening.map(Self.time)) }
+    }
+
     @Test("one that ends before it begins goes on past midnight")
     func night() {
         let window = DeliveryWindow(opens: 1320, closes: 120, days: [6], offsets: [])

@@ -24,7 +24,7 @@ extension ProblemAnswer.Action {
             .journalDamaged, .journalNewer, .nodeDown, .noMajority, .tooFewNodes, .journalOwnerless, .noAnswer,
             .partition,
             .clock, .copyLacking, .singleCopy, .versionSkew, .configurationSkew, .peerRefused, .nodeNameTaken,
-            .noUpstream,
+            .noUpstream, .upstreamSecretUnusable,
             .upstreamUnreachableHere, .upstreamCertificate, .upstreamBudgetSpent, .suspended, .redirected, .recordsFull:
             return nil
         }

@@ -32,6 +32,7 @@ package struct Problem: Hashable, Sendable {
         case noUpstream = "no-upstream"
         case upstreamUnreachableHere = "upstream-unreachable-here"
         case upstreamLoginFailed = "upstream-login-failed"
+        case upstreamSecretUnusable = "upstream-secret-unusable"
         case upstreamRefusing = "upstream-refusing"
         case upstreamBlocked = "upstream-blocked"
         case bounceStorm = "bounce-storm"

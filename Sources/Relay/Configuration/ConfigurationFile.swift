@@ -8,7 +8,9 @@ extension Configuration {
     private static let maximumFileSize = 1 << 20
 
     /// Reads and checks a file and the files that it names. Relative paths inside it are relative to it.
-    package static func load(path: String) -> Reading {
+    ///
+    /// - Parameter readsNamedFiles: False for clients of a running node, which must reach it while such a file is broken.
+    package static func load(path: String, readsNamedFiles: Bool = true) -> Reading {
         let text: [UInt8]
         switch readFile(path, limit: maximumFileSize) {
         case .success(let bytes): text = bytes
@@ -18,6 +20,7 @@ extension Configuration {
         }
         let directory = path.lastIndex(of: "/").map { $0 == path.startIndex ? "/" : String(path[..<$0]) } ?? ""
         var reading = read(text, directory: directory)
+        guard readsNamedFiles else { return reading }
         var (configuration, _) = parse(text, directory: directory)
         reading.errors += configuration.fileProblems
         reading.errors += configuration.readReplyRules()
@@ -108,10 +111,10 @@ package enum SecretFile {
         package var description: String { text }
     }
 
-    /// The first line, without surrounding space; at least one character, at most 4 KiB.
+    /// The first line, without surrounding space; at least one character, at most 64 KiB (OAuth tokens can be long).
     package static func read(_ path: String) throws(Refusal) -> [UInt8] {
         if let problem = problem(of: path) { throw Refusal(text: problem) }
-        switch readFile(path, limit: 4096) {
+        switch readFile(path, limit: 64 << 10) {
         case .failure(let failure): throw Refusal(text: "\(path) cannot be read: \(failure.text)")
         case .success(let bytes):
             let line = bytes.prefix { $0 != 0x0a && $0 != 0x0d }.drop { $0 == 0x20 || $0 == 0x09 }

@@ -108,7 +108,7 @@ package final class RelayHandle: @unchecked Sendable {
             status.isReady = false
             status.problems.append(.diskBroken(failure))
         }
-        status.problems += await certificateProblems()
+        status.problems += await certificateProblems() + secretFileProblems()
         if let reason = refusedReload.withLock({ $0 }) { status.problems.append(.reloadRefused(reason)) }
         let pending = pendingChanges.withLock { $0 }
         if !pending.isEmpty { status.problems.append(.restartNeeded(pending)) }

@@ -11,7 +11,7 @@ extension AdminClient {
         } else if let directory = arguments.text("data") {
             target = .unix(directory + "/admin.sock")
         } else if let path = arguments.text("config") {
-            let reading = Configuration.load(path: path)
+            let reading = Configuration.load(path: path, readsNamedFiles: false)
             guard let configuration = reading.configuration else {
                 throw UsageError("\(path) has errors; see: baton config check \(path)")
             }

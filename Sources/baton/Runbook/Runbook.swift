@@ -42,6 +42,7 @@ struct Runbook: Codable, Sendable {
         case .noUpstream: noUpstream
         case .upstreamUnreachableHere: upstreamUnreachableHere
         case .upstreamLoginFailed: upstreamLoginFailed
+        case .upstreamSecretUnusable: upstreamSecretUnusable
         case .upstreamRefusing: upstreamRefusing
         case .upstreamBlocked: upstreamBlocked
         case .bounceStorm: bounceStorm

@@ -43,6 +43,21 @@ extension Runbook {
             3. baton upstreams reset NAME    tries it at once
             """)
 
+    static let upstreamSecretUnusable = Runbook(
+        .upstreamSecretUnusable, title: "an upstream's token or password file cannot be used",
+        text: """
+            The file named by tokenFile or passwordFile is missing, unreadable, empty, larger than 64 KiB, or accessible to all
+            users. A common cause is a renewal script that creates the new file with the default umask.
+
+            Baton keeps using the secret that it read last. If there is none, or the upstream rejects it, mail uses the other
+            upstreams of the route or waits. The node cannot restart or reload while the file is missing or accessible to all.
+
+            What to do
+            1. baton status                  names the node, the file and the fault
+            2. fix the file, and set umask 027 in the script that writes it; no reload is needed
+            3. baton upstreams reset NAME    retries a failed login at once
+            """)
+
     static let upstreamRefusing = Runbook(
         .upstreamRefusing, title: "an upstream refuses one transaction after another",
         text: """

@@ -1,0 +1,22 @@
+internal import Node
+internal import Routing
+
+extension RelayHandle {
+    /// Checks the upstreams' token and password files now, so that a broken renewal shows before a login fails.
+    func secretFileProblems() -> [Problem] {
+        presentConfiguration.upstreams.compactMap { upstream in
+            guard let file = upstream.login?.file else { return nil }
+            do throws(SecretFile.Refusal) {
+                _ = try SecretFile.read(file)
+                return nil
+            } catch {
+                return Problem(
+                    .upstreamSecretUnusable, severity: .warning,
+                    summary: "the token or password file of \(upstream.name) cannot be used: \(error)",
+                    effect: "logins fail unless an earlier secret is still valid",
+                    baton: "uses the secret that it read last, if any, and reads the file again at each login",
+                    you: "fix the file and the script that writes it; no reload is needed")
+            }
+        }
+    }
+}

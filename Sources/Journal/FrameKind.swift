@@ -84,6 +84,7 @@ enum ResultTag {
     static let held: UInt64 = 4
     static let suppressed: UInt64 = 5
     static let reportedOn: UInt64 = 6
+    static let greylistedSource: UInt64 = 7
 }
 
 /// Tags of what may follow the fixed fields of a command's frame.

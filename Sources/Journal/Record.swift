@@ -221,6 +221,8 @@ package struct RecipientResult: Hashable, Sendable {
     /// The upstream that took it reports on it from here (RFC 3461 §5.2.1), to a sender who asked for that. Whoever gets this as a
     /// late outcome has no connection behind it that would say so.
     package var isReportedOn = false
+    /// Set if the recipient was greylisted: the source address of the connection, or empty if the system chose it.
+    @Rare package var greylistedSource: String? = nil
 
     package init(
         recipient: UInt32, status: Status, code: UInt16 = 0, enhanced: String = "", reply: [UInt8] = [],

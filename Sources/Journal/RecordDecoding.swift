@@ -251,6 +251,7 @@ private struct RecordReader {
             case ResultTag.held: result.isHeld = true
             case ResultTag.suppressed: result.isSuppressed = true
             case ResultTag.reportedOn: result.isReportedOn = true
+            case ResultTag.greylistedSource: result.greylistedSource = text(value)
             default: break
             }
         }

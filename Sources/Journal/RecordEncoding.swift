@@ -174,6 +174,7 @@ extension RecipientResult {
         sink.flag(ResultTag.held, isHeld)
         sink.flag(ResultTag.suppressed, isSuppressed)
         sink.flag(ResultTag.reportedOn, isReportedOn)
+        if let greylistedSource { sink.field(ResultTag.greylistedSource, Array(greylistedSource.utf8)) }
     }
 }
 

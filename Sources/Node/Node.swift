@@ -165,6 +165,7 @@ package struct Node: ~Copyable, Sendable {
         consider(waits.destinations.failedProbes.isEmpty ? waits.destinations.nextProbe : present.instant)
         for index in outbound.lanes.indices {
             consider(nextProbe(index))
+            consider(outbound.lanes[index].retriesPausedUntil)
             if outbound.lanes[index].isPaused { consider(present.instant) }
             if outbound.lanes[index].hasReady() { consider(router.health[index].holdOpeningUntil) }
             // One that is overdue waits for a connection, not for the time.
@@ -199,6 +200,9 @@ package struct Node: ~Copyable, Sendable {
         beginDueTries(now, &effects)
         for lane in outbound.lanes.indices {
             outbound.lanes[lane].takenBack = 0
+            if let until = outbound.lanes[lane].retriesPausedUntil, until <= now.instant {
+                outbound.lanes[lane].retriesPausedUntil = nil
+            }
             probe(lane, now, &effects)
             closeIdle(lane, now, &effects)
             pump(lane, now, &effects)

@@ -21,7 +21,8 @@ package enum NodeEffect: Sendable {
 
     // Upstreams.
     /// `domain`: the recipient domain that it is for, at an upstream that delivers directly.
-    indirect case connect(ConnectionID, upstream: String, domain: DirectDomain?)
+    /// `source`: the entry of `sourceAddresses` to connect from; nil for the next in rotation.
+    indirect case connect(ConnectionID, upstream: String, domain: DirectDomain?, source: String?)
     /// Begin this transaction, or pipeline it behind the present one's final dot.
     case transact(ConnectionID, Transaction)
     /// Its attempt is committed: the dot may be written, if `Node.permitsFinalDot` still says so at that instant.

@@ -25,15 +25,18 @@ package struct ConnectionFacts: Hashable, Sendable {
     package var certificateExpiry: WallTime?
     /// The connection is encrypted, and the certificate proved whose it is (RFC 8689 §4.2.1).
     package var isVerified: Bool
+    /// The entry of `sourceAddresses` that was used, if any.
+    package var source: String?
 
     package init(
         connect: Duration? = nil, greeting: Duration? = nil, certificateExpiry: WallTime? = nil,
-        isVerified: Bool = false
+        isVerified: Bool = false, source: String? = nil
     ) {
         self.connect = connect
         self.greeting = greeting
         self.certificateExpiry = certificateExpiry
         self.isVerified = isVerified
+        self.source = source
     }
 }
 

@@ -35,6 +35,10 @@ package struct UpstreamHealth: Hashable, Sendable {
     /// One certificate's warning comes so long before its end.
     package static let certificateNotice = Duration.days(14)
 
+    /// After a concurrency limit: the wait before one more connection is tried, and between further ones.
+    private static let firstGrowth = Duration.seconds(5)
+    private static let growthInterval = Duration.seconds(1)
+
     /// So many refused transactions in a row leave it one connection.
     package static let refusalsInRow = 20
     /// What its weight is then multiplied with, so that the others of its tier take its mail.
@@ -64,6 +68,8 @@ package struct UpstreamHealth: Hashable, Sendable {
     private var refusal = ""
     /// Opening one more was refused while others work: none is opened until then.
     package private(set) var holdOpeningUntil: Instant?
+    /// When `allowedConnections` may grow next; nil unless a concurrency limit has reduced it.
+    private var nextGrowth: Instant?
     package var isDisabled = false
     /// It is gone from the configuration.
     package var isRemoved = false
@@ -85,6 +91,7 @@ package struct UpstreamHealth: Hashable, Sendable {
     package var isOff: Bool { isDisabled || isRemoved }
     package var isUsable: Bool { !isOff && condition == .up }
     package var isRamping: Bool { condition == .up && allowedConnections < maximumConnections }
+    package var isConcurrencyLimited: Bool { nextGrowth != nil }
     /// It took none of many transactions in a row.
     package var isRefusing: Bool { refusals >= UpstreamHealth.refusalsInRow }
 
@@ -171,6 +178,7 @@ package struct UpstreamHealth: Hashable, Sendable {
         probes.isProbing = false
         probes.earliest = floor
         condition = .down(since: since, nextProbe: probes.next(at: now))
+        nextGrowth = nil
         allowedConnections = 1
         probes.hasNews = true
     }
@@ -185,6 +193,12 @@ package struct UpstreamHealth: Hashable, Sendable {
         averages.connectionFailed(at: now)
         allowedConnections = max(1, open)
         holdOpeningUntil = now + .seconds(5)
+    }
+
+    /// The upstream reported its concurrency limit while `others` further connections were open.
+    package mutating func reachedConcurrencyLimit(others: Int, at now: Instant) {
+        allowedConnections = max(1, min(allowedConnections, others))
+        nextGrowth = now + UpstreamHealth.firstGrowth
     }
 
     /// A connection became ready: TCP and TLS took `connect`, greeting and EHLO `greeting`. True when that ends an outage.
@@ -210,6 +224,10 @@ package struct UpstreamHealth: Hashable, Sendable {
         if condition != .up {
             comeUp()
             return true
+        }
+        if let nextGrowth {
+            guard nextGrowth <= now else { return false }
+            self.nextGrowth = allowedConnections + 1 < maximumConnections ? now + UpstreamHealth.growthInterval : nil
         }
         if allowedConnections < maximumConnections, !isRefusing { allowedConnections += 1 }
         return false
@@ -258,6 +276,7 @@ package struct UpstreamHealth: Hashable, Sendable {
             probes.invited = now
             condition = .down(since: since, nextProbe: now)
         }
+        nextGrowth = nil
         holdOpeningUntil = nil
     }
 

@@ -55,7 +55,8 @@ extension Simulation {
         var recipients: [[UInt8]] = []
         for number in 0..<random.number(1...max(1, random.pick([1, 1, plan.mostRecipients]))) {
             let kind = random.chance(plan.deadRecipients) ? "dead" : random.chance(0.02) ? "späße" : "r"
-            recipients.append(Array("\(kind)\(number).\(token)@d\(number % 3).example.net".utf8))
+            let suffix = plan.reusesAddresses ? 0 : token
+            recipients.append(Array("\(kind)\(number).\(suffix)@d\(number % 3).example.net".utf8))
         }
         let letter = Letter(
             token: token, sender: sender, recipients: recipients, size: random.number(0...plan.largestContent),

@@ -15,7 +15,7 @@ extension Simulation {
         case .answer(let ticket, let answer): submissionAnswered(ticket, answer, machine)
         case .streamDurable(let stream, let bytes): machine.streamDurable[stream]? += bytes
         case .streamLost(let stream): machine.streamDurable[stream] = nil
-        case .connect(let connection, let upstream, let domain): connect(connection, upstream, domain, machine)
+        case .connect(let connection, let upstream, let domain, _): connect(connection, upstream, domain, machine)
         case .transact(let connection, let transaction): transact(connection, transaction, machine)
         case .attemptCommitted(let connection, let transaction): attemptCommitted(connection, transaction, machine)
         case .interrupt(let connection, let transaction): interrupt(connection, transaction, machine)

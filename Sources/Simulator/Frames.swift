@@ -55,7 +55,9 @@ extension Simulation {
                 }
             case .failed:
                 if message.options.recipient(index).wants(.failure) { told.lost.append(recipient.address) }
-                if !mayFail(message, recipient, machine) {
+                let isSuppressed =
+                    result.isSuppressed && upstreams.contains { $0.everRejected.contains(recipient.address) }
+                if !isSuppressed, !mayFail(message, recipient, machine) {
                     fail("\(name) failed, and no upstream refused it: \(text(result.reply))")
                 }
             case .expired:

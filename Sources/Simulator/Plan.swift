@@ -28,6 +28,8 @@ package struct Plan: Sendable {
     package var mostRecipients = 20
     /// Share of recipients whose mailboxes do not exist anywhere.
     package var deadRecipients = 0.0
+    /// All messages draw from the same few addresses, so that many recipients are suppressed.
+    package var reusesAddresses = false
     package var diskTotal = ByteCount.gibibytes(100)
     /// How long a drain waits for what is under way.
     package var drainTimeout = Duration.minutes(30)

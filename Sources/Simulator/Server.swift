@@ -264,6 +264,11 @@ extension Simulation {
         if let block = domains.lazy.compactMap({ self.upstreams[upstream].blocksAtDot[$0] }).first {
             return refuse(link, block)
         }
+        let now = scheduler.now
+        upstreams[upstream].busyUntil.removeAll { $0 <= now }
+        if upstreams[upstream].busyUntil.count >= upstreams[upstream].concurrencyLimit {
+            return reply(Reply(432, 4, 3, 2, "Concurrent connections limit exceeded"), link)
+        }
         if strikes(.drop, upstream) {
             if random.chance(0.5) { accept(link) }
             return hangUp(link)
@@ -283,6 +288,7 @@ extension Simulation {
         accept(link)
         let longest = strikes(.dotSlow, upstream) ? plan.longestReply : .milliseconds(50)
         let work = dotDelay ?? random.duration(acrossOrdersOf: max(.microseconds(100), longest / 50)...longest)
+        upstreams[upstream].busyUntil.append(now + work)
         reply(answer(250, 2, 0, 0, "taken"), link, after: work)
     }
 
@@ -298,6 +304,7 @@ extension Simulation {
     }
 
     private func markRefused(_ address: [UInt8], _ link: Link) {
+        upstreams[link.upstream].everRejected.insert(address)
         for transaction in link.transactions.values
         where transaction.request.recipients.contains(where: { $0.bytes == address }) {
             markRefused(transaction.message, address)

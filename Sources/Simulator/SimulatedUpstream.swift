@@ -43,6 +43,11 @@ struct SimulatedUpstream {
     /// For scenarios: what it says to these senders.
     var refusal: Refusal?
     var refusedSenders: Set<[UInt8]> = []
+    /// Addresses that it has rejected permanently, which nodes may therefore suppress.
+    var everRejected: Set<[UInt8]> = []
+    /// For scenarios: how many messages it processes at once, and when it finishes those in progress.
+    var concurrencyLimit = Int.max
+    var busyUntil: [Instant] = []
     /// Delivering directly, it once found no such domain.
     var everUnknown: Set<String> = []
     /// By a person, and a node alone knows it.

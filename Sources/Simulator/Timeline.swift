@@ -77,7 +77,7 @@ extension NodeEffect {
         case .answer(let ticket, .refused(let reply)): "ticket \(ticket.number) refused: \(reply)"
         case .streamDurable(let stream, let bytes): "stream \(stream.number): \(bytes) bytes durable"
         case .streamLost(let stream): "stream \(stream.number) lost"
-        case .connect(let connection, let upstream, let domain):
+        case .connect(let connection, let upstream, let domain, _):
             "connect \(connection.number) to \(upstream)" + (domain.map { " for \($0)" } ?? "")
         case .transact(let connection, let transaction):
             "connection \(connection.number): transaction \(transaction.request.id), \(transaction.message.short) "
@@ -106,7 +106,7 @@ extension NodeEffect {
         case .answer(let ticket, _): 8 ^ ticket.number << 8
         case .streamDurable(let stream, let bytes): 9 ^ stream.number << 8 ^ bytes << 32
         case .streamLost(let stream): 10 ^ stream.number << 8
-        case .connect(let connection, _, _): 11 ^ connection.number << 8
+        case .connect(let connection, _, _, _): 11 ^ connection.number << 8
         case .transact(let connection, let transaction):
             12 ^ connection.number << 8 ^ transaction.message.ulid.low ^ UInt64(transaction.attempt) << 48
         case .attemptCommitted(let connection, let id): 13 ^ connection.number << 8 ^ id << 32

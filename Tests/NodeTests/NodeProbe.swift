@@ -35,6 +35,8 @@ final class NodeProbe {
     private(set) var connects: [(id: ConnectionID, upstream: String)] = []
     /// For which recipient domain each was wanted, by upstreams that deliver directly.
     private(set) var domains: [ConnectionID: DirectDomain] = [:]
+    /// The source address that each connection asked for, if any.
+    private(set) var sources: [ConnectionID: String] = [:]
     private(set) var transactions: [(id: ConnectionID, transaction: Transaction)] = []
     private(set) var permitted: Set<UInt64> = []
     private(set) var interrupted: Set<UInt64> = []
@@ -373,7 +375,8 @@ final class NodeProbe {
             diskEvents.append(.contentRead(ticket, bytes(of: content, limit: limit)))
         case .answer(let ticket, let answer): answers[ticket] = answer
         case .streamDurable, .streamLost: break
-        case .connect(let id, let upstream, let domain):
+        case .connect(let id, let upstream, let domain, let source):
+            sources[id] = source
             domains[id] = domain
             connects.append((id, upstream))
             unanswered.append((id, upstream))

@@ -129,6 +129,13 @@ struct DomainLines: Sendable {
         return true
     }
 
+    /// Limits the domain to its open connections, without those that are `closing`. Returns false if none would remain.
+    mutating func reduceLimit(of domain: DirectDomain, closing: Int) -> Bool {
+        guard let line = index[domain], lines[line].open > closing else { return false }
+        lines[line].limit = lines[line].open - closing
+        return true
+    }
+
     private mutating func forgetIfUnused(_ line: DomainKey) {
         guard lines[line].jobs.isEmpty, lines[line].open == 0, let line = lines.remove(line) else { return }
         index[line.domain] = nil

@@ -11,6 +11,7 @@ struct Lane: ~Copyable, Sendable {
         case first(PriorityQueue<JobKey>.Handle)
         case retry(PriorityQueue<JobKey>.Handle)
         case fresh
+        case reserved
         case paced(ProviderID, PriorityQueue<JobKey>.Handle)
         /// In its domain's line, and for a new connection in `turn`, if that has not come yet.
         case domain(DomainKey, FairQueue<JobKey>.Handle, turn: PriorityQueue<JobKey>.Handle, isRetry: Bool)
@@ -42,6 +43,14 @@ struct Lane: ~Copyable, Sendable {
     private var retries = PriorityQueue<JobKey>()
     /// Begun on a used connection that turned out dead: these take a fresh one.
     private var fresh = Deque<JobKey>()
+    /// Greylisted jobs, each waiting for the connection that has its source address. At most one per connection.
+    private var reserved: [(job: JobKey, connection: ConnectionID)] = []
+    /// The greylisted job whose source address the next new connection should use.
+    var lastGreylisted: JobKey?
+    /// Set while retries wait for a free slot at the upstream (`NodeConcurrency`).
+    var retriesPausedUntil: Instant?
+    /// How often retries were paused since the last delivery.
+    var retryPauses = 0
     private(set) var paced: [ProviderID: Paced] = [:]
     /// What is in line here, by provider: limits are lent by it. So few are found sooner than hashed.
     private(set) var demand: [(provider: ProviderID, count: Int)] = []
@@ -86,7 +95,7 @@ struct Lane: ~Copyable, Sendable {
     func hasReady() -> Bool { readyCount > 0 }
     var freshCount: Int { fresh.count }
     /// What a connection may take that was used before.
-    var reusableCount: Int { first.count + retries.count }
+    var reusableCount: Int { first.count + (retriesPausedUntil == nil ? retries.count : 0) }
 
     /// A connection waits for a message, whichever it is.
     var isIdle: Bool { domains == nil && !idle.isEmpty }
@@ -105,6 +114,15 @@ struct Lane: ~Copyable, Sendable {
     mutating func enqueueFresh(_ job: JobKey) -> Standing {
         fresh.append(job)
         return .fresh
+    }
+
+    mutating func reserve(_ connection: ConnectionID, for job: JobKey) -> Standing {
+        reserved.append((job, connection))
+        return .reserved
+    }
+
+    mutating func takeReserved(_ connection: ConnectionID) -> JobKey? {
+        reserved.firstIndex { $0.connection == connection }.map { reserved.remove(at: $0).job }
     }
 
     /// Before all others of its priority.
@@ -136,8 +154,8 @@ struct Lane: ~Copyable, Sendable {
     /// The next one for a connection, of which so many are allowed now.
     mutating func dequeue(isFresh: Bool, allowed: Int) -> JobKey? {
         if isFresh, let job = fresh.popFirst() { return job }
+        if retries.isEmpty || retriesPausedUntil != nil { return first.popFirst() }
         if first.isEmpty { return retries.popFirst() }
-        if retries.isEmpty { return first.popFirst() }
         turn = (turn + 1) % 10
         if first.highest != retries.highest, turn < 9 {
             return first.highest > retries.highest ? first.popFirst() : retries.popFirst()
@@ -149,7 +167,8 @@ struct Lane: ~Copyable, Sendable {
 
     /// Everything that was in line, in order of the choices that would have been made.
     mutating func drain() -> [JobKey] {
-        let waiting = paced.keys.sorted().flatMap { paced[$0]?.queue.drain() ?? [] }
+        let waiting = reserved.map(\.job) + paced.keys.sorted().flatMap { paced[$0]?.queue.drain() ?? [] }
+        reserved = []
         paced = [:]
         if let direct = domains?.removeAll(where: { _ in true }) {
             _ = (first.drain(), retries.drain())
@@ -170,7 +189,8 @@ struct Lane: ~Copyable, Sendable {
 
     /// Those of one provider, wherever they are in line.
     mutating func remove(of provider: ProviderID, where isOfProvider: (JobKey) -> Bool) -> [JobKey] {
-        let waiting = paced[provider]?.queue.drain() ?? []
+        let waiting = reserved.map(\.job).filter(isOfProvider) + (paced[provider]?.queue.drain() ?? [])
+        reserved.removeAll { isOfProvider($0.job) }
         paced[provider] = nil
         if let direct = domains?.removeAll(where: isOfProvider) {
             _ = (first.removeAll(where: isOfProvider), retries.removeAll(where: isOfProvider))
@@ -220,6 +240,7 @@ struct Lane: ~Copyable, Sendable {
         case .retry(let handle): retries.remove(handle)
         // There are never more of these than connections.
         case .fresh: fresh.removeAll { $0 == job }
+        case .reserved: reserved.removeAll { $0.job == job }
         case .paced(let provider, let handle):
             paced[provider]?.queue.remove(handle)
             if paced[provider]?.queue.isEmpty == true { paced[provider] = nil }

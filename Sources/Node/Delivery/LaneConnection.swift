@@ -31,6 +31,8 @@ struct LaneConnection: Sendable {
         /// It was opened for one domain, at an upstream that delivers directly.
         let isDirect: Bool
         var remote = ""
+        /// An index into the upstream's `sourceAddresses`; nil if the system chose the address.
+        var localAddress: Int?
         /// The upstream tells the senders of what it takes what becomes of it (RFC 3461 §5.2.1).
         var isReportedOn = false
     }
@@ -39,6 +41,8 @@ struct LaneConnection: Sendable {
     /// The one that it was opened for, at an upstream that delivers directly.
     let domain: DomainKey?
     var source: Source
+    /// The greylisted job whose source address was requested for this connection.
+    var openedFor: JobKey?
     var isReady = false
     var capabilities = Capabilities()
     /// The upstream's and the configuration's, the lower of the two.

@@ -15,7 +15,9 @@ extension Node {
         let messageLimit = min(
             outbound.lanes[lane].upstream.maximumMessagesPerConnection, capabilities.messageLimit ?? .max)
         outbound.lanes[lane].recipientLimit = capabilities.recipientLimit ?? .max
+        let localAddress = outbound.lanes[lane].sourceIndex(of: facts.source)
         outbound.update(id) {
+            $0.source.localAddress = localAddress
             $0.isReady = true
             $0.source.remote = remote
             $0.source.isReportedOn = capabilities.dsn
@@ -27,7 +29,6 @@ extension Node {
         }
         outbound.lanes[lane].connecting -= 1
         if state != .serving { return close(id, now, &effects) }
-        outbound.lanes[lane].idle.append(id)
         router.health[lane].tls = tls
         if let line = connection.domain, let domain = outbound.lanes[lane].domains?.name(line) {
             outbound.lanes[lane].domains?.connected(line)
@@ -37,6 +38,11 @@ extension Node {
         }
         let cameBack = router.health[lane].connected(
             connect: facts.connect, greeting: facts.greeting, at: now.instant)
+        if let job = outbound.lanes[lane].takeReserved(id) {
+            hand(to: id, reserved: job, now, &effects)
+        } else {
+            outbound.lanes[lane].idle.append(id)
+        }
         if cameBack { self.cameBack(lane, now, &effects) }
         pump(lane, now, &effects)
     }
@@ -54,6 +60,13 @@ extension Node {
         guard let connection = outbound.connection(id) else { return }
         let lane = connection.lane
         remove(id)
+        let against = failure.reply.map { router.classifier.classify($0, at: failure.stage, provider: nil).against }
+        // Connections that are still opening count too: a rejection is faster than TLS and a login.
+        if against == .concurrency, outbound.lanes[lane].open > 0, router.health[lane].condition == .up {
+            router.health[lane].reachedConcurrencyLimit(others: outbound.lanes[lane].open, at: now.instant)
+            return pump(lane, now, &effects)
+        }
+        if let job = connection.openedFor { sourceFailed(for: job) }
         // With connections that work it only wants no more of them, if it said so or has answered on one meanwhile. One
         // that silently refuses may be gone, and those connections hang: their jobs' successors go elsewhere.
         let working = outbound.lanes[lane].open - outbound.lanes[lane].connecting
@@ -62,9 +75,8 @@ extension Node {
             router.health[lane].refusedMore(than: working, at: now.instant)
         } else {
             // A refusal before MAIL speaks of us: such a one for good, or of our login, is looked at seldom.
-            let isRefusal = failure.reply.map { reply in
-                reply.isPermanent
-                    || router.classifier.classify(reply, at: failure.stage, provider: nil).against == .access
+            let isRefusal = failure.reply.map {
+                $0.isPermanent && against != .concurrency || against?.deniesAccess == true
             }
             takeDown(
                 lane, failure.description, stage: failure.stage,
@@ -137,6 +149,7 @@ extension Node {
         outbound.lanes[lane].idle.removeAll { $0 == id }
         outbound.lanes[lane].pipelinable.removeAll { $0 == id }
         outbound.connections.remove(id.key)
+        if let job = outbound.lanes[lane].takeReserved(id) { standInLine(job, lane, atHead: true) }
         if let line = connection.domain {
             outbound.lanes[lane].domains?.closed(line, wasReady: connection.isReady)
             renewTurn(at: line, lane)

@@ -26,7 +26,7 @@ extension Node {
                 outbound.lanes[lane].idle.removeFirst()
                 hand(to: spare, now, &effects)
             }
-            if outbound.connection(spare)?.present == nil { close(spare, now, &effects) }
+            if let connection = outbound.connection(spare), connection.present == nil { close(spare, now, &effects) }
         }
         if outbound.lanes[lane].domains != nil {
             let allowed = min(health.connections, lent)
@@ -47,9 +47,11 @@ extension Node {
             {
                 close(used, now, &effects)
             }
-            while outbound.lanes[lane].open < allowed, outbound.lanes[lane].connecting < outbound.lanes[lane].readyCount
+            while outbound.lanes[lane].open < allowed,
+                outbound.lanes[lane].connecting < outbound.lanes[lane].reusableCount + outbound.lanes[lane].freshCount
             {
-                open(lane, now, &effects)
+                let job = outbound.lanes[lane].lastGreylisted.take()
+                open(lane, job: job, now, &effects)
             }
         }
         guard outbound.lanes[lane].open >= allowed else { return }
@@ -60,26 +62,38 @@ extension Node {
         }
     }
 
-    mutating func open(_ lane: Int, for domain: DirectDomain? = nil, _ now: Now, _ effects: inout [NodeEffect]) {
+    /// - Parameter job: If it was greylisted here, the connection uses the same source address.
+    @discardableResult
+    mutating func open(
+        _ lane: Int, for domain: DirectDomain? = nil, job: JobKey? = nil, _ now: Now, _ effects: inout [NodeEffect]
+    ) -> ConnectionID {
         let line = domain.flatMap { outbound.lanes[lane].domains?.opened(to: $0) }
         let key = outbound.connections.insert(LaneConnection(lane: lane, for: line, at: now.instant))
         outbound.lanes[lane].open += 1
         router.limits.connectionsChanged(upstream: lane, open: outbound.lanes[lane].open, at: now.instant)
         outbound.lanes[lane].connecting += 1
-        effects.append(.connect(ConnectionID(key), upstream: outbound.lanes[lane].upstream.name, domain: domain))
+        let source = outbound.lanes[lane].sourceAddress(at: job.flatMap { requiredSource(of: $0, lane) })
+        if source != nil { outbound.connections[key].openedFor = job }
+        effects.append(
+            .connect(ConnectionID(key), upstream: outbound.lanes[lane].upstream.name, domain: domain, source: source))
+        return ConnectionID(key)
     }
 
     /// Hands the next ready job to a connection that has room for it; gives the connection back if there is none.
-    mutating func hand(to id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]) {
+    ///
+    /// - Parameter reserved: A job that has left the queue to use this connection. It goes first.
+    mutating func hand(to id: ConnectionID, reserved: JobKey? = nil, _ now: Now, _ effects: inout [NodeEffect]) {
         guard outbound.connections.contains(id.key) else { return }
         let lane = outbound.connections[id.key].lane
         let isFresh = outbound.connections[id.key].used == 0
         let allowed = router.health[lane].allowedConnections
         let isDirect = outbound.connections[id.key].domain != nil
         var passedBy = 0
-        while !outbound.lanes[lane].isPaused,
-            let key = isDirect
-                ? nextDirect(for: id, lane) : outbound.lanes[lane].dequeue(isFresh: isFresh, allowed: allowed)
+        var first = reserved
+        while first != nil || !outbound.lanes[lane].isPaused,
+            let key = first.take()
+                ?? (isDirect
+                    ? nextDirect(for: id, lane) : outbound.lanes[lane].dequeue(isFresh: isFresh, allowed: allowed))
         {
             if !isDirect, !outbound.refusedSenders.isEmpty, passedBy < Node.passedByAtOnce, standsBack(key, lane, now) {
                 passedBy += 1
@@ -106,6 +120,12 @@ extension Node {
                 continue
             }
             guard isGranted(key, lane, now) else { continue }
+            if queue.jobs[key].greylisting != nil, key != reserved, let source = requiredSource(of: key, lane),
+                source != outbound.connections[id.key].source.localAddress
+            {
+                if startOnIdleConnection(key, from: source, insteadOf: id, now, &effects) { continue }
+                return reconnect(id, for: key, now, &effects)
+            }
             outbound.lanes[lane].count(-1, of: provider)
             queue.jobs[key].hasToken = false
             return transact(key, on: id, now, &effects)
@@ -213,16 +233,16 @@ extension Node {
     }
 
     /// Behind what its user has for the same destination; what was begun before goes first.
-    mutating func standInLine(_ key: JobKey, _ lane: Int) {
+    mutating func standInLine(_ key: JobKey, _ lane: Int, atHead: Bool = false) {
         let (fairKey, priority) = (queue.jobs[key].fairKey, queue.jobs[key].priority)
-        let (isRetry, hasBegun) = (queue.jobs[key].isRetry, queue.jobs[key].hasBegun)
+        let (isRetry, isFirst) = (queue.jobs[key].isRetry, atHead || queue.jobs[key].hasBegun)
         queue.jobs[key].standing =
             if outbound.lanes[lane].domains != nil {
                 outbound.lanes[lane].enqueue(
-                    key, at: domain(of: key), for: fairKey, priority: priority, isRetry: isRetry, isFirst: hasBegun)
+                    key, at: domain(of: key), for: fairKey, priority: priority, isRetry: isRetry, isFirst: isFirst)
             } else if queue.jobs[key].needsFreshConnection {
                 outbound.lanes[lane].enqueueFresh(key)
-            } else if hasBegun {
+            } else if isFirst {
                 outbound.lanes[lane].enqueueFirst(key, priority: priority, isRetry: isRetry)
             } else {
                 outbound.lanes[lane].enqueue(key, for: fairKey, priority: priority, isRetry: isRetry)
@@ -275,7 +295,9 @@ extension Node {
         }
         outbound.lanes[lane].times.record(now.instant - present.began, at: now.instant)
         settle(present, source, results: result.recipients, isStale: result.staleConnection, now, &effects)
-        if let next {
+        if var next {
+            // A connection that was closed over a concurrency limit does not count against the message behind.
+            if router.health[lane].isConcurrencyLimited { next.isAhead = true }
             endStale(next, source, "the connection ended before its turn", now, &effects)
         }
         pump(lane, now, &effects)

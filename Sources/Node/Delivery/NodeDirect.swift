@@ -26,6 +26,8 @@ package struct DomainFailure: Error, Hashable, Sendable {
     package var remote: String
     /// No name server or no host gave any answer: as it is when this node's network is gone.
     package var isSilent: Bool
+    /// The entry of `sourceAddresses` that was used, if any.
+    package var source: String?
 
     package init(_ reply: Reply, remote: String = "", isSilent: Bool = false) {
         self.reply = reply
@@ -126,7 +128,7 @@ extension Node {
             if outbound.lanes[lane].open >= allowed, let unused = outbound.lanes[lane].idle.first {
                 close(unused, now, &effects)
             }
-            open(lane, for: domain(of: key), now, &effects)
+            open(lane, for: domain(of: key), job: key, now, &effects)
         }
     }
 
@@ -170,6 +172,7 @@ extension Node {
         let lane = connection.lane
         guard let domain = outbound.lanes[lane].domains?.name(line) else { return }
         remove(id)
+        if let job = connection.openedFor { sourceFailed(for: job) }
         if outbound.lanes[lane].domains?.refusedMore(line) != true { failJobs(of: line, lane, failure, now, &effects) }
         hearNetwork(lane, domain, failure, now, &effects)
         pump(lane, now, &effects)
@@ -196,6 +199,7 @@ extension Node {
     private mutating func failJobs(
         of line: DomainKey, _ lane: Int, _ failure: DomainFailure, _ now: Now, _ effects: inout [NodeEffect]
     ) {
+        let meaning = router.classifier.classify(failure.reply, at: .greeting, provider: nil)
         var count = 0
         while count < Node.failedAtOnce, let key = outbound.lanes[lane].domains?.popFirst(of: line) {
             count += 1
@@ -206,6 +210,10 @@ extension Node {
             if reply.isTransient, !waits.destinations.isEmpty, parkLimited(of: key, now) { continue }
             let address = queue[queue.jobs[key].message].recipients[Int(queue.jobs[key].recipients[0])].address
             hearDestination(address, deferral: reply.isTransient ? reply : nil, key, now)
+            let (job, source) = (queue.jobs[key], outbound.lanes[lane].sourceIndex(of: failure.source))
+            for recipient in job.recipients {
+                noteGreylisting(meaning, of: recipient, job.message, by: lane, from: source)
+            }
             let isFinal = reply.isPermanent && !configuration.softBounce
             let verdict: Verdict = isFinal ? .failed(reply) : .deferred(reply)
             var settlement = Settlement(

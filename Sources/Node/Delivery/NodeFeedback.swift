@@ -53,7 +53,7 @@ extension Node {
                 hardBounced(event.recipient, reply, upstream: event.upstream, now, &effects)
             }
             // How fast an upstream that queues speaks to the provider is its own matter: throttled there, it is slow for us too.
-            guard found.against == .upstream || found.against == .pace else { return }
+            guard found.against == .upstream || found.against.isThrottling else { return }
             let codes = [event.code.map { "\($0)" }, event.enhanced?.description].compactMap { $0 }
             router.reputation.record(
                 .refused, upstream: upstream, provider: provider, reply: (codes + [text]).joined(separator: " "),

@@ -32,7 +32,7 @@ extension Node {
         }
         guard settlement.needsNotice else { return write(settlement, original: [], now, &effects) }
         let content = content(of: queue[settlement.message])
-        let limit = returnsWhole(settlement) ? DeliveryReport.maximumWhole : DeliveryReport.maximumHeader
+        let limit = quotedLimit(settlement)
         if let frame = content.frame, let run = content.runs.first, run.offset >= content.frameOffset,
             run.offset - content.frameOffset + UInt64(run.count) <= UInt64(frame.count)
         {
@@ -73,7 +73,7 @@ extension Node {
     }
 
     /// Writes the outcome, several frames if it speaks of very many recipients, and lets the job go on or end.
-    private mutating func write(
+    mutating func write(
         _ settlement: Settlement, original: [UInt8], _ now: Now, _ effects: inout [NodeEffect]
     ) {
         let key = settlement.message
@@ -106,6 +106,12 @@ extension Node {
         for (recipient, verdict) in chunk {
             record.results.append(
                 apply(verdict, to: Int(recipient), of: key, wait: wait, isReplyCut: chunk.count > 10, now))
+            if case .deferred = verdict, let greylisting = queue[key].recipients[Int(recipient)].greylisting,
+                outbound.lanes[greylisting.lane].upstream.name == settlement.upstream
+            {
+                record.results[record.results.count - 1].greylistedSource =
+                    outbound.lanes[greylisting.lane].sourceAddress(at: greylisting.source) ?? ""
+            }
             if settlement.isReportedOn, queue[key].options.recipient(Int(recipient)).wants(.success) {
                 record.results[record.results.count - 1].isReportedOn = true
             }
@@ -241,8 +247,8 @@ extension Node {
             guard result.code >= 400 else { return }
             (status, kind) = (.deferred, .deferred)
         }
-        let delay = now.wall - queue[key].start
-        if result.status == .delivered { statistics.counters.timeToSend.record(max(delay, .zero)) }
+        let delay = max(.zero, now.wall - queue[key].start)
+        if result.status == .delivered { statistics.counters.timeToSend.record(delay) }
         if result.status == .unanswered { statistics.counters.uncertain += 1 }
         statistics.recent.add(kind, at: now.instant)
         if let lane {

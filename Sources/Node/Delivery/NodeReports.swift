@@ -39,6 +39,11 @@ extension Node {
             && settlement.verdicts.contains { cause($0.verdict, $0.recipient, settlement)?.isFailure ?? false }
     }
 
+    /// How many bytes of the message its report quotes at most.
+    mutating func quotedLimit(_ settlement: Settlement) -> Int {
+        returnsWhole(settlement) ? DeliveryReport.maximumWhole : DeliveryReport.maximumHeader
+    }
+
     /// The report on what these verdicts mean to the sender; nil when there is nothing to tell.
     ///
     /// - Parameter original: What it returns of the message, as it stands in the journal.
@@ -70,7 +75,8 @@ extension Node {
             id: id, date: now.wall, from: senderOfReports, to: sender,
             reportingHost: configuration.hostname, originalID: queue[key].id, arrival: queue[key].accepted,
             recipients: told,
-            original: returnsWhole(settlement) ? .whole(original) : .header(original))
+            original: returnsWhole(settlement) && original.count == queue[key].contentCount
+                ? .whole(original) : .header(original))
         report.retriedUntil = queue[key].start + waits.lifetimes.lifetime(of: queue[key], route: route)
         report.envelopeID = queue[key].options.envelopeID
         report.hold = queue[key].options.hold

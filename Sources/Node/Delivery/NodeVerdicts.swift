@@ -38,7 +38,7 @@ extension Node {
         isStale: Bool,
         _ now: Now, _ effects: inout [NodeEffect]
     ) {
-        let orphan = outbound.transactions.remove(SlabKey(number: handed.id))?.orphan
+        let transaction = outbound.transactions.remove(SlabKey(number: handed.id))
         let lane = source.lane
         if handed.isRetry { outbound.lanes[lane].busyRetries -= 1 }
         if isStale {
@@ -47,7 +47,7 @@ extension Node {
         } else {
             router.limits.finished(upstream: lane, provider: handed.provider, at: now.instant)
         }
-        if let orphan {
+        if let orphan = transaction?.orphan {
             return orphanEnded(
                 orphan, results, source, now, &effects)
         }
@@ -71,7 +71,10 @@ extension Node {
             settlement.continuing = handed.recipients
             return finish(&settlement, now, &effects)
         }
-        hearDestinations(handed, results, isDirect: source.isDirect, now)
+        if let id = transaction?.connection, !results.allSatisfy(\.isDelivered) {
+            settlement.continuing = applyConcurrencyLimit(results, handed, on: id, lane, now, &effects)
+        }
+        if settlement.continuing.isEmpty { hearDestinations(handed, results, isDirect: source.isDirect, now) }
         var evidence = TransactionEvidence()
         for (recipient, result) in zip(handed.recipients, results) {
             switch result.outcome {
@@ -82,9 +85,11 @@ extension Node {
                 }
                 outbound.lanes[lane].results.add(isStrange: false, at: now.instant)
                 settlement.verdicts.append((recipient, .delivered(reply)))
+            case _ where settlement.continuing.contains(recipient):
+                settlement.verdicts.append((recipient, .notSent(result.reply, "too many connections")))
             case .unanswered(let reason): settlement.verdicts.append((recipient, .unanswered(reason)))
             case .failed(let reply), .deferred(let reply):
-                judge(reply, at: result.stage, recipient, handed.job, lane, &evidence, &settlement)
+                judge(reply, at: result.stage, recipient, handed.job, source, &evidence, &settlement)
             case .notSent(.tooManyRecipients, let reply):
                 settlement.verdicts.append((recipient, .notSent(reply, "too many recipients for one transaction")))
                 settlement.continuing.append(recipient)
@@ -92,7 +97,11 @@ extension Node {
                 settlement.verdicts.append((recipient, .notSent(reply, reason.description)))
                 settlement.continuing.append(recipient)
             case .notSent(let reason, let reply):
-                if let reply { evidence.refusal = reply }
+                if let reply {
+                    evidence.refusal = reply
+                    let meaning = classify(reply, at: result.stage, handed.provider, key, recipient)
+                    noteGreylisting(meaning, of: recipient, key, by: lane, from: source.localAddress)
+                }
                 let text = reply ?? Reply(451, 4, 4, 2, reason.description)
                 evidence.refused.append((recipient, .deferred(text)))
             }
@@ -124,16 +133,15 @@ extension Node {
 
     /// What one refusal means for its recipient.
     private mutating func judge(
-        _ reply: Reply, at stage: Stage, _ recipient: UInt32, _ job: JobKey, _ lane: Int,
-        _ evidence: inout TransactionEvidence,
-        _ settlement: inout Settlement
+        _ reply: Reply, at stage: Stage, _ recipient: UInt32, _ job: JobKey, _ source: LaneConnection.Source,
+        _ evidence: inout TransactionEvidence, _ settlement: inout Settlement
     ) {
-        let provider = queue.jobs[job].provider
+        let (lane, provider) = (source.lane, queue.jobs[job].provider)
         let meaning = classify(reply, at: stage, provider, settlement.message, recipient)
         let speaksOfRecipient = meaning.against == .recipient || meaning.against == .domain
         let isDirect = outbound.lanes[lane].domains != nil
         // One domain's host that wants a login, or does not relay, says nothing of all others.
-        let isAccess = !isDirect && (meaning.against == .access || reply.speaksOfUpstream(at: stage))
+        let isAccess = !isDirect && (meaning.against.deniesAccess || reply.speaksOfUpstream(at: stage))
         // What does not bounce makes no storm of bounces.
         if !isAccess {
             outbound.lanes[lane].results.add(isStrange: reply.isPermanent && !speaksOfRecipient, at: present.instant)
@@ -147,17 +155,20 @@ extension Node {
         switch meaning.against {
         case _ where isAccess:
             evidence.isAccessRefused = true
-            let isEnd = isFinal && isAccessRefusedForGood(settlement.message, Int(recipient), lane)
+            let isEnd =
+                isFinal && isAccessRefusedForGood(settlement.message, Int(recipient), lane)
+                && meaning.against != .account
             evidence.refused.append((recipient, isEnd ? .failed(reply) : .deferred(reply)))
-        case .pace where provider == .other && stage != .mail:
+        case .concurrency where !isDirect: evidence.refused.append((recipient, .deferred(reply)))
+        case _ where meaning.against.isThrottling && provider == .other && stage != .mail:
             // One of many small ones: it is the domain that is asked less (`NodeBackOff`).
             settlement.verdicts.append((recipient, .deferred(reply)))
-        case .upstream, .sender, .pace:
+        case .upstream, .sender, .pace, .concurrency:
             // Another upstream may be trusted, or may send as this sender: it is not the message's end.
             // A small domain's own list against us is no matter of the whole long tail.
             if !isDirect || provider != .other { evidence.against = reply }
-            if meaning.against == .pace { evidence.tooFastAt = stage }
-            let isEnd = isFinal && meaning.against != .pace
+            if meaning.against.isThrottling { evidence.tooFastAt = stage }
+            let isEnd = isFinal && !meaning.against.isThrottling
             evidence.refused.append((recipient, isEnd ? .failed(reply) : .deferred(reply)))
         case _ where stage == .mail && reply.isTransient: evidence.refused.append((recipient, .deferred(reply)))
         case _ where isFinal && !speaksOfRecipient && meaning.replyClass != .sizeOrLimits:
@@ -166,10 +177,7 @@ extension Node {
             settlement.verdicts.append((recipient, isFinal ? end(reply, lane, speaksOfRecipient) : .deferred(reply)))
             if isFinal, meaning.replyClass == .badRecipient { evidence.hardBounces.append((recipient, reply)) }
         }
-        if meaning.replyClass == .greylisted {
-            // What it wants is the same message from the same address.
-            queue[settlement.message].recipients[Int(recipient)].returnsTo = Int8(lane)
-        }
+        noteGreylisting(meaning, of: recipient, settlement.message, by: lane, from: source.localAddress)
     }
 
     /// A refusal for good. One that no recipient explains is not believed while nearly everything is refused so.
@@ -247,6 +255,7 @@ extension Node {
     ) {
         if evidence.delivered > 0 {
             outbound.lanes[lane].results.delivered(at: now.instant)
+            outbound.lanes[lane].retryPauses = 0
             router.cost.sent(upstream: lane, recipients: evidence.delivered, at: now)
             let wasPaced = router.limits.hasPaces
             router.limits.succeeded(upstream: lane, provider: provider, at: now.instant)
@@ -300,6 +309,8 @@ extension Node {
 }
 
 extension SMTP.RecipientResult {
+    fileprivate var isDelivered: Bool { if case .delivered = outcome { true } else { false } }
+
     /// MAIL was refused for good.
     fileprivate var refusesSender: Bool {
         if case .failed = outcome { stage == .mail } else { false }

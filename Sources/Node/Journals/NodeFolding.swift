@@ -87,6 +87,12 @@ extension Node {
                 queue[key].recipients[position].lastReply = String(
                     decoding: Array("\(result.code) \(result.enhanced) ".utf8) + result.reply.prefix(256),
                     as: UTF8.self)
+                if result.status == .deferred, let lane = outbound.lanes.index(of: outcome.upstream) {
+                    let greylisting = result.greylistedSource.map {
+                        Greylisting(lane: lane, source: outbound.lanes[lane].sourceIndex(of: $0))
+                    }
+                    queue[key].recipients[position].greylisting = greylisting
+                }
                 if result.status == .unanswered { queue[key].isUncertain = true }
                 if result.isHeld {
                     queue[key].recipients[position].state = .held

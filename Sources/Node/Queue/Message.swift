@@ -31,8 +31,6 @@ struct Recipient: Sendable {
     /// Tries begun.
     var tries: UInt32 = 0
     var state: State
-    /// The upstream that was greylisted for it, which therefore tries again; -1 for none.
-    var returnsTo: Int8 = -1
     /// The attempt that is under way or never got an outcome; 0 for none.
     var openAttempt: UInt32 = 0
     var upstream = ""
@@ -51,6 +49,7 @@ extension Recipient {
     private struct Exception: Sendable {
         var lastReply = ""
         var accessRefused: Instant?
+        var greylisting: Greylisting?
         var redirect = ""
         var released = WallTime(milliseconds: 0)
     }
@@ -65,6 +64,12 @@ extension Recipient {
     var accessRefused: Instant? {
         get { exception?.accessRefused }
         set { if newValue != accessRefused { change { $0.accessRefused = newValue } } }
+    }
+
+    /// Set if the last rejection was greylisting.
+    var greylisting: Greylisting? {
+        get { exception?.greylisting }
+        set { if newValue != greylisting { change { $0.greylisting = newValue } } }
     }
 
     /// A person's choice in place of the route, until the next outcome.
@@ -356,8 +361,10 @@ struct Job: Sendable {
     var isRefusedForGood = true
     /// The limits of the upstream where it is in line have granted it.
     var hasToken = false
-    /// The upstream that this try begins with, if it can be used.
-    var preferred: Int8 = -1
+    /// The upstream and source address that this try prefers.
+    var greylisting: Greylisting?
+    /// How often a concurrency limit made it repeat in this try.
+    var concurrencyRetries: UInt8 = 0
     /// What the last upstream lacked that can't carry it.
     @Rare var lack: Reply? = nil
 }

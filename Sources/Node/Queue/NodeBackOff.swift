@@ -104,7 +104,8 @@ extension Node {
         let provider = queue.jobs[handed.job].provider
         let message = queue.jobs[handed.job].message
         let deferrals = zip(handed.recipients, results).map { recipient, result in
-            (isDirect ? result.directDeferral : nil) ?? deferral(in: result, provider, message, recipient)
+            (isDirect ? result.directDeferral : nil)
+                ?? deferral(in: result, provider, message, recipient, isDirect: isDirect)
         }
         if waits.destinations.isEmpty, deferrals.allSatisfy({ $0 == nil }) { return }
         var heard: [(name: UInt64, recipient: Int, isGood: Bool, deferral: Reply?)] = []
@@ -221,7 +222,8 @@ extension Node {
     /// The deferral that speaks of the recipient's domain, if it is one: it can't be reached, or has trouble. A small one
     /// that wants less is asked less as well; a large provider's pace is a limit of its own.
     private func deferral(
-        in result: SMTP.RecipientResult, _ provider: ProviderID, _ message: MessageKey, _ recipient: UInt32
+        in result: SMTP.RecipientResult, _ provider: ProviderID, _ message: MessageKey, _ recipient: UInt32,
+        isDirect: Bool
     ) -> Reply? {
         guard case .deferred(let reply) = result.outcome,
             result.stage == .rcpt || result.stage == .data || result.stage == .finalDot
@@ -229,6 +231,7 @@ extension Node {
         switch classify(reply, at: result.stage, provider, message, recipient).against {
         case .destination, .domain: return reply
         case .pace: return provider == .other ? reply : nil
+        case .concurrency: return isDirect && provider == .other ? reply : nil
         case .nothing: return speaksOfDestination(reply, at: result.stage) ? reply : nil
         default: return nil
         }

@@ -98,6 +98,7 @@ extension Node {
         let provider: ProviderID
         let counted: DestinationKey?
         let isInternationalized: Bool
+        let greylisting: Greylisting?
     }
 
     /// Where one recipient's mail goes now; this counts as a try.
@@ -112,7 +113,7 @@ extension Node {
             route: redirection(of: recipient, now) ?? router.route(sender: sender, recipient: address, marks: marks),
             provider: router.providers.provider(of: address.domainKey),
             counted: releasedBy ?? (waits.destinations.isEmpty ? nil : waits.destinations.limited(address)),
-            isInternationalized: address.isInternationalized)
+            isInternationalized: address.isInternationalized, greylisting: recipient.greylisting)
     }
 
     private mutating func claimJob(
@@ -127,10 +128,9 @@ extension Node {
             isRetry: isRetry,
             begun: begun, queued: now.instant, fairKey: FairKey(user: queue[key].user, destination: destination),
             priority: queue[key].options.priority ?? 0, countedBy: way.counted,
-            preferred: queue[key].recipients.read(first) { $0.returnsTo })
+            greylisting: way.greylisting)
         if let counted = way.counted, !isCounted { waits.destinations.began(counted) }
         queue[key].jobs += 1
-        for recipient in recipients { queue[key].recipients[Int(recipient)].returnsTo = -1 }
         let jobKey = queue.jobs.insert(job)
         queue.claim(jobKey)
         return jobKey
@@ -158,6 +158,7 @@ extension Node {
                 queue.jobs[key].place = .ready(upstream: lane)
                 outbound.lanes[lane].count(1, of: queue.jobs[key].provider)
                 standInLine(key, lane)
+                if queue.jobs[key].greylisting != nil { outbound.lanes[lane].lastGreylisted = key }
                 if queue.jobs[key].needsFreshConnection { closeIdle(lane, to: domain(of: key), now, &effects) }
             }
             pump(lane, now, &effects)
@@ -227,17 +228,15 @@ extension Node {
             if outbound.lanes[lane].idle.isEmpty || outbound.lanes[lane].domains != nil { continue }
             idle |= 1 << Router.Mask(lane)
         }
-        let preferred = Int(queue.jobs[key].preferred)
-        if preferred >= 0 {
-            // Once: what it is greylisted for is one message from one address.
-            queue.jobs[key].preferred = -1
-            let isOpen =
-                router.mask(route: queue.jobs[key].route, isNullSender: isNullSender) & 1 << Router.Mask(preferred) != 0
-            if isOpen, router.health[preferred].isUsable { return .upstream(preferred) }
-        }
         let (route, provider, excluded) = (
             queue.jobs[key].route, queue.jobs[key].provider, queue.jobs[key].tried | queue.jobs[key].lacking
         )
+        if let lane = queue.jobs[key].greylisting?.lane {
+            let choice = router.choose(
+                route: route, provider: provider, excluding: excluded | ~(1 << Router.Mask(lane)),
+                isNullSender: isNullSender, random: &random, at: now.instant)
+            if choice == .upstream(lane) || choice == .probe(lane) { return choice }
+        }
         let doubted = doubted(for: key, now)
         if doubted != 0 {
             let choice = router.choose(

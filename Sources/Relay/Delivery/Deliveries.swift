@@ -97,12 +97,13 @@ final class Deliveries {
         }
     }
 
-    func connect(_ id: ConnectionID, _ name: String, for domain: DirectDomain?) {
+    func connect(_ id: ConnectionID, _ name: String, for domain: DirectDomain?, from source: String?) {
         guard let route = routes[name] else {
             host.feed(.connectionFailed(id, .init(stage: .connect, text: "no upstream is called \(name)")))
             return
         }
         let connection = UpstreamConnection(id, route, self, helo: route.upstream.helo ?? hostname, for: domain)
+        connection.requestedSource = source
         connections[id] = connection
         host.loop.spawnLocal {
             await connection.run()
@@ -146,6 +147,8 @@ final class UpstreamRoute {
     let addresses: UpstreamAddresses
     var tls: UpstreamTLS
     private var lastSecret: [UInt8]?
+    /// Why the secret file was unusable at the last login; each reason is logged once.
+    private var secretFailure: SecretFile.Refusal?
 
     init(_ upstream: Upstream, _ resolver: Resolver, _ tls: UpstreamTLS) {
         self.upstream = upstream
@@ -175,16 +178,23 @@ final class UpstreamRoute {
 
     /// The password or token as its file has it now, so that a new one counts from the next connection on; nil without a
     /// login. While the file cannot be read, the last one stands.
-    func secret(by reader: WorkThread) async throws(SecretFile.Refusal) -> [UInt8]? {
+    func secret(by deliveries: Deliveries) async throws(SecretFile.Refusal) -> [UInt8]? {
         guard let file = upstream.login?.file else { return nil }
-        let found = await reader.run { () -> Result<[UInt8], SecretFile.Refusal> in
+        let found = await deliveries.reader.run { () -> Result<[UInt8], SecretFile.Refusal> in
             do throws(SecretFile.Refusal) { return .success(try SecretFile.read(file)) } catch {
                 return .failure(error)
             }
         }
         do throws(SecretFile.Refusal) {
             lastSecret = try found.get()
+            secretFailure = nil
         } catch {
+            if error != secretFailure {
+                deliveries.host.log.log(
+                    "upstream-secret-unusable", .warning,
+                    [.init("upstream", upstream.name), .init("reason", error.text)])
+            }
+            secretFailure = error
             guard lastSecret != nil else { throw error }
         }
         return lastSecret

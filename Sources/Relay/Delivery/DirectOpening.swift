@@ -27,13 +27,14 @@ struct DirectFailure {
         domain = failure
     }
 
-    mutating func add(_ failure: UpstreamFailure, at target: UpstreamAddresses.Target) {
+    mutating func add(_ failure: UpstreamFailure, at target: UpstreamAddresses.Target, from source: String?) {
         if case .system? = connecting { isOwn = true }
         if failure.stage == .connect, let reply = failure.reply {
             // Our own: the host is this relay.
             return add(DomainFailure(reply, remote: target.remote))
         }
         var found = DomainFailure(failure, remote: target.remote)
+        found.source = source
         if failure.stage == .startTLS, let reason = target.demand?.reason, !reason.isEmpty {
             found.reply = Reply(451, 4, 7, 5, "\(reason) demands TLS that proves its host: \(failure.text)")
         }
@@ -60,7 +61,8 @@ extension UpstreamConnection {
             switch await exchangers.targets(at: host, of: domain, policy, route.upstream) {
             case .failure(let failure): directFailure.add(failure)
             case .success(let targets):
-                for target in targets where left > 0 && route.addresses.mayConnect(to: target.address) {
+                for target in route.addresses.ordered(targets, for: requestedSource)
+                where left > 0 && route.addresses.mayConnect(to: target.address) {
                     if exchangers.isSilent(target.address) {
                         later.append(target)
                         continue
@@ -92,7 +94,9 @@ extension UpstreamConnection {
         default: exchangers.wasHeard(target.address)
         }
         if opening == .ready || quits { return true }
-        directFailure.add(failure ?? UpstreamFailure(stage: .connect, text: "\(target.remote): no answer"), at: target)
+        directFailure.add(
+            failure ?? UpstreamFailure(stage: .connect, text: "\(target.remote): no answer"), at: target,
+            from: usedSource)
         return false
     }
 }

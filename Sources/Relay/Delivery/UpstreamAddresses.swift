@@ -16,6 +16,12 @@ final class UpstreamAddresses {
         var demand: TLSDemand?
     }
 
+    struct Source {
+        /// As written in `sourceAddresses`.
+        let entry: String
+        let address: SocketAddress
+    }
+
     private struct Answer {
         var addresses: [SocketAddress]
         var at: Instant
@@ -25,13 +31,15 @@ final class UpstreamAddresses {
     private let resolver: Resolver
     private var answers: [String: Answer] = [:]
     private var turn = 0
-    private var sources: [SocketAddress]
+    private let sources: [Source]
     private var nextSource = 0
 
     init(_ upstream: Upstream, _ resolver: Resolver) {
         self.upstream = upstream
         self.resolver = resolver
-        sources = upstream.sourceAddresses.compactMap { IPAddress($0).map { .ip($0, port: 0) } }
+        sources = upstream.sourceAddresses.compactMap { entry in
+            IPAddress(entry).map { Source(entry: entry, address: .ip($0, port: 0)) }
+        }
     }
 
     /// The configured addresses in order, those of one name in rotation.
@@ -78,14 +86,24 @@ final class UpstreamAddresses {
 
     /// Whether there is a local address of its kind, if they are configured.
     func mayConnect(to target: SocketAddress) -> Bool {
-        sources.isEmpty || sources.contains { $0.isSameFamily(as: target) }
+        sources.isEmpty || sources.contains { $0.address.isSameFamily(as: target) }
     }
 
-    /// The local address for the next connection to this one; nil lets the system choose.
-    func source(for target: SocketAddress) -> SocketAddress? {
+    /// Moves the targets that this source address can reach to the front.
+    func ordered(_ targets: [Target], for entry: String?) -> [Target] {
+        guard let source = sources.first(where: { $0.entry == entry })?.address else { return targets }
+        return targets.filter { $0.address.isSameFamily(as: source) }
+            + targets.filter { !$0.address.isSameFamily(as: source) }
+    }
+
+    /// The local address for a connection to `target`: the preferred one, or the next in rotation. Nil lets the system choose.
+    func source(for target: SocketAddress, preferring entry: String?) -> Source? {
+        if let preferred = sources.first(where: { $0.entry == entry }), preferred.address.isSameFamily(as: target) {
+            return preferred
+        }
         for _ in sources.indices {
             nextSource = (nextSource + 1) % sources.count
-            if sources[nextSource].isSameFamily(as: target) { return sources[nextSource] }
+            if sources[nextSource].address.isSameFamily(as: target) { return sources[nextSource] }
         }
         return nil
     }

@@ -22,6 +22,9 @@ final class UpstreamConnection {
     /// The recipient domain that it is for, at an upstream that delivers directly.
     private let domain: DirectDomain?
     var directFailure = DirectFailure()
+    /// Entries of `sourceAddresses`: the one that the node asked for, and the one that the last attempt used.
+    var requestedSource: String?
+    private(set) var usedSource: String?
 
     private(set) var session: ClientSession
     private(set) var connection: Connection?
@@ -160,7 +163,7 @@ final class UpstreamConnection {
         }
         let secret: [UInt8]?
         do throws(SecretFile.Refusal) {
-            secret = try await route.secret(by: deliveries.reader)
+            secret = try await route.secret(by: deliveries)
         } catch {
             failure = UpstreamFailure(stage: .login, text: error.text, isAboutAccess: true)
             return
@@ -168,12 +171,12 @@ final class UpstreamConnection {
         await open(targets, secret)
         // A token that was refused may have been replaced meanwhile.
         guard !isReady, !quits, secret != nil, failure?.stage == .login, failure?.reply != nil else { return }
-        if let new = try? await route.secret(by: deliveries.reader), new != secret { await open(targets, new) }
+        if let new = try? await route.secret(by: deliveries), new != secret { await open(targets, new) }
     }
 
     private func open(_ targets: [UpstreamAddresses.Target], _ secret: [UInt8]?) async {
         let mode = route.tls.mode
-        for target in targets where !quits {
+        for target in route.addresses.ordered(targets, for: requestedSource) where !quits {
             (login, self.secret) = (nil, secret ?? [])
             switch await open(target, tls: mode) {
             case .tlsFailed where mode == .opportunistic:
@@ -191,9 +194,11 @@ final class UpstreamConnection {
         let upstream = route.upstream
         let opened: Connection
         let began = Clock.instant()
+        let source = route.addresses.source(for: target.address, preferring: requestedSource)
+        usedSource = source?.entry
         do throws(ConnectionError) {
             opened = try await Connection.connect(
-                to: target.address, from: route.addresses.source(for: target.address), on: deliveries.host.loop,
+                to: target.address, from: source?.address, on: deliveries.host.loop,
                 deadline: Clock.instant() + upstream.timeouts.connect)
             opened.heedsCancellation = false
             connection = opened
@@ -247,7 +252,7 @@ final class UpstreamConnection {
         let facts = ConnectionFacts(
             connect: stood - began, greeting: Clock.instant() - stood,
             certificateExpiry: opened.tls?.peerCertificate?.expiry,
-            isVerified: opened.tls?.verified ?? false && target.demand?.isProved ?? true)
+            isVerified: opened.tls?.verified ?? false && target.demand?.isProved ?? true, source: usedSource)
         self.opened = Opened(remote: target.remote, tls: UpstreamTLS.words(opened.tls), facts: facts)
         return .ready
     }

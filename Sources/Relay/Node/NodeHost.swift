@@ -171,7 +171,8 @@ package final class NodeHost: @unchecked Sendable {
             submissions.removeValue(forKey: ticket.number)?.resume(returning: answer)
         case .streamDurable(let stream, let bytes): streams[stream]?.durable(bytes)
         case .streamLost(let stream): streams[stream]?.lose()
-        case .connect(let connection, let upstream, let domain): deliveries?.connect(connection, upstream, for: domain)
+        case .connect(let connection, let upstream, let domain, let source):
+            deliveries?.connect(connection, upstream, for: domain, from: source)
         case .transact(let connection, let transaction): deliveries?.transact(connection, transaction)
         case .attemptCommitted(let connection, let transaction):
             deliveries?.attemptCommitted(connection, transaction)

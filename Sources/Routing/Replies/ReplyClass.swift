@@ -47,7 +47,18 @@ package enum Against: String, CaseIterable, Hashable, Sendable {
     case connection
     /// The far side's own trouble.
     case destination
+    /// The sending account is full, over its quota or blocked. Unlike `access`, this is never caused by one message.
+    case account
+    /// The number of simultaneous connections.
+    case concurrency
     case nothing
+}
+
+extension Against {
+    /// The upstream does not let us send, whoever the recipient is.
+    package var deniesAccess: Bool { self == .access || self == .account }
+    /// The upstream asks for less traffic.
+    package var isThrottling: Bool { self == .pace || self == .concurrency }
 }
 
 extension ReplyClass {

@@ -1,0 +1,99 @@
+#!/usr/bin/env python3
+"""Upstreams that greylist, limit connections, or need a renewed token."""
+
+import os
+import threading
+from collections import defaultdict
+
+from support import Stage, Upstream, check, command, equal, main, submit, until, write_file
+
+MESSAGE = b"Subject: test\r\n\r\nHello\r\n"
+
+
+def configure(nodes, **settings):
+    for node in nodes:
+        node.configuration["upstreams"][0].update(settings)
+        node.write()
+
+
+def greylisting():
+    """Retries come from the greylisted source address, over pooled connections and after a takeover"""
+    sources = defaultdict(list)
+
+    def greylist(session, step, address):
+        if step != "RCPT":
+            return None
+        sources[address].append(session.source)
+        return "450 4.2.0 Greylisted" if sources[address].count(session.source) == 1 else None
+
+    with Stage() as stage:
+        upstream = Upstream(stage, greylist)
+        cluster = stage.cluster([upstream.port], delivery={"retry": ["3s"]})
+        configure(cluster.nodes, sourceAddresses=[f"127.0.0.{n}" for n in range(1, 5)], maximumMessagesPerConnection=3)
+        node = cluster.start().nodes[0]
+        for number in range(30):
+            submit(node, MESSAGE, to=[f"user{number}@example.net"])
+        until(lambda: node.log().count("Greylisted") >= 30, "all deferrals are committed")
+        node.kill()
+        until(lambda: len({mail.recipients[0] for mail in upstream.mail}) == 30, "all messages arrive")
+        equal({len(set(used)) for used in sources.values()}, {1}, "source addresses per recipient")
+        equal(len({used[0] for used in sources.values()}), 4, "source addresses in use")
+
+
+def concurrency_limit():
+    """Three nodes deliver through two connections without waiting for the retry schedule"""
+    for limited_step, code in ("connect", 421), ("MAIL", 421), ("RCPT", 432), (".", 432):
+        with Stage() as stage:
+            deliver_through_limit(stage, limited_step, code)
+
+
+def deliver_through_limit(stage, limited_step, code):
+    submitted = threading.Event()
+
+    def limit(session, step, _):
+        submitted.wait()
+        if step == limited_step and session not in session.server.sessions[:2]:
+            return f"{code} 4.3.2 Concurrent connections limit exceeded."
+        return None
+
+    upstream = Upstream(stage, limit)
+    cluster = stage.cluster([upstream.port], delivery={"retry": ["1h"]})
+    configure(cluster.nodes, idleTimeout="0s")
+    for node in cluster.start().nodes * 15:
+        submit(node, MESSAGE)
+    submitted.set()
+    until(lambda: len(upstream.mail) == 45, f"all messages arrive with the limit at {limited_step}")
+
+
+def token_file():
+    """An unusable token file is a problem in status until it is fixed, and a long token works"""
+    logins = []
+    with Stage() as stage:
+        upstream = Upstream(stage, lambda session, *_: logins.append(session.login), offers=["AUTH XOAUTH2"])
+        node, path = stage.node([upstream.port]), write_file(stage, "token", "old")
+        configure([node], user="app", tokenFile=path, authenticationWithoutTls=True)
+        node.start()
+
+        def expect_problem(reason):
+            summary = node.problems().get("upstream-secret-unusable", {}).get("summary", "")
+            check(path in summary and reason in summary, f"expected a problem with {reason!r}, got {summary!r}")
+            check(path in command(node, "status").stdout, "baton status --config does not name the file")
+
+        for text, mode, reason in ("new", 0o644, "chmod"), ("\n", 0o600, "empty"), ("x" * 70_000, 0o600, "larger"):
+            write_file(stage, "token", text, mode)
+            expect_problem(reason)
+        os.remove(path)
+        expect_problem("No such file")
+        submit(node, MESSAGE)
+        until(lambda: "upstream-secret-unusable" in node.log(), "the log names the problem")
+
+        token = "new" * 15_000
+        write_file(stage, "token", token)
+        check("upstream-secret-unusable" not in node.problems(), "the problem outlasts its cause")
+        command(node, "upstreams", "reset", "up1").check_returncode()
+        upstream.find(b"Hello")
+        check(token in logins[-1], "the long token was not sent")
+
+
+if __name__ == "__main__":
+    main(greylisting, concurrency_limit, token_file)

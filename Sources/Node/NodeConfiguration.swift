@@ -27,9 +27,11 @@ package struct NodeConfiguration: Hashable, Sendable {
             /// The recipient bounces when its mail is routed.
             case routing
             case off
+            /// An operator's entries are rejected at RCPT. Baton's own are accepted and bounced at once.
+            case auto
         }
 
-        package var check = Check.rcpt
+        package var check = Check.auto
         /// Whether a bad recipient's bounce puts it on the list.
         package var hardBounces = true
         package var expiry = Duration.days(90)

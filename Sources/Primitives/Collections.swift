@@ -19,9 +19,15 @@ public struct Deque<Element> {
 
     /// The element at this place, counted from the first.
     @inlinable public subscript(position: Int) -> Element {
-        precondition(position >= 0 && position < count)
-        guard let element = slots[slot(position)] else { preconditionFailure("a hole in the ring") }
-        return element
+        get {
+            precondition(position >= 0 && position < count)
+            guard let element = slots[slot(position)] else { preconditionFailure("a hole in the ring") }
+            return element
+        }
+        set {
+            precondition(position >= 0 && position < count)
+            slots[slot(position)] = newValue
+        }
     }
 
     /// Puts it behind all others.

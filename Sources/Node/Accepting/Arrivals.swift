@@ -1,5 +1,6 @@
 internal import Journal
 internal import Primitives
+internal import SMTP
 
 /// Messages on their way in: long ones whose content still comes, and those whose accept is not committed.
 struct Arrivals: Sendable {
@@ -12,6 +13,8 @@ struct Arrivals: Sendable {
     struct Stream: Sendable {
         let journal: JournalID
         var pieces: [ContentPiece] = []
+        /// Kept if a bounce may have to quote it before the message is committed.
+        var header: [UInt8] = []
     }
 
     mutating func begin(in journal: JournalID) -> StreamID {
@@ -21,6 +24,14 @@ struct Arrivals: Sendable {
     }
 
     mutating func append(_ piece: ContentPiece, to stream: StreamID) { streams[stream]?.pieces.append(piece) }
+
+    /// Keeps the header if `bytes` are the stream's first piece.
+    mutating func keepHeader(in bytes: [UInt8], of stream: StreamID) {
+        guard streams[stream]?.pieces.isEmpty == true else { return }
+        let head = bytes.prefix(DeliveryReport.maximumHeader)
+        let blankLine = head.indices.first { head[$0...].starts(with: [0x0d, 0x0a, 0x0d, 0x0a]) }
+        streams[stream]?.header = Array(head.prefix(blankLine.map { $0 + 4 } ?? head.count))
+    }
 
     mutating func end(_ stream: StreamID) -> Stream? { streams.removeValue(forKey: stream) }
 

@@ -54,6 +54,7 @@ extension Node {
         }
         let end = append(
             .body(stream, bytes), to: journal, then: .piece(stream, bytes: UInt64(bytes.count)), now, &effects)
+        if mayBounceSuppressed() { inbound.arrivals.keepHeader(in: bytes, of: stream) }
         inbound.arrivals.append(ContentPiece(ofLast: bytes.count, before: end), to: stream)
     }
 
@@ -98,12 +99,18 @@ extension Node {
         case .inline(let content):
             guard let current = journals.current else { preconditionFailure("admission was given without a journal") }
             key = accept(&record, prefix: submission.prefix, content: content, in: current, now)
+            if mayBounceSuppressed() {
+                bounceSuppressed(of: key, prefix: submission.prefix, content: content, now, &effects)
+            }
         case .streamed(let stream):
             guard let arriving = inbound.arrivals.end(stream) else {
                 effects.append(.answer(ticket, .refused(Reply(451, 4, 3, 0, "The message was lost, send it again"))))
                 return
             }
             key = acceptStream(&record, arriving, stream, prefix: submission.prefix, now, &effects)
+            if mayBounceSuppressed() {
+                bounceSuppressed(of: key, prefix: submission.prefix, content: arriving.header, now, &effects)
+            }
             endStream(in: arriving.journal, now, &effects)
         }
         queue[key].ticket = ticket
@@ -153,7 +160,7 @@ extension Node {
         guard queue.contains(key) else { return }
         queue[key].isCommitted = true
         // Cancelled meanwhile: nobody was told that it was taken.
-        guard queue[key].unfinished > 0 else { return }
+        guard queue[key].unfinished > 0 || queue[key].ticket != nil else { return }
         statistics.counters.accepted += 1
         statistics.recent.add(.accepted, at: now.instant)
         statistics.counters.acceptTime.record(now.instant - since)

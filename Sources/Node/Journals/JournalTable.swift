@@ -124,6 +124,15 @@ struct JournalTable: Sendable {
 
     mutating func follow(_ id: JournalID, by pending: consuming Pending) { held[key(id)].pending.append(pending) }
 
+    /// Treats the frame that ends at `end` and all later ones as committed only when the last of them is.
+    mutating func commitTogether(from end: UInt64, in id: JournalID) {
+        let key = key(id)
+        for index in (0..<held[key].ends.count).reversed() {
+            guard held[key].ends[index] >= end else { return }
+            held[key].ends[index] = held[key].end
+        }
+    }
+
     /// Its content is in memory once these frames are written.
     mutating func noteAccept(of message: MessageKey, in id: JournalID) { held[key(id)].accepts.append(message) }
 

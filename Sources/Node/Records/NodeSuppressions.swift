@@ -18,11 +18,12 @@ extension Node {
     /// Addresses whose first, not quite certain bounce is remembered.
     static let bouncedOnceLimit = 10_000
 
-    /// The entry of this address or of its whole domain.
+    /// The entry of this address or of its whole domain. An operator's entry takes precedence over an automatic one.
     package mutating func suppression(of address: Address, at now: Now) -> Suppression? {
         guard shared.records.has(kind: Suppression.kind) else { return nil }
-        return suppression(key: Suppression.key(address.description), at: now)
-            ?? suppression(key: Suppression.key("@" + address.domainKey), at: now)
+        let entry = suppression(key: Suppression.key(address.description), at: now)
+        if entry?.isAutomatic == false { return entry }
+        return suppression(key: Suppression.key("@" + address.domainKey), at: now) ?? entry
     }
 
     private mutating func suppression(key: String, at now: Now) -> Suppression? {
@@ -61,13 +62,18 @@ extension Node {
             !address.domain.isEmpty
         else { return }
         let until = now.wall + (expiry ?? configuration.suppressions.expiry)
-        if let there = suppression(key: Suppression.key(address.description), at: now) {
+        var entry = Suppression(
+            address: address.description, cause: cause, reason: reason, by: Node.ownName, upstream: upstream,
+            at: now.wall, until: until)
+        if let existing = suppression(key: Suppression.key(address.description), at: now) {
             // A day more is not worth a write to every disk of the cluster.
-            guard let end = there.until, end + .days(1) < until else { return }
+            guard let end = existing.until, end + .days(1) < until else { return }
+            // An operator's entry is only extended, so that it is still rejected at RCPT.
+            if !existing.isAutomatic {
+                entry = existing
+                entry.until = until
+            }
         }
-        let entry = Suppression(
-            address: address.description, cause: cause, reason: reason, by: "baton", upstream: upstream, at: now.wall,
-            until: until)
         guard (try? shared.records.set([entry.write], at: now.wall)) != nil else { return }
         effects.append(.note(.suppressed(entry)))
         recordsChanged(now, &effects)
@@ -104,11 +110,45 @@ extension Node {
     /// What a client hears at RCPT; nil: it may be accepted.
     package mutating func blockedRecipientReply(for address: Address, at now: Now) -> Reply? {
         if let refusal = shared.rules.suspensionReply(to: address, at: now.wall) { return refusal }
-        guard configuration.suppressions.check == .rcpt, let entry = suppression(of: address, at: now) else {
-            return nil
-        }
+        let check = configuration.suppressions.check
+        guard check == .rcpt || check == .auto, let entry = suppression(of: address, at: now),
+            check == .rcpt || !entry.isAutomatic
+        else { return nil }
         statistics.counters.suppressed += 1
         return entry.refusal
+    }
+
+    // MARK: Bouncing at acceptance
+
+    /// Whether new messages have to be checked for automatically suppressed recipients.
+    mutating func mayBounceSuppressed() -> Bool {
+        configuration.suppressions.check == .auto && shared.records.has(kind: Suppression.kind)
+    }
+
+    /// Bounces the automatically suppressed recipients of a message whose accept frame was just appended. Rejecting them at
+    /// RCPT would make clients such as curl and Symfony Mailer abandon the other recipients too.
+    ///
+    /// The outcome is committed before the client's 250, so every later owner of the journal obeys it, whatever its version.
+    ///
+    /// - Parameter content: What follows `prefix`; of a streamed message, only the header.
+    mutating func bounceSuppressed(
+        of key: MessageKey, prefix: [UInt8], content: [UInt8], _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        var settlement = Settlement(message: key, verdicts: [])
+        for position in queue[key].recipients.indices {
+            let address = queue[key].recipients[position].address
+            guard let entry = suppression(key: Suppression.key(address.description), at: now), entry.isAutomatic else {
+                continue
+            }
+            settlement.verdicts.append((UInt32(position), .suppressed(entry.refusal)))
+        }
+        guard !settlement.verdicts.isEmpty else { return }
+        statistics.counters.suppressed += UInt64(settlement.verdicts.count)
+        settlement.needsNotice = needsNotice(settlement)
+        let journal = queue[key].journal
+        let acceptEnd = journals.end(of: journal)
+        write(settlement, original: Array((prefix + content).prefix(quotedLimit(settlement))), now, &effects)
+        journals.commitTogether(from: acceptEnd, in: journal)
     }
 }
 

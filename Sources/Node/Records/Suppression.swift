@@ -69,6 +69,9 @@ package struct Suppression: Hashable, Sendable {
         return RecordWrite(key: Suppression.key(address), value: texts.bytes, expiry: until)
     }
 
+    /// Whether Baton added the entry. No single field tells: imports have causes too, and an operator may log in as "baton".
+    var isAutomatic: Bool { by == Node.ownName && cause != .hand && !upstream.isEmpty && until != nil }
+
     /// In characters.
     package static let maximumReason = 400
 

@@ -168,7 +168,7 @@ extension Configuration {
 
           // Addresses that get no mail: baton suppressions.
           suppressions: {
-            check: "rcpt",                      // the client is told; "routing": it bounces later; "off"
+            check: "auto",                      // reject your entries, bounce automatic ones; "rcpt", "routing", "off"
             hardBounces: true,                  // a bad recipient's bounce puts it on the list
             expiry: "90d",
           },

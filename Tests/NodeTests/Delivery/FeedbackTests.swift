@@ -34,12 +34,12 @@ struct FeedbackTests {
         }
         #expect(trust(probe, "gmail.com") < 20)
         #expect(trust(probe, "example.org") > 80)
-        #expect(probe.refusal(to: "r1@gmail.com") == nil)
+        #expect(probe.status.suppressions == 0)
     }
 
     @Test("a bad recipient is suppressed and says nothing against the upstream; so does a complaint")
     func recipients() {
-        let probe = NodeProbe("ses", "own").started()
+        let probe = NodeProbe("ses", "own") { $0.suppressions.check = .rcpt }.started()
         for number in 0..<40 {
             probe.feed(
                 .feedback(event(.bounced, to: "r\(number)@gmail.com", 550, EnhancedCode(5, 1, 1), "no such user")))
@@ -65,6 +65,6 @@ struct FeedbackTests {
     func unknown() {
         let probe = NodeProbe("own").started()
         probe.feed(.feedback(event(.complained, to: "ann@example.org")))
-        #expect(probe.refusal(to: "ann@example.org") == nil)
+        #expect(probe.status.suppressions == 0)
     }
 }

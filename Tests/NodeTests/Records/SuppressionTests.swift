@@ -78,6 +78,53 @@ struct SuppressionTests {
         #expect(probe.status.counters.results.filter { $0.key.status == "suppressed" }.values.map(Int.init) == [1])
     }
 
+    private func bounce(_ recipient: String, at probe: NodeProbe) {
+        let reply = Reply(550, 5, 1, 1, "No such user")
+        probe.mutate { $0.hardBounced(address(recipient), reply, upstream: "up", probe.now, &$1) }
+    }
+
+    @Test(
+        "an automatic entry is accepted, and its bounce is written before the 250", arguments: [0, 1], [false, true])
+    func automatic(others: Int, isScheduled: Bool) throws {
+        let probe = NodeProbe("up").started()
+        bounce("gone@b", at: probe)
+        #expect(probe.refusal(to: "gone@b") == nil)
+        probe.diskAnswers = .onDemand
+        let (id, ticket) = probe.submit(to: "Gone@b") {
+            $0.envelope.recipients += Array(repeating: address("ann@b"), count: others)
+            if isScheduled { $0.envelope.options.hold = .interval(60) }
+        }
+        #expect(probe.notices.count == 1 && probe.answer(ticket) == nil)
+        let journal = try #require(probe.frames.last).journal
+        probe.mutate { $0.committed(journal, upTo: $0.journals.end(of: journal) - 1, probe.now, &$1) }
+        #expect(probe.answer(ticket) == nil, "the accept frame alone is not enough")
+        probe.answerDisk()
+        #expect(probe.answer(ticket) == 250 && probe.results(id) == ["suppressed"])
+
+        let next = try probe.restarted(after: .minutes(2), change: { $0.suppressions.check = .off })
+        for upstream in next.wanted { try next.connect(upstream) }
+        let sent = next.runningTransactions.flatMap(\.request.recipients).map(\.description)
+        #expect(sent.sorted() == Array(repeating: "ann@b", count: others) + ["s@a.example"])
+    }
+
+    @Test("an operator's entry is still rejected after a bounce", arguments: ["ann@b", "@b"])
+    func operatorWins(entry: String) {
+        let probe = NodeProbe("up").started()
+        add(entry, to: probe, until: .hours(1))
+        bounce("ann@b", at: probe)
+        #expect(probe.refusal(to: "ann@b")?.code == 550)
+    }
+
+    @Test("an imported bounce is an operator's entry")
+    func imported() {
+        let probe = NodeProbe("up").started()
+        let entry = Suppression(
+            address: "ann@b", cause: .bounce, reason: "", by: "me", upstream: "up", at: probe.now.wall,
+            until: probe.now.wall + .days(1))
+        probe.write([entry.write])
+        #expect(probe.refusal(to: "ann@b")?.code == 550)
+    }
+
     @Test("switched off, the list is for nobody")
     func off() throws {
         let probe = NodeProbe("up") { $0.suppressions.check = .off }.started()
@@ -90,7 +137,10 @@ struct SuppressionTests {
 
     @Test("one bounce that says there is no such mailbox suppresses; words alone need two")
     func bounces() {
-        let probe = NodeProbe("up") { $0.suppressions.expiry = .hours(2) }.started()
+        let probe = NodeProbe("up") {
+            $0.suppressions.check = .rcpt
+            $0.suppressions.expiry = .hours(2)
+        }.started()
         let sure = Reply(550, 5, 1, 1, "No such user")
         let words = Reply(550, text: Array("user unknown".utf8))
         probe.mutate { $0.hardBounced(address("ann@b"), sure, upstream: "up", probe.now, &$1) }
@@ -118,7 +168,10 @@ struct SuppressionTests {
 
     @Test("without hardBounces no bounce suppresses")
     func noBounces() {
-        let probe = NodeProbe("up") { $0.suppressions.hardBounces = false }.started()
+        let probe = NodeProbe("up") {
+            $0.suppressions.check = .rcpt
+            $0.suppressions.hardBounces = false
+        }.started()
         let reply = Reply(550, 5, 1, 1, "No such user")
         probe.mutate { $0.hardBounced(address("ann@b"), reply, upstream: "up", probe.now, &$1) }
         #expect(probe.refusal(to: "ann@b") == nil)

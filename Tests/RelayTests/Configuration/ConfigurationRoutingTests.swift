@@ -80,7 +80,7 @@ struct ConfigurationRoutingTests {
     func routing() throws {
         let plain = try read(file())
         #expect(plain.routing == RoutingSettings())
-        #expect(plain.suppressions.check == .rcpt && plain.suppressions.hardBounces)
+        #expect(plain.suppressions.check == .auto && plain.suppressions.hardBounces)
         let configuration = try read(
             file(
                 rest: #"""

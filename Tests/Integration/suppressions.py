@@ -1,0 +1,94 @@
+#!/usr/bin/env python3
+"""An address that Baton suppressed is accepted and bounced, and does not stop the other recipients."""
+
+import http.client
+import json
+import runpy
+
+from support import ROOT, Stage, Upstream, check, command, connect, equal, free_port, main, submit, until
+
+GONE, ANN = "gone@example.net", "ann@example.net"
+
+
+class Mailboxes(Upstream):
+    """Rejects GONE, and counts the attempts."""
+
+    def __init__(self, stage):
+        self.attempts = 0
+        super().__init__(stage, self.answer)
+
+    def answer(self, _, step, address):
+        if (step, address) != ("RCPT", GONE):
+            return None
+        self.attempts += 1
+        return "550 5.1.1 user unknown"
+
+    def suppress_at(self, node):
+        submit(node, b"Subject: first\r\n\r\nHello\r\n", to=[GONE])
+        self.find(b"Subject: first", bounce=True)
+
+    def expect(self, subject):
+        equal(self.find(subject).recipients, [ANN], "recipients")
+        check(b"suppression list" in self.find(subject, bounce=True).content, "the bounce does not give the reason")
+        equal(self.attempts, 1, "attempts for the suppressed address")
+
+
+def smtp_and_http():
+    """Short, streamed and HTTP messages reach the other recipients; an operator's entry is rejected"""
+    with Stage() as stage:
+        upstream, port = Mailboxes(stage), free_port()
+        node = stage.node([upstream.port], api={"listen": f"127.0.0.1:{port}"}).start()
+        upstream.suppress_at(node)
+        for subject, lines in (b"Subject: short", 1), (b"Subject: long", 100_000):
+            submit(node, subject + b"\r\n\r\n" + b"Hello\r\n" * lines, to=[GONE, ANN])
+            upstream.expect(subject)
+
+        key = json.loads(command(node, "key", "add", "app", "--sender", "app@example.com", "--json").stdout)["key"]
+
+        def post():
+            client = http.client.HTTPConnection("127.0.0.1", port, timeout=30)
+            body = {"from": "app@example.com", "to": [GONE, ANN], "subject": "posted", "text": "Hello"}
+            client.request("POST", "/api/v1/messages", json.dumps(body), {"Authorization": f"Bearer {key}"})
+            return client.getresponse().status
+
+        equal(post() // 100, 2, "class of the HTTP status")
+        upstream.expect(b"Subject: posted")
+
+        command(node, "suppressions", "add", GONE).check_returncode()
+        equal(post(), 422, "HTTP status for an operator's entry")
+        with connect(node) as client:
+            client.ehlo()
+            client.mail("app@example.com")
+            equal(client.rcpt(GONE)[0], 550, "reply for an operator's entry")
+
+
+def take_over(program):
+    with Stage() as stage:
+        upstream = Mailboxes(stage)
+        current, *released = stage.cluster([upstream.port]).nodes
+        for node in released:
+            node.process = stage.spawn([program, "serve", "--config", node.path], node.log_path)
+        current.start()
+        for node in released:
+            node.await_ready()
+        upstream.suppress_at(current)
+        command(current, "upstreams", "disable", "up1").check_returncode()
+        submit(current, b"Subject: queued\r\n\r\nHello\r\n", to=[GONE, ANN])
+        submit(current, b"Subject: scheduled\r\n\r\nHello\r\n", to=[GONE, ANN], options=["HOLDFOR=3"])
+        current.kill()
+        until(lambda: command(released[0], "upstreams", "enable", "up1").returncode == 0, "the upstream is enabled")
+        upstream.expect(b"Subject: queued")
+        upstream.expect(b"Subject: scheduled")
+
+
+def released_takeover():
+    """Released nodes that take the journal over send the bounce and skip the suppressed address"""
+    with Stage() as stage:
+        programs = dict(runpy.run_path(f"{ROOT}/ops/upgrade")["programs"](stage))
+        for program in programs.values():
+            take_over(program)
+        return ", ".join(programs)
+
+
+if __name__ == "__main__":
+    main(smtp_and_http, released_takeover)

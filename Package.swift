@@ -58,7 +58,7 @@ let package = Package(
 
         // Without I/O: no socket, file, clock or randomness.
         part("Primitives", ["CChecksum"]),
-        part("SMTP", ["Primitives", "CByteScan", "CCrypto"]),
+        part("SMTP", ["Primitives", "CByteScan", "CCrypto", "CIDN2"]),
         part("Journal", ["Primitives"]),
         part("Cluster", ["Primitives", "Journal"]),
         // The tables are in the program by way of CReplyTables.
@@ -78,7 +78,7 @@ let package = Package(
         part("Feedback", ["Primitives", "SMTP", "CCrypto"], settings: lesser),
         part("MailHistory", ["Primitives", "Journal", "Routing", "CSQLite"], settings: lesser),
         part("EventLoop", ["Primitives", "CLinux", "CTLS", "CCrypto"]),
-        part("DNS", ["Primitives", "EventLoop", "CUnbound", "CIDN2"], settings: lesser),
+        part("DNS", ["Primitives", "EventLoop", "CUnbound"], settings: lesser),
         part(
             "Relay",
             [

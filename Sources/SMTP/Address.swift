@@ -34,6 +34,14 @@ package struct Address: Hashable, Sendable, CustomStringConvertible {
     package var description: String { String(decoding: bytes, as: UTF8.self) }
     /// Whether it needs SMTPUTF8 (RFC 6531).
     package var isInternationalized: Bool { !bytes.withUnsafeBytes { $0.isASCII } }
+
+    /// The same mailbox with its domain as A-labels (RFC 5890 §2.3.2.1); unchanged if the domain has no such form.
+    package var withASCIIDomain: Address {
+        guard isInternationalized, domain.contains(where: { $0 >= 0x80 }),
+            let ascii = asciiDomain(String(decoding: domain, as: UTF8.self))
+        else { return self }
+        return Address(parsed: Array(bytes[...at]) + ascii.utf8)
+    }
 }
 
 extension Address {

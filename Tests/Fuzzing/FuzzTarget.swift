@@ -5,6 +5,8 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
     case server
     /// An upstream answers the client's session.
     case client
+    /// A trusted client's malformed message.
+    case repair
     case reply
     case address
     /// A delivery report that comes back, and one that is written about hostile texts.
@@ -27,6 +29,7 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
         switch self {
         case .server: try fuzzServer(bytes)
         case .client: try fuzzClient(bytes)
+        case .repair: try fuzzRepair(bytes)
         case .reply: try fuzzReply(bytes)
         case .address: try fuzzAddress(bytes)
         case .report: try fuzzReport(bytes)

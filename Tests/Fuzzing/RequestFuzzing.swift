@@ -46,7 +46,7 @@ private func fuzzRequest(_ path: String, _ type: String, _ body: [UInt8]) throws
     for mail in call.messages.compactMap({ try? $0.get() }) {
         try expect(mail.digest.count == 32 && !mail.recipients.isEmpty, "a message for nobody is taken")
         guard let writer = try? MessageWriter(mail, boundary: "=_b"), mail.raw == nil else { continue }
-        var collector = ContentCollector(maximumSize: 10 << 20, smtputf8: true)
+        var collector = ContentCollector(maximumSize: 10 << 20)
         var content: [UInt8] = []
         while let piece = writer.next() { piece.withUnsafeBytes { collector.feed(chunk: $0, into: &content) } }
         collector.finish(into: &content)

@@ -203,7 +203,10 @@ import Testing
         let value = String(repeating: "x", count: 400)
         let mail = try mail(
             #""text": "x", "headers": {"Sender": "c@example.com", "Return-Path": "x@y"}, "labels": {"a": "\#(value)"}"#)
-        #expect(mail.authors.map(\.description) == ["a@example.com", "c@example.com"])
+        #expect(
+            (mail.originators.authors + mail.originators.senders).map(\.description) == [
+                "a@example.com", "c@example.com",
+            ])
         #expect(try !mail.message().contains("Return-Path"))
         #expect(mail.labels.first?.value == value)
     }

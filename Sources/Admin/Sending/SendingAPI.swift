@@ -49,6 +49,7 @@ struct SendingAPI: HTTPAnswering {
             _ = try key(Credentials(request))
             return nil
         } catch {
+            if isKnown, !request.isForState { RejectionLog(log: relay.log, api: api, request: request).add(error) }
             return AdminResponse(api.answer(error, now: request.time))
         }
     }
@@ -60,7 +61,9 @@ struct SendingAPI: HTTPAnswering {
         else { return response }
         let request = MailAPIRequest(request)
         let kind: RequestError.Kind = response.status == 413 ? .tooLarge : response.status == 503 ? .notNow : .malformed
-        return AdminResponse(MailAPIs.api(for: request).api.answer(RequestError(kind, error), now: request.time))
+        let api = MailAPIs.api(for: request).api
+        RejectionLog(log: relay.log, api: api, request: request).add(RequestError(kind, error))
+        return AdminResponse(api.answer(RequestError(kind, error), now: request.time))
     }
 
     func answer(_ request: AdminRequest) async -> AdminResponse {
@@ -68,6 +71,7 @@ struct SendingAPI: HTTPAnswering {
         let request = MailAPIRequest(request)
         if request.isForDescription { return AdminResponse(OpenAPI.answer) }
         let api = MailAPIs.api(for: request).api
+        var rejections = RejectionLog(log: relay.log, api: api, request: request)
         do throws(RequestError) {
             let credentials = try Credentials(request)
             let key = try key(credentials)
@@ -77,8 +81,11 @@ struct SendingAPI: HTTPAnswering {
                 }
                 return try await state(request, key)
             }
+            rejections.user = key.name
             let call = try await read(request, by: api, credentials, key)
+            rejections.messages = call.messages
             let results = try await send(call, request, key, socket, try request.repeatKey(credentials))
+            rejections.add(results)
             var response = AdminResponse(api.answer(results, to: call, request))
             let taken = results.compactMap(\.messageID)
             if !taken.isEmpty, !call.isTest {
@@ -86,6 +93,7 @@ struct SendingAPI: HTTPAnswering {
             }
             return response
         } catch {
+            if !request.isForState { rejections.add(error) }
             return AdminResponse(api.answer(error, now: request.time))
         }
     }
@@ -235,7 +243,8 @@ struct SendingAPI: HTTPAnswering {
         envelope.options.priority = mail.priority
         let writer = LazyWriter(mail)
         var requested = RequestedMail(
-            envelope, key: key, authors: mail.authors, client: request.client, sign: sign, next: { writer.next() })
+            envelope, key: key, originators: mail.originators, client: request.client, sign: sign,
+            next: { writer.next() })
         requested.labels = mail.labels.map { "\($0.name)=\($0.value)" }
         requested.socket = socket
         return requested

@@ -19,7 +19,7 @@ extension ProblemAnswer.Action {
             let provider = problem.provider.map { "?at=\($0)" } ?? ""
             self.init(
                 label: "It is solved: use \(upstream) again", path: "upstreams/\(upstream)/reset\(provider)", body: [:])
-        case .diskLow, .reloadRefused, .restartNeeded, .certificateExpiry, .diskBroken, .queueFull,
+        case .diskLow, .foreignFrom, .reloadRefused, .restartNeeded, .certificateExpiry, .diskBroken, .queueFull,
             .destinationDeferred,
             .journalDamaged, .journalNewer, .nodeDown, .noMajority, .tooFewNodes, .journalOwnerless, .noAnswer,
             .partition,

@@ -6,16 +6,11 @@ package struct BodyFile: Sendable {
     var isBase64: Bool
 
     /// Throws when it is no base64, so that nothing can go wrong once a message is under way.
-    ///
-    /// - Parameter look: Gets all of it, piece by piece.
-    func check(_ field: String, _ look: (([UInt8]) -> Void)? = nil) throws(RequestError) {
-        guard isBase64 || look != nil else { return }
+    func check(_ field: String) throws(RequestError) {
+        guard isBase64 else { return }
         var reader = BodyFileReader(self)
         var piece: [UInt8] = []
-        while reader.read(into: &piece) {
-            look?(piece)
-            piece.removeAll(keepingCapacity: true)
-        }
+        while reader.read(into: &piece) { piece.removeAll(keepingCapacity: true) }
         if reader.isMalformed { throw RequestError(.malformed, field, "expected base64") }
     }
 }

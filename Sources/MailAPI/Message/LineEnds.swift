@@ -1,5 +1,3 @@
-internal import SMTP
-
 /// Makes every line end CRLF, as SMTP wants it (RFC 5321 §2.3.8), in whatever pieces the text comes.
 struct LineEnds: Sendable {
     private var endsWithReturn = false
@@ -23,20 +21,5 @@ struct LineEnds: Sendable {
     mutating func finish() -> [UInt8] {
         defer { endsWithReturn = false }
         return endsWithReturn ? [0x0d, 0x0a] : []
-    }
-}
-
-/// Looks for lines that are longer than SMTP takes (RFC 5321 §4.5.3.1.6).
-struct LongLineSearch: Sendable {
-    private static let limit = ContentCollector.maximumLine - 2
-
-    private(set) var hasFound = false
-    private var length = 0
-
-    mutating func append(_ piece: [UInt8]) {
-        for byte in piece where !hasFound {
-            length = byte == 0x0a || byte == 0x0d ? 0 : length + 1
-            hasFound = length > LongLineSearch.limit
-        }
     }
 }

@@ -44,10 +44,8 @@ package struct MailRequest: Sendable {
     package var requiresTLS = false
     /// -9 to 9 (RFC 6710).
     package var priority: Int8?
-    /// Whom recipients see as its author.
-    package private(set) var authors: [Address] = []
-    /// Of `raw`: those parts are encoded.
-    private(set) var hasLongLines = false
+    /// Read from the composed header.
+    package private(set) var originators = Originators(ofStuffed: [])
 
     package init() {}
 
@@ -66,9 +64,8 @@ package struct MailRequest: Sendable {
 
     /// What it needs of each API alike. Nothing of it can fail later.
     mutating func check() throws(RequestError) {
-        if raw != nil { try completeFromHeader() }
-        guard let from else { throw RequestError(.malformed, "from", "is missing") }
-        if raw == nil { authors = [from.address] }
+        let rawHeader = try completeFromHeader()
+        guard from != nil else { throw RequestError(.malformed, "from", "is missing") }
         guard !to.isEmpty || !cc.isEmpty || !bcc.isEmpty else { throw RequestError(.malformed, "to", "is missing") }
         subject = try subject.map { text throws(RequestError) in try HeaderText.unfolded(text, "subject") }
         // Whoever delivers a message writes it (RFC 5321 §4.4).
@@ -77,7 +74,7 @@ package struct MailRequest: Sendable {
             try HeaderText.checkName(headers[index].name, "headers")
             headers[index].value = try HeaderText.unfolded(headers[index].value, headers[index].name)
             if headers[index].name.lowercased() == "sender" {
-                authors += try Mailbox.list(headers[index].value, "Sender").map(\.address)
+                _ = try Mailbox.list(headers[index].value, "Sender")
             }
         }
         if raw == nil, text == nil, html == nil, attachments.isEmpty {
@@ -102,7 +99,7 @@ package struct MailRequest: Sendable {
                 .malformed, "labels", "expected at most 200 labels, and \(MailRequest.maximumLabels) bytes of them")
         }
         // Nothing can fail later.
-        _ = try MessageWriter.header(self)
+        originators = Originators(ofStuffed: DotStuffing.stuffed(try MessageWriter.header(self)) + rawHeader)
         for attachment in attachments { _ = try MessageWriter.header(attachment) }
     }
 
@@ -137,43 +134,26 @@ package struct MailRequest: Sendable {
                 + "\(MailRequest.maximumTexts): send to fewer at once")
     }
 
-    /// What a whole message says of itself counts where the request is silent.
-    private mutating func completeFromHeader() throws(RequestError) {
-        guard let raw else { return }
-        var search = LongLineSearch()
-        try raw.check("raw") { search.append($0) }
-        hasLongLines = search.hasFound
-        var reader = BodyFileReader(raw)
-        var content: [UInt8] = []
-        while content.count < 64 << 10, reader.read(into: &content) {}
-        var lines = LineEnds()
-        let header = HeaderSection(ofStuffed: lines.normalized(content), limit: 64 << 10)
-        func field(_ name: StaticString) -> String? { header.field(name).map { String(decoding: $0, as: UTF8.self) } }
-        let isSigned =
-            header.field("DKIM-Signature") != nil
-            || field("Content-Type")?.lowercased().contains("multipart/signed") == true
-        if hasLongLines, isSigned {
-            throw RequestError(
-                .refusedContent, "raw",
-                "the message has a line longer than 998 octets, and encoding it would break its signature: "
-                    + "encode it as quoted-printable or base64 before it is signed")
+    /// Takes the sender and recipients from a raw message unless the request names them. Returns the repaired header.
+    private mutating func completeFromHeader() throws(RequestError) -> [UInt8] {
+        guard let raw else { return [] }
+        try raw.check("raw")
+        let header = try RawHeader(raw)
+        if from == nil {
+            guard let author = Originators(ofStuffed: header.stuffed).authors.first else {
+                throw RequestError(.malformed, "raw", "the message has no From field with a full address")
+            }
+            // The name is optional: a malformed one is no reason to reject the message.
+            let name = try? header.mailboxes("From").first?.name
+            from = try Mailbox(name: name ?? "", address: author.description, "From")
         }
-        let authors = try Mailbox.list(field("From") ?? "", "From")
-        guard let author = authors.first else { throw RequestError(.malformed, "raw", "the message has no From field") }
-        self.authors = authors.map(\.address)
-        if from == nil { from = author }
         if to.isEmpty, cc.isEmpty, bcc.isEmpty {
-            to = try Mailbox.list(field("To") ?? "", "To")
-            cc = try Mailbox.list(field("Cc") ?? "", "Cc")
-            bcc = try Mailbox.list(field("Bcc") ?? "", "Bcc")
+            (to, cc, bcc) = try (header.mailboxes("To"), header.mailboxes("Cc"), header.mailboxes("Bcc"))
         }
-        // What the request adds must not be there twice.
-        if header.field("Reply-To") != nil { replyTo = [] }
-        let names = Set(
-            header.bytes.split(separator: 0x0a).map { line in
-                String(decoding: line.prefix { $0 != 0x3a }, as: UTF8.self).lowercased()
-            })
-        headers.removeAll { names.contains($0.name.lowercased()) }
+        // The request must not add a field that the message already has.
+        if !header.values("Reply-To").isEmpty { replyTo = [] }
+        headers.removeAll { !header.values($0.name).isEmpty }
+        return header.stuffed
     }
 
     /// Of everything that the recipients notice: equal for the same request sent again, whatever its form.

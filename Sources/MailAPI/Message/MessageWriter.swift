@@ -8,13 +8,13 @@ package final class MessageWriter: Sendable {
         case bytes([UInt8])
         /// As base64, in lines.
         case file(BodyFile)
-        /// A whole message, whose lines may be too long.
-        case message(BodyFile, TransferEncoder?)
+        /// A raw message, which the relay repairs if necessary.
+        case message(BodyFile)
     }
 
     private enum Running {
         case file(BodyFileReader, rest: [UInt8])
-        case message(BodyFileReader, LineEnds, TransferEncoder?)
+        case message(BodyFileReader, isAtStart: Bool)
     }
 
     private struct State {
@@ -37,7 +37,7 @@ package final class MessageWriter: Sendable {
         let header = try MessageWriter.header(request)
         let parts: [Part] =
             if let raw = request.raw {
-                [.bytes(header), .message(raw, request.hasLongLines ? TransferEncoder(.lineLength) : nil)]
+                [.bytes(header), .message(raw)]
             } else {
                 [.bytes(header)] + (try MessageWriter.content(request, boundary: boundary))
             }
@@ -147,25 +147,18 @@ package final class MessageWriter: Sendable {
             }
             if hasMore { state.running = .file(reader, rest: Array(rest[count...])) }
             return true
-        case .message(var reader, var lines, var encoder):
+        case .message(var reader, let isAtStart):
             var piece: [UInt8] = []
-            let hasMore = reader.read(into: &piece)
-            let text = hasMore ? lines.normalized(piece) : lines.finish()
-            if encoder == nil { output += text }
-            text.withUnsafeBytes { encoder?.append($0, to: &output) }
-            if hasMore {
-                state.running = .message(reader, lines, encoder)
-            } else {
-                encoder?.finish(&output)
-            }
+            if reader.read(into: &piece) { state.running = .message(reader, isAtStart: false) }
+            // Below the fields that the request adds, an mbox line would end the header.
+            output += piece.dropFirst(isAtStart ? MessageRepair.headerOffset(in: piece) : 0)
             return true
         case nil: break
         }
         switch state.parts.popFirst() {
         case .bytes(let bytes): output += bytes
         case .file(let file): state.running = .file(BodyFileReader(file), rest: [])
-        case .message(let file, let encoder):
-            state.running = .message(BodyFileReader(file), LineEnds(), encoder)
+        case .message(let file): state.running = .message(BodyFileReader(file), isAtStart: true)
         case nil: return false
         }
         return true

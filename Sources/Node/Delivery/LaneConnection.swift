@@ -70,8 +70,10 @@ extension LaneConnection {
     var mayPipeline: Bool { next == nil && capabilities.pipelining && used < messageLimit }
 
     /// What this upstream lacks for this message to these recipients, as the reply that the sender would get; nil: nothing.
-    func lack(for message: borrowing Message, to recipients: [UInt32]) -> Reply? {
-        if !capabilities.smtputf8, message.needsSMTPUTF8(for: recipients) {
+    func lack(for message: borrowing Message, to recipients: [UInt32], mayDowngrade: Bool) -> Reply? {
+        if !capabilities.smtputf8, message.needsSMTPUTF8(for: recipients),
+            !mayDowngrade || !message.hasASCIIEnvelope(for: recipients)
+        {
             return Reply(550, 5, 6, 7, "The next server does not take internationalized mail (SMTPUTF8)")
         }
         // A bounce is never lost for it (RFC 8689 §5).
@@ -95,6 +97,17 @@ extension LaneConnection {
 }
 
 extension Message {
+    /// Whether upstreams that could not carry this job may do so once it is converted to ASCII.
+    func gainsByDowngrade(_ job: Job) -> Bool {
+        job.lacking != 0 && needsSMTPUTF8(for: job.recipients) && hasASCIIEnvelope(for: job.recipients)
+    }
+
+    /// Domains have an ASCII form, but local parts do not.
+    fileprivate func hasASCIIEnvelope(for chosen: [UInt32]) -> Bool {
+        reversePath?.withASCIIDomain.isInternationalized != true
+            && !chosen.contains { recipients[Int($0)].address.withASCIIDomain.isInternationalized }
+    }
+
     /// For its header, its sender, or one of these recipients. Journals of older versions say of all that a client sent with
     /// SMTPUTF8 that its header needs it, which can't be of content in ASCII.
     fileprivate func needsSMTPUTF8(for chosen: [UInt32]) -> Bool {

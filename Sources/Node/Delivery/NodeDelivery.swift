@@ -111,7 +111,8 @@ extension Node {
                 continue
             }
             if let lack = outbound.connections[id.key].lack(
-                for: queue[queue.jobs[key].message], to: queue.jobs[key].recipients)
+                for: queue[queue.jobs[key].message], to: queue.jobs[key].recipients,
+                mayDowngrade: queue.jobs[key].mayDowngrade)
             {
                 queue.jobs[key].lacking |= 1 << Router.Mask(lane)
                 queue.jobs[key].lack = lack

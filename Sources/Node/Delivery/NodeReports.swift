@@ -106,7 +106,7 @@ extension Node {
         }
         outbound.signatures += 1
         if isEightBit {
-            var encoder = SevenBitContent(signing: report, isWhole: true, smtputf8: content.smtputf8)
+            var encoder = SevenBitContent(signing: report, isWhole: true)
             report = encoder.append(report[...]) + encoder.finish()
             isEightBit = encoder.hasEightBit
         }

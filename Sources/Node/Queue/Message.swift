@@ -353,6 +353,8 @@ struct Job: Sendable {
     /// A used connection turned out dead; it may happen once.
     var hadStaleConnection = false
     var needsFreshConnection = false
+    /// No upstream of the route offers SMTPUTF8, so the message may be converted to ASCII, which can break signatures.
+    var mayDowngrade = false
     /// An upstream refused its content, or refused it without a cause, and this try asks another.
     @Rare var firstOpinion: FirstOpinion? = nil
     /// The refusal that made it fail over last.

@@ -98,6 +98,8 @@ extension Node {
         let provider: ProviderID
         let counted: DestinationKey?
         let isInternationalized: Bool
+        /// The address has no ASCII form.
+        let needsSMTPUTF8: Bool
         let greylisting: Greylisting?
     }
 
@@ -113,7 +115,8 @@ extension Node {
             route: redirection(of: recipient, now) ?? router.route(sender: sender, recipient: address, marks: marks),
             provider: router.providers.provider(of: address.domainKey),
             counted: releasedBy ?? (waits.destinations.isEmpty ? nil : waits.destinations.limited(address)),
-            isInternationalized: address.isInternationalized, greylisting: recipient.greylisting)
+            isInternationalized: address.isInternationalized,
+            needsSMTPUTF8: address.withASCIIDomain.isInternationalized, greylisting: recipient.greylisting)
     }
 
     private mutating func claimJob(
@@ -175,6 +178,10 @@ extension Node {
         case .upstream, .probe: break
         case .noneUsable where job.tried == 0:
             stall(key, now, &effects)
+        case .exhausted where job.tried == 0 && !job.mayDowngrade && queue[job.message].gainsByDowngrade(job):
+            queue.jobs[key].mayDowngrade = true
+            queue.jobs[key].lacking = 0
+            place(key, now, &effects)
         case .exhausted where job.tried == 0 && job.lacking != 0:
             refuseForLack(key, now, &effects)
         case .exhausted where job.tried == 0:

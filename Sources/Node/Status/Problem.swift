@@ -9,6 +9,7 @@ package struct Problem: Hashable, Sendable {
         case reloadRefused = "reload-refused"
         case restartNeeded = "restart-needed"
         case certificateExpiry = "certificate-expiry"
+        case foreignFrom = "foreign-from"
         case diskBroken = "disk-broken"
         case queueFull = "queue-full"
         case destinationDeferred = "destination-deferred"

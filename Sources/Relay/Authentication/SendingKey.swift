@@ -54,7 +54,7 @@ package struct SendingKey: Codable, Hashable, Sendable {
 
     package var limits: HourlyUse.Limits { HourlyUse.Limits(messages: messagesPerHour, recipients: recipientsPerHour) }
 
-    package func owns(_ sender: Address?) -> Bool { SenderPatterns.own(senders, sender) }
+    package func owns(_ sender: Address?) -> Bool { PermittedSenders(senders).contains(sender) }
 
     fileprivate static func hash(_ secret: [UInt8]) -> String {
         String(decoding: SHA256.hash(secret).flatMap { [digits[Int($0 >> 4)], digits[Int($0 & 15)]] }, as: UTF8.self)

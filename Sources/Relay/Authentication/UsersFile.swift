@@ -1,6 +1,5 @@
 package import Authentication
 package import Primitives
-internal import Routing
 internal import SMTP
 
 /// One who may log in.
@@ -13,16 +12,7 @@ package struct User: Hashable, Sendable {
     package var maximumMessageSize: ByteCount?
 
     /// Whether this address is the user's own. A bounce's null sender is nobody's, and anybody's.
-    func owns(_ sender: Address?) -> Bool { SenderPatterns.own(senders, sender) }
-}
-
-/// Addresses as whom somebody may send: whole ones, domains, or patterns of either with `*`.
-enum SenderPatterns {
-    /// A bounce's null sender is nobody's, and anybody's.
-    static func own(_ patterns: [String], _ sender: Address?) -> Bool {
-        guard let sender else { return true }
-        return patterns.contains { Glob($0).matches($0.contains("@") ? sender.bytes[...] : sender.domain) }
-    }
+    func owns(_ sender: Address?) -> Bool { PermittedSenders(senders).contains(sender) }
 }
 
 /// `smtp.usersFile`: JSON5, an object with a key for each user.

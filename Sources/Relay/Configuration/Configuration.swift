@@ -71,11 +71,13 @@ package struct Configuration: Hashable, Sendable {
         package var earlyTalkers = EarlyTalkers.refuse
         /// The longest delay of a reply to a client outside `relayFrom` that makes one error after another.
         package var tarpit = Duration.seconds(10)
-        package var maximumMessagesPerSession = 1000
-        package var maximumSessionAge = Duration.minutes(10)
+        /// Nil for both: only clients that may not relay are limited.
+        package var maximumMessagesPerSession: Int?
+        package var maximumSessionAge: Duration?
+        package var foreignFrom = ForeignFrom.accept
         /// How long clients may have mail kept before it goes; nil: not at all.
         package var maximumHold: Duration? = .days(30)
-        /// `Date` and `Message-ID` where they lack.
+        /// Add `From`, `Date` and `Message-ID` if they are missing.
         package var addMissingHeaders = true
         /// `Bcc` stays in the header, for all to see.
         package var keepBcc = false
@@ -103,6 +105,9 @@ package struct Configuration: Hashable, Sendable {
     /// What becomes of mail from a client that does not wait for our replies where it must.
     package enum EarlyTalkers: String, Hashable, Sendable, CaseIterable { case refuse, allow }
 
+    /// What happens to an SMTP user's mail whose From is not one of the user's `senders`.
+    package enum ForeignFrom: String, Hashable, Sendable, CaseIterable { case accept, reject }
+
     package struct Listener: Hashable, Sendable {
         /// Whether clients log in: `optional` for those who are not in `relayFrom`, `required` for all.
         package enum Authentication: String, Hashable, Sendable, CaseIterable { case off, optional, required }
@@ -115,6 +120,8 @@ package struct Configuration: Hashable, Sendable {
         var minimumTLSVersion = TLSServerProfile.Version.tls12
         package var clientCertificate = ClientCertificate.off
         package var clientCAFile: String?
+        /// Applies to trusted clients.
+        package var malformed = ContentCollector.Malformed.repair
         package var authentication = Authentication.off
         /// Passwords may then travel in the clear.
         package var authenticationWithoutTLS = false

@@ -43,6 +43,8 @@ extension Configuration {
               // { address: "0.0.0.0:2526", proxyProtocol: ["192.168.0.9/32"] },
               // A mail proxy or filter in front names each client by XCLIENT, whose rights then count (and LOGIN as a login).
               // { address: "0.0.0.0:2527", xclient: ["192.168.0.10/32"] },
+              // Rejects malformed mail from trusted clients too, instead of repairing it.
+              // { address: "0.0.0.0:2528", malformed: "reject" },
             ],
             // certificateFile: "relay.pem",    // with its chain; needed for TLS. SIGHUP reads certificates again
             // privateKeyFile: "relay.key",     // readable by this user only
@@ -60,12 +62,13 @@ extension Configuration {
             maximumRecipients: 1000,            // of one message
             maximumConnections: 10000,
             maximumConnectionsPerAddress: 200,  // if left out: 200, and for relayFrom half of maximumConnections
-            maximumMessagesPerSession: 1000,
-            maximumSessionAge: "10m",
+            // maximumMessagesPerSession: 1000, // if left out, these two limit only clients that may not relay
+            // maximumSessionAge: "10m",
+            foreignFrom: "accept",              // a user's mail from another domain is relayed unsigned; or "reject"
             maximumHold: "30d",                 // how far ahead clients may send (FUTURERELEASE); or "off"
-            addMissingHeaders: true,            // Date and Message-ID
+            addMissingHeaders: true,            // From, Date and Message-ID
             keepBcc: false,                     // Bcc is taken out of the header
-            // domain: "example.com",           // completes addresses without one; else they are refused
+            // domain: "example.com",           // completes addresses without one
             idempotencyHeader: "Idempotency-Key",   // sent again with the same key it is the same message; "": none
 
             // What one address may do (of IPv6 each /64): new connections, and errors after which it has to wait; "off" for no

@@ -9,8 +9,7 @@ extension Configuration {
             "hostname", "postmaster", "listeners", "usersFile", "relayFrom", "maximumMessageSize", "maximumRecipients",
             "maximumConnections", "maximumConnectionsPerAddress", "maximumMessagesPerSession", "maximumSessionAge",
             "maximumHold", "addMissingHeaders", "keepBcc", "domain", "idempotencyHeader", "perAddress", "senderDomains",
-            "earlyTalkers",
-            "tarpit",
+            "earlyTalkers", "tarpit", "foreignFrom",
         ] + smtpTLSKeys
 
     mutating func readSMTP(_ file: ConfigurationSection, _ directory: String) {
@@ -75,7 +74,7 @@ extension Configuration {
             guard
                 let entry = ConfigurationSection(
                     item.value, at: item.path,
-                    keys: ["address", "proxyProtocol", "xclient"] + Configuration.listenerTLSKeys
+                    keys: ["address", "proxyProtocol", "xclient", "malformed"] + Configuration.listenerTLSKeys
                         + Configuration.listenerLoginKeys,
                     section.report)
             else { continue }
@@ -101,6 +100,7 @@ extension Configuration {
         var listener = Listener(address: address, proxyProtocol: balancers, xclient: proxies)
         readTLS(entry, into: &listener, directory)
         readAuthentication(entry, into: &listener)
+        listener.malformed = entry.choice("malformed", of: ContentCollector.Malformed.allCases) ?? listener.malformed
         smtp.listeners.append(listener)
     }
 
@@ -147,10 +147,8 @@ extension Configuration {
         smtp.maximumConnections = section.integer("maximumConnections", in: 1...100_000) ?? smtp.maximumConnections
         smtp.maximumConnectionsPerAddress =
             section.integer("maximumConnectionsPerAddress", in: 1...100_000) ?? smtp.maximumConnectionsPerAddress
-        smtp.maximumMessagesPerSession =
-            section.integer("maximumMessagesPerSession", in: 1...10_000_000) ?? smtp.maximumMessagesPerSession
-        smtp.maximumSessionAge =
-            section.duration("maximumSessionAge", in: .seconds(10)...Duration.days(7)) ?? smtp.maximumSessionAge
+        smtp.maximumMessagesPerSession = section.integer("maximumMessagesPerSession", in: 1...10_000_000)
+        smtp.maximumSessionAge = section.duration("maximumSessionAge", in: .seconds(10)...Duration.days(7))
         if let value = section.value("maximumHold") {
             if case .string("off") = value.kind {
                 smtp.maximumHold = nil
@@ -188,6 +186,7 @@ extension Configuration {
             return Glob($0.text)
         }
         smtp.earlyTalkers = section.choice("earlyTalkers", of: EarlyTalkers.allCases) ?? smtp.earlyTalkers
+        smtp.foreignFrom = section.choice("foreignFrom", of: ForeignFrom.allCases) ?? smtp.foreignFrom
         smtp.tarpit = section.duration("tarpit", in: .zero...Duration.minutes(1)) ?? smtp.tarpit
         guard let limits = section.section("perAddress", keys: ["rate", "connectionRate", "errorRate"]) else { return }
         smtp.perAddress.rates = rates(limits)

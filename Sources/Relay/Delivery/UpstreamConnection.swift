@@ -82,11 +82,7 @@ final class UpstreamConnection {
     func begin(_ transaction: Transaction) {
         handed.append(Handed(transaction: transaction))
         var request = transaction.request
-        if becomesSevenBit(transaction) {
-            request.body = .sevenBit
-            // How long it is going to be is not known before.
-            request.size = nil
-        }
+        request.downgrade(for: session.capabilities)
         request.size? += UInt64(head(of: transaction).count)
         dialogue.begin(request.id)
         handle(.begin(request))

@@ -10,11 +10,6 @@ extension UpstreamConnection {
     /// In bytes.
     private static let shortContent = 16 << 10
 
-    /// Whether its content is changed on its way, for the upstream does not take it as it is (RFC 6152 §3).
-    func becomesSevenBit(_ transaction: Transaction) -> Bool {
-        transaction.request.body == .eightBit && !session.capabilities.eightBitMIME
-    }
-
     /// By which the upstream's events name the message.
     func head(of transaction: Transaction) -> [UInt8] {
         guard let feedback = route.upstream.feedback else { return [] }
@@ -30,7 +25,8 @@ extension UpstreamConnection {
             && content.isInMemory
         if handed[index].isContentDue { return }
         let outgoing = OutgoingContent(
-            isSevenBit: becomesSevenBit(handed[index].transaction), isChunked: session.sendsChunks,
+            isSevenBit: handed[index].transaction.request.needsSevenBit(for: session.capabilities),
+            isChunked: session.sendsChunks,
             under: head(of: handed[index].transaction))
         guard content.isInMemory else {
             deliveries.host.loop.spawnLocal {

@@ -12,20 +12,31 @@ struct LogFormatter: Sendable {
         switch entry {
         case .note(let note, let wall):
             if level <= note.level { append(note, wall, to: &text) }
-        case .refused(let client, let stage, let reply, let wall):
-            guard level <= .info else { return }
-            text.begin("refused", at: wall)
-            text.add("client", client)
-            text.add("stage", stage.description)
-            text.add("code", reply.code)
-            text.add("reason", reply.description)
-            text.end()
+        case .refused(let rejection, let wall):
+            if level <= .info { append(rejection, wall, to: &text) }
         case .event(let event, let severity, let fields, let wall):
             guard level <= severity else { return }
             text.begin(event, at: wall)
             if severity > .info { text.add("level", "\(severity)") }
             for field in fields { text.add(field.key, field.value) }
             text.add("node", node)
+            text.end()
+        }
+    }
+
+    private func append(_ rejection: Rejection, _ wall: WallTime, to text: inout LogText) {
+        // Log collectors cut long lines, so many recipients take several.
+        let perLine = 25
+        for start in stride(from: 0, to: max(1, rejection.recipients.count), by: perLine) {
+            text.begin("refused", at: wall)
+            text.add("client", rejection.client)
+            text.add("stage", rejection.stage.description)
+            text.add("code", rejection.code)
+            text.add("reason", rejection.reason)
+            if !rejection.user.isEmpty { text.add("user", rejection.user) }
+            if let sender = rejection.sender { text.add("from", sender) }
+            let recipients = rejection.recipients[start...].prefix(perLine)
+            if !recipients.isEmpty { text.add("to", recipients.map(\.description).joined(separator: ",")) }
             text.end()
         }
     }

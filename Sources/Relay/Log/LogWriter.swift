@@ -3,7 +3,6 @@ internal import Glibc
 internal import Synchronization
 package import Node
 package import Primitives
-package import SMTP
 
 /// Writes the log to a descriptor on a thread of its own: a reader of our output that stops reading stops no mail.
 ///
@@ -16,7 +15,7 @@ package final class LogWriter: Sendable {
 
     package enum Entry: Sendable {
         case note(Note, WallTime)
-        indirect case refused(client: String, stage: StaticString, reply: Reply, WallTime)
+        indirect case refused(Rejection, WallTime)
         /// Something that happened to the node, in words.
         indirect case event(StaticString, Level, [Field], WallTime)
     }

@@ -357,7 +357,5 @@ extension NodeHost {
     private static let placesPerTurn = 5000
     private static let countedPerTurn = 20_000
 
-    func logRefusal(client: String, stage: StaticString, _ reply: Reply) {
-        note(.refused(client: client, stage: stage, reply: reply, Clock.wall()))
-    }
+    func logRejection(_ rejection: Rejection) { note(.refused(rejection, Clock.wall())) }
 }

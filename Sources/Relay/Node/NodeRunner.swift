@@ -59,7 +59,8 @@ package final class NodeRunner: Sendable {
         let loginWorker = WorkThread("logins")
         let tracer = WorkThread("traces")
         let auditor = WorkThread("audit")
-        workers = [reader, background, loginWorker, tracer, auditor]
+        let spool = ContentSpool(directory: directory.path)
+        workers = [reader, background, loginWorker, tracer, auditor, spool.repairThread, spool.thread]
         let history = History(directory: directory, limits: options.history)
         var node = Node(configuration: configuration.nodeConfiguration(in: directory), at: Clock.now())
         let found = try NodeRunner.recover(directory, into: &node, log)
@@ -83,7 +84,7 @@ package final class NodeRunner: Sendable {
         let resolver = try Resolver(on: loop)
         let server = SMTPServer(
             host: host, settings: configuration.smtp, headerFields: Route.headerFields(of: configuration.routes),
-            tls: try ClientTLS(configuration.smtp), room: configuration.roomForClients)
+            tls: try ClientTLS(configuration.smtp), room: configuration.roomForClients, spool: spool)
         server.rewrites = configuration.rewrites
         let deliveries = try Deliveries(
             host: host, upstreams: configuration.upstreams, hostname: configuration.smtp.hostname,

@@ -109,6 +109,7 @@ package final class RelayHandle: @unchecked Sendable {
             status.problems.append(.diskBroken(failure))
         }
         status.problems += await certificateProblems() + secretFileProblems()
+        status.problems += await onLoop { [server] in server.foreignAuthors.problems(at: Clock.instant()) }
         if let reason = refusedReload.withLock({ $0 }) { status.problems.append(.reloadRefused(reason)) }
         let pending = pendingChanges.withLock { $0 }
         if !pending.isEmpty { status.problems.append(.restartNeeded(pending)) }

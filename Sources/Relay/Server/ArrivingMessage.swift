@@ -2,43 +2,46 @@ internal import Journal
 internal import Node
 internal import SMTP
 
-/// A message while it comes in, by DATA or chunk by chunk: what of it is in memory, and what has gone to the disk already.
-/// It ends with `release`, whatever became of it.
+/// One message from its first byte until it is ready for the queue. Every input path uses it.
+///
+///     receive (memory, then the spool) → repair → authorize → rewrite → encode and hash for DKIM → journal
+///
+/// The steps after the first start when the message is complete. The owner calls `release` on every path.
 final class ArrivingMessage {
-    /// Content is looked at in slices of this size at most, so that pieces stay below the limit of a frame.
+    /// The most that is fed at once, in bytes, so that pieces stay below the size limit of a journal frame.
     static let slice = 64 << 10
-    /// A message that is longer than this goes to the disk while it arrives.
-    static let streamFrom = Node.inlineLimit - slice
-    /// What is kept of a report, in bytes: the part for programs is at its beginning, and the message that comes back behind it.
+    /// Larger messages go to the spool while they arrive.
+    static let spoolThreshold = Node.inlineLimit - slice
+    /// The part of a report that is kept, in bytes. The machine-readable part precedes the returned message.
     static let reportLimit = 1 << 20
 
     enum Purpose {
         case mail, report
-        /// Made of an HTTP request: nobody sees its blind copies, whatever the configuration says.
+        /// Submitted over HTTP: Bcc is removed regardless of `keepBcc`.
         case request
-        /// It was signed, and told from others, when it was first taken.
+        /// Already signed and fingerprinted when it was first accepted.
         case imported
     }
 
-    private var collector: ContentCollector
-    private var content: [UInt8] = []
-    /// What DKIM signs of it; nil when nothing is signed.
-    private(set) var digest: MessageDigest?
-    /// Of one that is signed: nothing that a server on its way may lack changes it later (RFC 6376 §5.3).
-    private var sevenBit: SevenBitContent?
-    private let smtputf8: Bool
+    struct Refusal: Error { var reply: Reply }
+
     private let purpose: Purpose
     private let rewrite: Configuration.Rewrite?
-    /// What that has added to it, in bytes.
-    private var growth = 0
-    private var stream: StreamFlow?
+    private var collector: ContentCollector
+    private var framing: ContentFraming
+    private var content = SpooledContent()
     private var loss: Reply?
     private var recognition: Recognition
-    /// Once it has come to its end.
+    /// Signed mail is made 7-bit first, so that no later server has to change it (RFC 6376 §5.3).
+    private var sevenBit: SevenBitContent?
+    private var stream: StreamFlow?
+    /// The buffer capacity that is counted in `SMTPServer.memory`.
+    private var held = 0
+    /// Nil if the message is not to be signed.
+    private(set) var digest: MessageDigest?
+    // Valid after `end`.
     private(set) var summary = ContentSummary()
     private(set) var fingerprint: Fingerprint?
-    /// As `SMTPServer.memory` counts it. The room, not what is in it: that may come faster than it can be refused.
-    private var held = 0
 
     init(
         _ purpose: Purpose, _ collector: consuming ContentCollector, _ envelope: Envelope, _ server: SMTPServer,
@@ -46,120 +49,179 @@ final class ArrivingMessage {
     ) {
         self.purpose = purpose
         self.rewrite = rewrite
-        smtputf8 = envelope.smtputf8
         self.collector = collector
+        framing = .data(declaredSize: envelope.declaredSize)
         let removed = purpose == .mail ? server.removedFields : purpose == .request ? Recognition.blindCopies : []
         recognition = Recognition(keyField: purpose == .mail ? server.keyField : [], removing: removed)
         digest = purpose == .mail || purpose == .request ? server.host.signer.digest : nil
-        content.reserveCapacity(min(Int(clamping: envelope.declaredSize ?? 0), server.memory.contentShare) + 4096)
-        hold(content.capacity, server)
+        content.tail.reserveCapacity(min(Int(clamping: envelope.declaredSize ?? 0), server.memory.contentShare) + 4096)
+        hold(content.tail.capacity, server)
     }
 
-    /// Takes what follows DATA, up to the end of the message.
-    func feed(_ bytes: UnsafeRawBufferPointer) -> (consumed: Int, isComplete: Bool) {
-        collector.feed(bytes, into: &content)
-    }
-
-    func feed(chunk: UnsafeRawBufferPointer) { collector.feed(chunk: chunk, into: &content) }
-
-    func endChunks() { collector.finish(into: &content) }
-
-    /// Why it is not going to be taken, if that is known by now.
-    var refusal: Reply? { loss ?? collector.refusal }
-
-    /// Lets go of what need not be kept in memory while more comes.
-    func makeRoom(_ server: SMTPServer) async {
-        hold(content.capacity + (sevenBit == nil ? 0 : SevenBitContent.window), server)
-        if collector.isRefused || loss != nil {
-            content.removeAll()
-            abortStream(server.host)
-        } else if purpose == .report {
-            content.removeLast(max(0, content.count - ArrivingMessage.reportLimit))
-        } else if content.count > server.memory.contentShare {
-            recognition.consume(&content)
-            if stream == nil {
-                // The first piece has the whole header.
-                growth += rewrite?.apply(to: &content) ?? 0
-                stream = server.host.beginStream()
-                beginEncoding(isWhole: false)
-            }
-            let piece = sevenBit?.append(content[...]) ?? content
-            content = []
-            content.reserveCapacity(min(piece.count, server.memory.contentShare))
-            digest?.append(piece)
-            if await !send(piece) { loss = server.host.admission() ?? .messageLost }
-        }
-    }
-
-    /// It has come to its end: where its content is, or why it is refused.
-    func end(
-        _ envelope: Envelope, user: String, _ host: NodeHost
-    ) async -> Result<Submission.Content, Refusal> {
-        if let refusal { return .failure(Refusal(reply: refusal)) }
-        complete(envelope, user: user, host)
-        if stream == nil {
-            guard content.count > Node.inlineLimit else { return .success(.inline(content)) }
-            stream = host.beginStream()
-        }
-        guard await send(content), let stream else { return .failure(Refusal(reply: .messageLost)) }
-        return .success(.streamed(stream.id))
-    }
-
-    private func complete(_ envelope: Envelope, user: String, _ host: NodeHost) {
-        summary = collector.result
-        if purpose == .mail || purpose == .request {
-            fingerprint = recognition.finish(&content, envelope, &summary, user: user)
-        }
-        if let rewrite {
-            if stream == nil { growth += rewrite.apply(to: &content) }
-            summary.size = UInt64(max(0, Int64(summary.size) + Int64(growth)))
-            // A message without a header has one now.
-            summary.beginsWithHeader = true
-            rewrite.apply(to: &summary.headerFields, wanted: host.server?.headerFields ?? [])
-        }
-        if stream == nil, summary.hasEightBit { beginEncoding(isWhole: true) }
-        if sevenBit != nil, var encoding = sevenBit.take() {
-            content = encoding.append(content[...]) + encoding.finish()
-            summary.hasEightBit = encoding.hasEightBit
-        }
-        digest?.append(content)
-    }
-
-    private func beginEncoding(isWhole: Bool) {
-        guard digest?.isWanted(for: content) == true else { return }
-        sevenBit = SevenBitContent(signing: content, isWhole: isWhole, smtputf8: smtputf8)
-    }
-
-    /// Encoded it may be longer than a piece can be.
-    private func send(_ content: [UInt8]) async -> Bool {
-        guard let stream else { return false }
-        var rest = content[...]
-        while rest.count > Node.inlineLimit {
-            guard await stream.send(Array(rest.prefix(Node.inlineLimit))) else { return false }
-            rest = rest.dropFirst(Node.inlineLimit)
-        }
-        return rest.isEmpty ? true : await stream.send(rest.count == content.count ? content : Array(rest))
-    }
-
-    struct Refusal: Error { var reply: Reply }
-
-    /// What is on the disk already belongs to no message, unless it was submitted.
+    /// Frees the spool, and the journal's frames unless the message was submitted.
     func release(_ server: SMTPServer) {
-        abortStream(server.host)
+        if let begun = stream.take() { server.host.abortStream(begun.id) }
+        server.spool.release(content.extents)
+        content = SpooledContent()
         hold(0, server)
     }
 
-    private func abortStream(_ host: NodeHost) {
-        if let begun = stream.take() { host.abortStream(begun.id) }
+    // MARK: Receiving
+
+    /// Consumes what follows DATA, up to the end of the message.
+    func feed(_ bytes: UnsafeRawBufferPointer) -> (consumed: Int, isComplete: Bool) {
+        collector.feed(bytes, into: &content.tail)
+    }
+
+    func feed(chunk: UnsafeRawBufferPointer) { collector.feed(chunk: chunk, into: &content.tail) }
+
+    func endChunks() {
+        framing = .chunks
+        collector.finish(into: &content.tail)
+    }
+
+    /// Why the message will be rejected, if that is known already.
+    var refusal: Reply? { loss ?? collector.refusal }
+
+    /// Keeps memory bounded while more content arrives.
+    func makeRoom(_ server: SMTPServer) async {
+        if collector.isRefused || loss != nil { return release(server) }
+        hold(content.tail.capacity, server)
+        if purpose == .report {
+            content.tail.removeLast(max(0, content.tail.count - ArrivingMessage.reportLimit))
+        } else if content.tail.count > server.memory.contentShare {
+            // The remaining disk space is for the journals.
+            if let reply = server.host.admission(), reply.code == 452 { return loss = reply }
+            content = await server.spool.thread.run { [content, spool = server.spool] in
+                var content = content
+                content.spill(to: spool)
+                return content
+            }
+            content.tail.reserveCapacity(server.memory.contentShare)
+            loss = content.failure.map { server.refusal(for: $0).reply }
+        }
     }
 
     private func hold(_ count: Int, _ server: SMTPServer) {
         server.memory.content += count - held
         held = count
     }
+
+    // MARK: Processing
+
+    /// Processes the complete message, and returns where its content is.
+    ///
+    /// - Parameter senders: The addresses that the user may send as; nil for any.
+    func end(
+        _ envelope: Envelope, user: String, senders: PermittedSenders? = nil, _ server: SMTPServer
+    ) async throws(Refusal) -> Submission.Content {
+        if let refusal { throw Refusal(reply: refusal) }
+        if purpose == .report { return .inline(content.tail) }
+        summary = collector.result
+        if summary.needsRepair { try await repair(envelope, server) }
+        var piece: [UInt8] = []
+        var hasHeader = true
+        for extent in content.extents {
+            piece += try await read(extent, server)
+            guard !hasHeader || piece.count >= summary.headerSize else { continue }
+            recognition.consume(&piece)
+            if hasHeader { try processHeader(in: &piece, isWhole: false, user: user, senders, server) }
+            piece = sevenBit?.append(piece[...]) ?? piece
+            digest?.append(piece)
+            try await send(piece, server.host)
+            (piece, hasHeader) = ([], false)
+        }
+        if piece.isEmpty { swap(&piece, &content.tail) } else { piece += content.tail }
+        if purpose != .imported { fingerprint = recognition.finish(&piece, envelope, &summary, user: user) }
+        if hasHeader { try processHeader(in: &piece, isWhole: true, user: user, senders, server) }
+        finish(&piece, server)
+        guard stream != nil || piece.count > Node.inlineLimit else { return .inline(piece) }
+        return .streamed(try await send(piece, server.host))
+    }
+
+    private func repair(_ envelope: Envelope, _ server: SMTPServer) async throws(Refusal) {
+        let settings = server.settings
+        let domain = settings.domain.isEmpty ? envelope.reversePath?.domainKey ?? settings.hostname : settings.domain
+        let author = envelope.reversePath ?? Address(parsed: Array("MAILER-DAEMON@\(domain)".utf8))
+        let addsFrom = (settings.addMissingHeaders || purpose == .request) && rewrite?.setsFrom != true
+        let defaults = MessageRepair.Defaults(domain: domain, author: addsFrom ? author : nil)
+        let (original, spool) = (content, server.spool)
+        defer { spool.release(original.extents) }
+        let repair = { @Sendable [framing, fields = server.headerFields] in
+            original.repaired(framing, defaults, headerFields: fields, spool: spool)
+        }
+        (content, summary) = original.extents.isEmpty ? repair() : await spool.repairThread.run(repair)
+        if let failure = content.failure { throw server.refusal(for: failure) }
+        if let reply = summary.refusal { throw Refusal(reply: reply) }
+    }
+
+    /// - Parameter piece: The start of the message, including the whole header.
+    private func processHeader(
+        in piece: inout [UInt8], isWhole: Bool, user: String, _ senders: PermittedSenders?, _ server: SMTPServer
+    ) throws(Refusal) {
+        if let senders { try authorize(Originators(ofStuffed: piece), user: user, senders, server) }
+        if let rewrite {
+            summary.size = UInt64(max(0, Int64(summary.size) + Int64(rewrite.apply(to: &piece))))
+            summary.beginsWithHeader = true
+        }
+        if summary.hasEightBit, digest?.isWanted(for: piece) == true {
+            sevenBit = SevenBitContent(signing: piece, isWhole: isWhole)
+        }
+    }
+
+    /// Over SMTP a foreign author is accepted by default, because forwarders and mailing lists keep the original From.
+    private func authorize(
+        _ originators: Originators, user: String, _ senders: PermittedSenders, _ server: SMTPServer
+    ) throws(Refusal) {
+        if purpose == .request || server.settings.foreignFrom == .reject {
+            let name = purpose == .request ? "The key \(user)" : "The user \(user)"
+            if let reply = senders.rejection(of: originators, by: name) { throw Refusal(reply: reply) }
+        }
+        guard rewrite?.setsFrom != true else { return }
+        digest?.restrict(to: originators)
+        if let author = originators.authors.first(where: senders.isForeignDomain) {
+            digest = nil
+            server.noteForeignAuthor(author, user: user)
+        }
+    }
+
+    private func finish(_ piece: inout [UInt8], _ server: SMTPServer) {
+        rewrite?.apply(to: &summary.headerFields, wanted: server.headerFields)
+        if sevenBit != nil, var encoding = sevenBit.take() {
+            piece = encoding.append(piece[...]) + encoding.finish()
+            summary.hasEightBit = encoding.hasEightBit
+            summary.hasInternationalizedField = encoding.hasInternationalizedField
+        }
+        digest?.append(piece)
+    }
+
+    private func read(_ extent: ContentSpool.Extent, _ server: SMTPServer) async throws(Refusal) -> [UInt8] {
+        let spool = server.spool
+        let result = await spool.thread.run { Result { () throws(FileError) in try spool.read(extent) } }
+        return try result.mapError { server.refusal(for: $0) }.get()
+    }
+
+    /// Appends to the message's stream in the journal.
+    @discardableResult
+    private func send(_ piece: [UInt8], _ host: NodeHost) async throws(Refusal) -> StreamID {
+        stream = stream ?? host.beginStream()
+        guard let stream else { throw Refusal(reply: host.admission() ?? .messageLost) }
+        for start in stride(from: 0, to: piece.count, by: Node.inlineLimit) {
+            let frame = piece.count > Node.inlineLimit ? Array(piece[start...].prefix(Node.inlineLimit)) : piece
+            guard await stream.send(frame) else { throw Refusal(reply: host.admission() ?? .messageLost) }
+        }
+        return stream.id
+    }
+}
+
+extension SMTPServer {
+    fileprivate func refusal(for failure: FileError) -> ArrivingMessage.Refusal {
+        host.log.log("spool-failed", .error, [.init("reason", failure.description)])
+        return .init(
+            reply: failure.isDiskFull ? Reply(452, 4, 3, 1, "Disk space is low, try again later") : .messageLost)
+    }
 }
 
 extension Reply {
-    fileprivate static let messageLost = Reply(
-        451, 4, 3, 0, "The message was lost on its way to the disk; send it again")
+    fileprivate static let messageLost = Reply(451, 4, 3, 0, "The message could not be written to disk; send it again")
 }

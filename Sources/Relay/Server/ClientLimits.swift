@@ -132,7 +132,9 @@ extension SMTPServer {
     /// the reports' domain that was not made here.
     func unknownDomainReply(for sender: Address) -> Reply? {
         let domains = settings.senderDomains
-        if !domains.isEmpty, !domains.contains(where: { $0.matches(sender.domain) }) {
+        if !domains.isEmpty,
+            !domains.contains(where: { $0.matches(sender.domain) || $0.matches(sender.withASCIIDomain.domain) })
+        {
             return Reply(553, 5, 7, 1, "Senders of this domain are not taken here (smtp.senderDomains)")
         }
         guard let desk = host.feedback, let domain = desk.reportDomain, domain.utf8.count == sender.domain.count,

@@ -18,6 +18,9 @@ extension [Configuration.Rewrite] {
 }
 
 extension Configuration.Rewrite {
+    /// The operator chooses the author, so the client's From has no effect on signing.
+    var setsFrom: Bool { (replaced + added).contains { $0.name.lowercased() == "from" } }
+
     fileprivate func matches(user: String, sender: Address?, client: IPAddress?) -> Bool {
         if !users.isEmpty, user.isEmpty || !users.contains(where: { $0.matches(user.utf8) }) { return false }
         if !senders.isEmpty {
@@ -49,13 +52,7 @@ extension Configuration.Rewrite {
         let before = content.count
         let hasHeader = !HeaderSection(ofStuffed: content, limit: 1024).bytes.isEmpty
         let names = Set((removed + replaced.map(\.name)).map { $0.lowercased() })
-        if hasHeader {
-            for name in names.sorted() {
-                for place in HeaderSection.places(of: Array(name.utf8), inStuffed: content).reversed() {
-                    content.removeSubrange(place)
-                }
-            }
-        }
+        if hasHeader { HeaderSection.remove(names.map { Array($0.utf8) }, fromStuffed: &content) }
         var lines: [UInt8] = []
         for field in replaced + added {
             lines += EncodedField(field.name.lowercased(), Array("\(field.name): \(field.value)\r\n".utf8)).bytes

@@ -39,7 +39,7 @@ extension SMTPServer {
         // Until the command that keeps it back is committed.
         if imported.holdReason != nil { envelope.options.hold = .interval(60) }
         let collector = ContentCollector(
-            maximumSize: settings.maximumMessageSize.bytes, headerFields: headerFields, smtputf8: true)
+            maximumSize: settings.maximumMessageSize.bytes, headerFields: headerFields)
         let message = ArrivingMessage(.imported, collector, envelope, self)
         defer { message.release(self) }
         var rest = imported.content[...]
@@ -51,9 +51,10 @@ extension SMTPServer {
         }
         message.endChunks()
         let content: Submission.Content
-        switch await message.end(envelope, user: imported.user, host) {
-        case .failure(let refusal): return .refused(refusal.reply)
-        case .success(let kept): content = kept
+        do throws(ArrivingMessage.Refusal) {
+            content = try await message.end(envelope, user: imported.user, self)
+        } catch {
+            return .refused(error.reply)
         }
         envelope.smtputf8 = message.summary.hasInternationalizedField
         let incoming = IncomingMessage(

@@ -16,8 +16,8 @@ package struct RequestedMail: Sendable {
 
     package var envelope: Envelope
     package var key: SendingKey
-    /// Whom recipients see as its author.
-    package var authors: [Address]
+    /// For rejecting a request before any of its messages is queued. The final header is authorized again.
+    package var originators: Originators
     package var client: String
     package var sign: Sign
     /// `name=value`: kept with the message, and no part of it.
@@ -32,12 +32,12 @@ package struct RequestedMail: Sendable {
     package var next: @Sendable () -> [UInt8]?
 
     package init(
-        _ envelope: Envelope, key: SendingKey, authors: [Address], client: String, sign: Sign,
+        _ envelope: Envelope, key: SendingKey, originators: Originators, client: String, sign: Sign,
         next: @escaping @Sendable () -> [UInt8]?
     ) {
         self.envelope = envelope
         self.key = key
-        self.authors = authors
+        self.originators = originators
         self.client = client
         self.sign = sign
         self.next = next
@@ -68,9 +68,11 @@ extension SMTPServer {
         if isDraining { return .shuttingDown }
         if let refusal = host.admission() { return refusal }
         let sender = mail.envelope.reversePath
-        for address in [sender].compactMap(\.self) + mail.authors where !mail.key.owns(address) {
-            return Reply(553, 5, 7, 1, "The key \(mail.key.name) may not send as \(address.description.printableASCII)")
+        if let sender, !mail.key.owns(sender) {
+            return Reply(553, 5, 7, 1, "The key \(mail.key.name) may not send as \(sender.description.printableASCII)")
         }
+        let senders = PermittedSenders(mail.key.senders)
+        if let refusal = senders.rejection(of: mail.originators, by: "The key \(mail.key.name)") { return refusal }
         if let sender, let refusal = unknownDomainReply(for: sender) { return refusal }
         if let refusal = host.suspensionReply(forSender: sender, user: mail.key.name) { return refusal }
         if !mail.isCounted, let refusal = host.hourly?.reply(to: mail.key.name, mail.key.limits) { return refusal }
@@ -122,7 +124,7 @@ extension SMTPServer {
         let rewrite = rewrites.first(
             user: mail.key.name, sender: envelope.reversePath, client: mail.client, recipients: envelope.recipients)
         let collector = ContentCollector(
-            maximumSize: settings.maximumMessageSize.bytes, headerFields: headerFields, smtputf8: true)
+            maximumSize: settings.maximumMessageSize.bytes, headerFields: headerFields, malformed: .repair)
         let message = ArrivingMessage(.request, collector, envelope, self, rewrite: rewrite)
         defer { message.release(self) }
         var piece = first
@@ -139,9 +141,11 @@ extension SMTPServer {
         }
         message.endChunks()
         let content: Submission.Content
-        switch await message.end(envelope, user: mail.key.name, host) {
-        case .failure(let refusal): return RequestedMailAnswer(answer: .refused(refusal.reply), messageID: "")
-        case .success(let kept): content = kept
+        do throws(ArrivingMessage.Refusal) {
+            let senders = PermittedSenders(mail.key.senders)
+            content = try await message.end(envelope, user: mail.key.name, senders: senders, self)
+        } catch {
+            return RequestedMailAnswer(answer: .refused(error.reply), messageID: "")
         }
         let client = RequestingClient(mail.socket)
         defer { client?.release() }

@@ -43,6 +43,8 @@ package final class SMTPServer: @unchecked Sendable {
     /// Refused, and still to hear why.
     private var turnedAway = 0
     var memory = SessionMemory()
+    let spool: ContentSpool
+    var foreignAuthors = ForeignAuthors()
 
     /// Beyond it those that are refused may miss the reason: a flood of them is to cost nothing.
     private static let maximumTurnedAway = 1000
@@ -62,7 +64,11 @@ package final class SMTPServer: @unchecked Sendable {
         }
     }
 
-    init(host: NodeHost, settings: Configuration.SMTP, headerFields: [String], tls: ClientTLS?, room: Int) {
+    init(
+        host: NodeHost, settings: Configuration.SMTP, headerFields: [String], tls: ClientTLS?, room: Int,
+        spool: ContentSpool
+    ) {
+        self.spool = spool
         self.host = host
         self.room = room
         routeFields = headerFields.map { Array($0.utf8) }
@@ -205,7 +211,7 @@ package final class SMTPServer: @unchecked Sendable {
     private func turnAway(
         _ connection: Connection, _ client: SocketAddress, at place: Place, stage: StaticString, _ reply: Reply
     ) async {
-        noteRefusal(client: client.host, stage: stage, reply)
+        note(Rejection(client: client.host, stage: stage, reply), reply)
         // A client that waits for a handshake reads no words.
         if place.settings.tls == .implicit { return connection.close() }
         var bytes: [UInt8] = []
@@ -241,11 +247,11 @@ package final class SMTPServer: @unchecked Sendable {
         return settings.relayFrom.contains { $0.contains(address) }
     }
 
-    func noteRefusal(client: String, stage: StaticString, _ reply: Reply) {
+    func note(_ rejection: Rejection, _ reply: Reply) {
         // The reason is of a bounded kind: the enhanced code, never the text.
         let reason = reply.enhanced?.description ?? "none"
         refusals[RefusalKey(code: reply.code, reason: reason), default: 0] += 1
-        host.logRefusal(client: client, stage: stage, reply)
+        host.logRejection(rejection)
     }
 
     // MARK: The end

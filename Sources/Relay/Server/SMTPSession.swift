@@ -8,6 +8,9 @@ internal import SMTP
 final class SMTPSession {
     /// A client that has so many bytes of replies to read is not read from until it has.
     static let unreadReplies = 4 << 10
+    /// The defaults of `maximumMessagesPerSession` and `maximumSessionAge` for clients that may not relay. The others have
+    /// none: Django's `send_mass_mail` does not reconnect, and loses the remaining messages.
+    private static let untrustedLimits = (messages: 1000, age: Duration.minutes(10))
 
     enum End: Error { case closed }
 
@@ -40,6 +43,9 @@ final class SMTPSession {
     var chunked: ArrivingMessage?
     /// The present command, for the log.
     var stage: StaticString = "command"
+    /// For the log: the address in the command that was just rejected, and the sender of the last rejected MAIL.
+    var rejectedPath: Address?
+    var rejectedSender: String?
 
     init(
         _ connection: Connection, from identity: ClientIdentity, _ server: SMTPServer,
@@ -55,12 +61,13 @@ final class SMTPSession {
         var policy = ServerPolicy(
             hostname: settings.hostname, maximumMessageSize: settings.maximumMessageSize.bytes,
             maximumRecipients: settings.maximumRecipients,
-            maximumMessagesPerSession: settings.maximumMessagesPerSession,
+            maximumMessagesPerSession: settings.maximumMessagesPerSession ?? .max,
             offersStartTLS: listener.tls != .off && server.tls != nil, requiresTLS: listener.tls == .required,
             mayRelay: server.mayRelay(identity.address.address), reportDomain: server.host.feedback?.reportDomain,
             maximumNullSenderRecipients: identity.standing == .trusted ? .max : 1,
             refusesEarlyTalkers: settings.earlyTalkers == .refuse && identity.client != nil)
         policy.domain = Array(settings.domain.utf8)
+        policy.malformed = listener.malformed
         policy.takesClientOverride = identity.standing == .proxy
         policy.sendsReports = server.host.sendsReports()
         policy.hold = settings.maximumHold.map { HoldLimit($0, now: Clock.wall()) }
@@ -159,11 +166,16 @@ final class SMTPSession {
         switch found {
         case .line(let range, let next):
             stage = connection.input.withUnreadBytes { SMTPSession.stage(of: $0, from: range.lowerBound) }
+            let age = maximumAge
             let action = connection.input.withUnreadBytes { bytes in
                 session.receive(
                     line: UnsafeRawBufferPointer(rebasing: bytes[range]), isFollowed: next < bytes.count,
-                    mailRefusal: { senderReply(for: $0) }, recipientRefusal: { recipientReply(for: $0) },
+                    mailRefusal: { expiry(after: age) ?? senderReply(for: $0) },
+                    recipientRefusal: { recipientReply(for: $0) },
                     reportRefusal: { server.reportAddressReply(for: $0) })
+            }
+            if action.isRejection {
+                rejectedPath = connection.input.withUnreadBytes { SMTPSession.path(in: $0[range]) }
             }
             connection.input.consume(next)
             if chunked != nil, !session.awaitsChunk { abandonChunks() }
@@ -182,7 +194,7 @@ final class SMTPSession {
 
     /// Says nothing of the session itself, which may not be looked at while it handles a command.
     private func senderReply(for sender: Address?) -> Reply? {
-        if let refusal = expiry ?? server.host.admission() { return refusal }
+        if let refusal = server.host.admission() { return refusal }
         if let login, let refusal = server.host.logins?.senderReply(for: sender, from: login) { return refusal }
         return server.host.suspensionReply(forSender: sender, user: user)
             ?? server.messageLimitReply(from: sender, by: identity)
@@ -220,8 +232,10 @@ final class SMTPSession {
     /// Reads what the client says next; false when it took too long.
     func readInTime() async throws(ConnectionError) -> Bool {
         let now = Clock.instant()
-        let age = server.settings.maximumSessionAge + (session.isIdle ? .zero : ClientPace.transaction)
-        let deadline = min(pace.wait(from: now), born + age)
+        var deadline = pace.wait(from: now)
+        if let maximumAge {
+            deadline = min(deadline, born + maximumAge + (session.isIdle ? .zero : ClientPace.transaction))
+        }
         let before = connection.input.count
         do throws(ConnectionError) {
             if connection.queuedOutput > SMTPSession.unreadReplies {
@@ -236,18 +250,22 @@ final class SMTPSession {
         return true
     }
 
-    /// Why no other transaction begins in this session. A session that is idle hears it at once, one in a transaction after
-    /// that: so a node that stops loses nobody's mail, and one that was started again gets its share of the clients.
+    /// Why no further transaction may begin. The current one is always completed first.
     private var ending: Reply? {
-        if let expiry { return expiry }
-        return session.messages >= session.policy.maximumMessagesPerSession ? .tooManyMessages : nil
+        if let expiry = expiry(after: maximumAge) { return expiry }
+        let limit =
+            server.settings.maximumMessagesPerSession ?? (session.mayRelay ? .max : Self.untrustedLimits.messages)
+        return session.messages >= limit ? .tooManyMessages : nil
     }
 
-    /// The reasons that do not lie in the session itself, which counts its messages at MAIL too: it may not be looked at
-    /// while it handles a command.
-    private var expiry: Reply? {
+    private var maximumAge: Duration? {
+        server.settings.maximumSessionAge ?? (session.mayRelay ? nil : Self.untrustedLimits.age)
+    }
+
+    /// Does not access `session`, so it can be called while that handles a command.
+    private func expiry(after age: Duration?) -> Reply? {
         if server.isDraining { return .shuttingDown }
-        return Clock.instant() - born >= server.settings.maximumSessionAge ? .oldEnough : nil
+        return age.flatMap { Clock.instant() - born >= $0 ? .oldEnough : nil }
     }
 
     func perform(_ action: ServerSession.Action) async throws {
@@ -260,14 +278,14 @@ final class SMTPSession {
             session.messageEnded(answer)
             pace.commandBegins()
             write(answer)
-            if answer.code >= 400 { note(answer, "content") }
+            if answer.code >= 400 { note(answer, "content", envelope) }
         case .collectChunk(let envelope, let chunk):
             if chunked == nil { pace.contentBegins() }
             let answer = try await collect(chunk, envelope)
             if chunk.isLast, let answer { session.messageEnded(answer) } else { session.chunkEnded(refusal: answer) }
             if chunked == nil { pace.commandBegins() }
             write(answer ?? .chunkOk(chunk.count))
-            if let answer, answer.code >= 400 { note(answer, "content") }
+            if let answer, answer.code >= 400 { note(answer, "content", envelope) }
         case .skipChunk(let count, let reply):
             pace.contentBegins()
             try await skip(count)
@@ -345,10 +363,6 @@ final class SMTPSession {
     func close(_ reply: Reply) throws {
         write(reply)
         throw End.closed
-    }
-
-    func note(_ reply: Reply, _ stage: StaticString) {
-        server.noteRefusal(client: client.host, stage: stage, reply)
     }
 }
 

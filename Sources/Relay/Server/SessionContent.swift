@@ -9,7 +9,7 @@ extension SMTPSession {
         let isReport = session.isForReports(envelope)
         let collector = ContentCollector(
             maximumSize: session.maximumMessageSize, headerFields: isReport ? [] : server.headerFields,
-            body: envelope.body, smtputf8: envelope.smtputf8)
+            body: envelope.body, malformed: session.mayRelay ? listener.malformed : .reject)
         return ArrivingMessage(
             isReport ? .report : .mail, collector, envelope, server, rewrite: isReport ? nil : rewrite(envelope))
     }
@@ -101,18 +101,22 @@ extension SMTPSession {
     }
 
     private func accept(_ message: ArrivingMessage, _ envelope: Envelope) async -> Reply {
-        switch await message.end(envelope, user: user, server.host) {
-        case .failure(let refusal): return refusal.reply
-        case .success(.inline(let report)) where session.isForReports(envelope):
+        // A user who was removed during the transaction has no senders.
+        let senders = login.map { PermittedSenders(server.host.logins?.users[$0]?.senders ?? []) }
+        let content: Submission.Content
+        do throws(ArrivingMessage.Refusal) {
+            content = try await message.end(envelope, user: user, senders: senders, server)
+        } catch {
+            return error.reply
+        }
+        if case .inline(let report) = content, session.isForReports(envelope) {
             return await server.process(report: report, envelope)
-        case .success(let content):
-            let time = Clock.wall()
-            switch await incoming(message, envelope, content, at: time).submit(
-                to: server.host, at: time, from: connection)
-            {
-            case .queued(let id): return .queued(id)
-            case .refused(let reply): return reply
-            }
+        }
+        let time = Clock.wall()
+        switch await incoming(message, envelope, content, at: time).submit(to: server.host, at: time, from: connection)
+        {
+        case .queued(let id): return .queued(id)
+        case .refused(let reply): return reply
         }
     }
 
@@ -132,8 +136,11 @@ extension SMTPSession {
         var envelope = envelope
         server.addressPostmaster(in: &envelope)
         if envelope.reversePath != nil, let sender = rewrite(envelope)?.envelopeSender { envelope.reversePath = sender }
-        // Many clients say it of every message. An address that needs it tells so itself.
-        envelope.smtputf8 = summary.hasInternationalizedField
+        // Many clients declare SMTPUTF8 for every message. The flag is kept only for a header that needs it.
+        envelope.smtputf8 =
+            summary.hasInternationalizedField
+            && (envelope.smtputf8 || envelope.reversePath?.isInternationalized == true
+                || envelope.recipients.contains(where: \.isInternationalized))
         if summary.isTLSOptional, envelope.options.tls == nil { envelope.options.tls = .optional }
         return IncomingMessage(
             id: id, envelope: envelope, content: content, prefix: prefix, summary: summary, digest: message.digest,

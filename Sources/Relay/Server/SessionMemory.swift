@@ -8,7 +8,7 @@ internal import Node
 /// | has sent half a command | 4 KiB more (`CommandLineScanner.maximumLength`, rounded up) |
 /// | does not read our replies | `SMTPSession.unreadReplies` and the replies to one read, 64 KiB at worst: then it is waited for |
 /// | names recipients | 300 bytes for each, of all sessions 500,000 (150 MB): then 452 |
-/// | sends a message | 192 KiB, of all sessions 128 MiB: then 8 KiB, and the rest goes to the disk while it arrives |
+/// | sends a message | 192 KiB, of all sessions 128 MiB: then 8 KiB, and the rest goes to the spool |
 /// | waits for the disk | its share of the node's backlog, 64 MiB: then MAIL, and long messages, get 451 |
 struct SessionMemory {
     static let maximumRecipients = 500_000
@@ -20,8 +20,8 @@ struct SessionMemory {
     var recipients = 0
     var content = 0
 
-    /// How much of one message is held until the rest goes to the disk while it arrives.
+    /// How much of one message is held until the rest goes to the spool.
     var contentShare: Int {
-        content > SessionMemory.contentLimit ? SessionMemory.leastContent : ArrivingMessage.streamFrom
+        content > SessionMemory.contentLimit ? SessionMemory.leastContent : ArrivingMessage.spoolThreshold
     }
 }

@@ -93,6 +93,20 @@ extension RecipientOptions.Notify {
 }
 
 extension TransactionRequest {
+    /// Whether the content must be converted for a server with these extensions (RFC 6152 §3, RFC 6531 §3.2).
+    package func needsSevenBit(for offers: Capabilities) -> Bool {
+        body == .eightBit && (!offers.eightBitMIME || (smtputf8 && !offers.smtputf8))
+    }
+
+    /// Adapts the request to a server that lacks 8BITMIME or SMTPUTF8. The caller converts the content.
+    package mutating func downgrade(for offers: Capabilities) {
+        // The size after conversion is not known in advance.
+        if needsSevenBit(for: offers) { (body, size) = (.sevenBit, nil) }
+        guard !offers.smtputf8, needsSMTPUTF8 else { return }
+        reversePath = reversePath?.withASCIIDomain
+        recipients = recipients.map(\.withASCIIDomain)
+    }
+
     var needsSMTPUTF8: Bool {
         (smtputf8 && body == .eightBit) || reversePath?.isInternationalized == true
             || recipients.contains { $0.isInternationalized }

@@ -5,7 +5,7 @@ internal import Primitives
 ///
 /// Only `CRLF . CRLF` ends a message. Servers that took `LF . LF`, `LF . CRLF`, `CR . CR` and their kin for it let one
 /// message smuggle in another (CVE-2023-51764, -51765, -51766). So here a CR or LF alone is an ordinary byte while the
-/// message runs, and the message gets `550 5.6.11` at its end, because the next server could see an end in it.
+/// message arrives. The next server could see an end in it, so the message is then rejected (`550 5.6.11`) or repaired.
 ///
 /// The content is kept as it goes over the wire, dot-stuffed, without the line of the final dot. One vectorised pass
 /// finds the ends of lines, NUL and eight-bit bytes.
@@ -16,11 +16,20 @@ package struct ContentCollector: ~Copyable, Sendable {
     package static let maximumLine = 1000
     /// `Received` fields that prove a loop (§6.3).
     package static let maximumReceived = 100
+    /// In bytes. The header is edited in memory.
+    package static let maximumHeader = 4 << 20
 
+    /// What happens to a message with a bare CR or LF, a NUL or an overlong line.
+    package enum Malformed: String, Hashable, Sendable, CaseIterable {
+        /// The content is kept for `MessageRepair`, and must not be relayed as it is.
+        case repair
+        case reject
+    }
+
+    private let malformed: Malformed
     private let maximumSize: UInt64
     private var header: HeaderScan
-    /// For a message that came with SMTPUTF8.
-    private var fields: InternationalizedFieldScan?
+    private var fields = InternationalizedFieldScan()
     private var summary = ContentSummary()
     private var defects = Defects()
     private var isComplete = false
@@ -43,21 +52,23 @@ package struct ContentCollector: ~Copyable, Sendable {
     /// - Parameters:
     ///   - headerFields: Names in lower case of those whose values are wanted.
     ///   - body: Of a binary message, which comes in chunks, text is made.
-    ///   - smtputf8: Its client said that it needs SMTPUTF8, which is looked into.
     package init(
-        maximumSize: UInt64, headerFields: [[UInt8]] = [], body: Envelope.Body = .eightBit, smtputf8: Bool = false
+        maximumSize: UInt64, headerFields: [[UInt8]] = [], body: Envelope.Body = .eightBit,
+        malformed: Malformed = .reject
     ) {
         self.maximumSize = maximumSize
-        if smtputf8 { fields = InternationalizedFieldScan() }
+        self.malformed = malformed
         if body == .binary { encoder = TransferEncoder(.text) }
         header = HeaderScan(wanted: headerFields)
     }
 
     /// Whether the message is going to be refused whatever follows; no more of its content is kept.
-    package var isRefused: Bool { !defects.isEmpty }
+    package var isRefused: Bool { !fatalDefects.isEmpty }
 
     /// Why; nil so far.
-    package var refusal: Reply? { defects.reply(maximumSize: maximumSize) }
+    package var refusal: Reply? { fatalDefects.reply(maximumSize: maximumSize) }
+
+    private var fatalDefects: Defects { malformed == .repair ? defects.subtracting(.repairable) : defects }
 
     /// What was found, once `feed` has said that the message is complete, or after `finish`.
     package var result: ContentSummary {
@@ -82,7 +93,7 @@ package struct ContentCollector: ~Copyable, Sendable {
                 isComplete = true
                 break
             }
-            if !header.isOpen, fields == nil { position = skipUsualLines(bytes, from: position) }
+            if !header.isOpen, fields.isInText { position = skipUsualLines(bytes, from: position) }
             start = position
         }
         let consumed = isComplete ? position : bytes.count
@@ -97,8 +108,7 @@ package struct ContentCollector: ~Copyable, Sendable {
             // A line that has been nothing but the beginning of a final dot so far is withheld; the bytes that follow tell.
             let end = isComplete ? start : max(0, bytes.count - withheldCount)
             if end > 0 {
-                // Had a CR been withheld too, it would be a bare one now.
-                if withheld > 0 { content.append(0x2e) }
+                if withheld > 0 { content.append(contentsOf: ".\r".utf8.prefix(withheld)) }
                 content.append(contentsOf: UnsafeRawBufferPointer(rebasing: bytes[..<end]))
             }
         }
@@ -128,7 +138,8 @@ package struct ContentCollector: ~Copyable, Sendable {
         encoder?.finish(&rest)
         added += rest.count
         rest.withUnsafeBytes { stuff($0, into: &content) }
-        if lineLength > 0 {
+        // In binary data that repair will encode, a CRLF would be two more bytes.
+        if lineLength > 0, malformed == .reject || defects.isEmpty {
             let lineEnd: [UInt8] = [0x0d, 0x0a]
             lineEnd.withUnsafeBytes { stuff($0, into: &content) }
         }
@@ -154,9 +165,10 @@ package struct ContentCollector: ~Copyable, Sendable {
             stuffedDots += 1
         }
         if header.isOpen {
+            summary.headerSize += length
             header.endLine(UnsafeRawBufferPointer(rebasing: bytes[start..<end]), &summary)
         }
-        fields?.endLine(UnsafeRawBufferPointer(rebasing: bytes[start..<end]))
+        fields.endLine(UnsafeRawBufferPointer(rebasing: bytes[start..<end]))
         if length > ContentCollector.maximumLine + (hasDot ? 1 : 0) {
             defects.insert(header.isOpen ? .longHeaderLine : .longLine)
         }
@@ -173,7 +185,7 @@ package struct ContentCollector: ~Copyable, Sendable {
         lineLength += bytes.count - start
         endsWithCR = bytes[bytes.count - 1] == 0x0d
         if header.isOpen { header.beginLine(UnsafeRawBufferPointer(rebasing: bytes[start...])) }
-        fields?.beginLine(UnsafeRawBufferPointer(rebasing: bytes[start...]))
+        fields.beginLine(UnsafeRawBufferPointer(rebasing: bytes[start...]))
     }
 
     private var size: UInt64 { UInt64(Int64(octets - stuffedDots) - Int64(added)) }
@@ -185,10 +197,15 @@ package struct ContentCollector: ~Copyable, Sendable {
         if size > maximumSize, isComplete || size - maximumSize > 3 { defects.insert(.tooBig) }
         if lineLength > ContentCollector.maximumLine + 1 { defects.insert(.longLine) }
         if summary.receivedCount >= ContentCollector.maximumReceived { defects.insert(.loop) }
+        // With bare LFs the whole message looks like one header line.
+        if summary.headerSize > ContentCollector.maximumHeader, defects.isEmpty { defects.insert(.hugeHeader) }
         guard isComplete else { return }
+        summary.needsRepair =
+            malformed == .repair
+            && (!defects.isEmpty || header.isMalformed || !summary.hasFrom || fields.hasFoundLegacyText)
         summary.size = size
         summary.refusal = refusal
-        summary.hasInternationalizedField = fields?.hasFound ?? false
+        summary.hasInternationalizedField = fields.hasFound
     }
 
     /// Counts lines of the body of which nothing else has to be known; returns where the first other one begins.
@@ -198,6 +215,7 @@ package struct ContentCollector: ~Copyable, Sendable {
         while true {
             let end = bytes.firstUnusual(from: start, orEightBit: !hasEightBit)
             guard end < bytes.count - 1, bytes[end] == 0x0d, bytes[end + 1] == 0x0a, bytes[start] != 0x2e,
+                bytes[start] != 0x2d,
                 end &- start <= ContentCollector.maximumLine - 2
             else { break }
             start = end &+ 2
@@ -235,7 +253,7 @@ package struct ContentCollector: ~Copyable, Sendable {
 extension UnsafeRawBufferPointer {
     /// The position of the next byte that is CR or below it; `count` when there is none.
     @inline(__always)
-    fileprivate func firstUnusual(from start: Int, orEightBit: Bool) -> Int {
+    func firstUnusual(from start: Int, orEightBit: Bool) -> Int {
         // Two calls, as constant bounds need fewer instructions.
         orEightBit
             ? baton_first_outside(baseAddress, start, count, 0x0e, 0x7f)
@@ -252,6 +270,8 @@ private struct Defects: OptionSet, Sendable {
     static let longLine = Defects(rawValue: 8)
     static let loop = Defects(rawValue: 16)
     static let longHeaderLine = Defects(rawValue: 32)
+    static let hugeHeader = Defects(rawValue: 64)
+    static let repairable: Defects = [.bareLineEnding, .null, .longLine, .longHeaderLine]
 
     /// The first that applies.
     func reply(maximumSize: UInt64) -> Reply? {
@@ -260,6 +280,7 @@ private struct Defects: OptionSet, Sendable {
         if contains(.tooBig) { return .messageTooBig(limit: maximumSize) }
         if contains(.longHeaderLine) { return .longHeaderLine }
         if contains(.longLine) { return .longLine }
+        if contains(.hugeHeader) { return .hugeHeader }
         if contains(.loop) { return .loop }
         return nil
     }
@@ -274,6 +295,8 @@ extension Reply {
         550, 5, 6, 0, "The message has a line longer than 998 octets; encode it as quoted-printable or base64")
     fileprivate static let longHeaderLine = Reply(
         550, 5, 6, 0, "A line of the message's header is longer than 998 octets; fold it: break it before a space")
+    fileprivate static let hugeHeader = Reply(
+        552, 5, 3, 4, "The message header is larger than \(ContentCollector.maximumHeader >> 20) MiB; shorten it")
     fileprivate static let loop = Reply(
         554, 5, 4, 6, "The message has passed 100 servers: mail is routed in a loop")
 }

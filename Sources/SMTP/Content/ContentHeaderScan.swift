@@ -15,8 +15,14 @@ struct HeaderScan {
     private let wanted: [[UInt8]]
     /// The last field is one of them: its next lines belong to it.
     private var isKeeping = false
+    /// Of the last field, if it holds addresses.
+    private var addresses: MissingDomainScan?
+    private var hasFault = false
 
     init(wanted: [[UInt8]]) { self.wanted = wanted }
+
+    /// Whether the header has a fault that SMTP can carry but receivers reject or misread.
+    var isMalformed: Bool { hasFault || addresses?.isSuspect == true }
 
     mutating func beginLine(_ bytes: UnsafeRawBufferPointer) {
         kept.append(contentsOf: bytes.prefix(max(0, HeaderScan.maximumKept - kept.count)))
@@ -34,21 +40,25 @@ struct HeaderScan {
     private mutating func consume(_ bytes: UnsafeRawBufferPointer, _ summary: inout ContentSummary) {
         var start = 0
         var end = bytes.count
-        if start < end, bytes[start] == 0x2e { start += 1 }
+        if start < end, bytes[start] == 0x2e { (start, hasFault) = (1, true) }
         while end > start, bytes[end - 1] == 0x0d || bytes[end - 1] == 0x0a { end -= 1 }
         if start == end {
             isOpen = false
         } else if isBlank(bytes[start]), hasField {
+            addresses?.consume(bytes[start..<end])
             if isKeeping { extendField(bytes[start..<end], &summary) }
             if awaitsMessageID { takeMessageID(bytes[start..<end], &summary) }
         } else if let colon = FieldName.end(in: bytes, from: start, to: end) {
             hasField = true
             awaitsMessageID = false
+            hasFault = isMalformed || colon.name < colon.colon
+            addresses = MissingDomainScan(name: start..<colon.name, in: bytes)
+            addresses?.consume(bytes[colon.colon + 1..<end])
             takeField(bytes, name: start..<colon.name, body: colon.colon + 1..<end, &summary)
         } else if !hasField, !summary.hasMailboxLine, HeaderScan.isMailboxLine(bytes, from: start) {
-            summary.hasMailboxLine = true
+            (summary.hasMailboxLine, hasFault) = (true, true)
         } else {
-            isOpen = false
+            (isOpen, hasFault) = (false, true)
             summary.beginsWithHeader = hasField
         }
     }

@@ -2,6 +2,10 @@
 package struct ContentSummary: Hashable, Sendable {
     /// In bytes without dot-stuffing and final dot, as SIZE counts them (RFC 1870 §3).
     package var size: UInt64 = 0
+    /// Of the dot-stuffed header, with the line that ends it.
+    package var headerSize = 0
+    /// `MessageRepair` may change the message.
+    package var needsRepair = false
     package var receivedCount = 0
     package var hasDate = false
     package var hasFrom = false
@@ -18,7 +22,7 @@ package struct ContentSummary: Hashable, Sendable {
     /// an empty line after them, lest the body's first line become part of the header.
     package var beginsWithHeader = true
     package var hasEightBit = false
-    /// A header field is not ASCII, of the message or of a part; known only of a message that came with SMTPUTF8.
+    /// A header field is not ASCII, of the message or of a part.
     package var hasInternationalizedField = false
     /// `TLS-Required: No` (RFC 8689 §3).
     package var isTLSOptional = false

@@ -45,11 +45,12 @@ package struct HeaderSection: Hashable, Sendable {
                 if isBlank(text[position]), position > 0 {
                     if isInside, let last = places.indices.last { places[last] = places[last].lowerBound..<end }
                 } else {
-                    let found = FieldName.end(in: text, from: position, to: end)
+                    let start = text[position] == 0x2e ? position + 1 : position
+                    let found = FieldName.end(in: text, from: start, to: end)
                     isInside =
                         found.map { found in
-                            found.name - position == name.count
-                                && zip(text[position..<found.name], name).allSatisfy { lowercased($0) == $1 }
+                            found.name - start == name.count
+                                && zip(text[start..<found.name], name).allSatisfy { lowercased($0) == $1 }
                         } ?? false
                     if isInside { places.append(position..<end) }
                 }
@@ -62,7 +63,7 @@ package struct HeaderSection: Hashable, Sendable {
     /// Takes the fields of these names out of content in wire form, and the line of a mailbox file before the header.
     package static func remove(_ names: [[UInt8]], fromStuffed content: inout [UInt8]) {
         for name in names {
-            for place in places(of: name, inStuffed: content).reversed() { content.removeSubrange(place) }
+            content.removeSubranges(RangeSet(places(of: name, inStuffed: content)))
         }
         let line = content.withUnsafeBytes { HeaderScan.isMailboxLine($0, from: 0) ? endOfLine(in: $0, from: 0) : 0 }
         content.removeSubrange(..<line)

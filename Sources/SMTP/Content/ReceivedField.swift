@@ -54,7 +54,7 @@ package struct ReceivedField: Hashable, Sendable {
             isExtended: session.hello?.isExtended ?? false, isTLS: session.client.isTLS,
             isAuthenticated: session.user != nil, smtputf8: envelope.smtputf8)
         self.id = id
-        recipient = envelope.recipients.count == 1 ? envelope.recipients[0] : nil
+        recipient = envelope.recipients.count == 1 ? envelope.recipients[0].withASCIIDomain : nil
         self.time = time
         priority = envelope.options.priority
         messageIDDomain = hostname
@@ -68,7 +68,7 @@ package struct ReceivedField: Hashable, Sendable {
         self.hostname = Array(hostname.utf8)
         transport = Transport(isExtended: true, isTLS: false, isAuthenticated: true, smtputf8: false, isHTTP: true)
         self.id = id
-        recipient = envelope.recipients.count == 1 ? envelope.recipients[0] : nil
+        recipient = envelope.recipients.count == 1 ? envelope.recipients[0].withASCIIDomain : nil
         self.time = time
         priority = envelope.options.priority
         // The same on every node: an application that asks again gets the same answer.

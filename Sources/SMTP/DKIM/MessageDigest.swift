@@ -14,16 +14,19 @@ package struct MessageDigest: Sendable {
         /// No key is for its author's domain.
         case notOurs
         /// There is a key, but a signature would be worth nothing, or would vouch for something wrong.
-        case unsignable(reason: StaticString)
+        case unsignable(reason: String)
         case signable(SignableMessage)
     }
 
     private let available: DomainKeys
+    /// If set, only a message whose author is in this domain is signed.
+    private var authorizedDomain: String?
     private var header = SignedHeader()
     private var body = RelaxedBody()
     /// Nil while the header goes on.
     private var keys: [DomainKey]?
     private var hash: SHA256?
+    private var ambiguity: String?
 
     package init(_ keys: DomainKeys) { available = keys }
 
@@ -37,30 +40,22 @@ package struct MessageDigest: Sendable {
         }
     }
 
-    /// Whether a message that begins so, in wire form, is going to be signed.
-    package func isWanted(for begin: [UInt8]) -> Bool {
-        var header = SignedHeader()
-        _ = begin.withUnsafeBytes { header.consume($0) }
-        return !keys(for: header).isEmpty
-    }
+    /// Whether there is a key for the message that starts with this dot-stuffed header.
+    package func isWanted(for header: [UInt8]) -> Bool { !keys(for: Originators(ofStuffed: header)).isEmpty }
 
-    private func keys(for header: SignedHeader) -> [DomainKey] {
-        let author = header.fields.first { $0.kind == SignedFields.from }.flatMap {
-            AuthorDomain.find(in: $0.field.value)
-        }
-        return author.map { available.keys(for: $0) } ?? []
+    /// Ties the signature to the author who was authorized, whatever happens to the header before it is appended.
+    package mutating func restrict(to originators: Originators) { authorizedDomain = originators.authorDomain ?? "" }
+
+    private func keys(for originators: Originators) -> [DomainKey] {
+        guard let domain = originators.authorDomain, domain == authorizedDomain ?? domain else { return [] }
+        return available.keys(for: domain)
     }
 
     private mutating func endHeader() {
-        let keys = keys(for: header)
-        self.keys = keys
-        if !keys.isEmpty, reasonAgainst == nil { hash = SHA256() }
-    }
-
-    /// A second From has no meaning (RFC 5322 §3.6), and programs differ in which they show.
-    private var reasonAgainst: StaticString? {
-        if header.isTooLong { return "its header is too long" }
-        return header.fields.count { $0.kind == SignedFields.from } > 1 ? "it has several From fields" : nil
+        let originators = Originators(header)
+        keys = keys(for: originators)
+        ambiguity = originators.ambiguity
+        if keys?.isEmpty == false, ambiguity == nil { hash = SHA256() }
     }
 
     private mutating func appendBody(_ bytes: UnsafeRawBufferPointer) {
@@ -76,7 +71,7 @@ package struct MessageDigest: Sendable {
     package consuming func end(behind prefix: [UInt8]) -> Outcome {
         if keys == nil { endHeader() }
         guard let keys, !keys.isEmpty else { return .notOurs }
-        if let reason = reasonAgainst { return .unsignable(reason: reason) }
+        if let ambiguity { return .unsignable(reason: ambiguity) }
         guard var hash = hash.take() else { return .notOurs }
         body.finish { hash.update($0) }
         var front = SignedHeader()

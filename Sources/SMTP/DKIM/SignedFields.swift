@@ -14,6 +14,7 @@ package enum SignedFields {
     ]
     static let all = always + whenPresent
     static let from = 0
+    static let sender = always.count
 
     /// In lower case.
     package static let names = all.map(\.description)

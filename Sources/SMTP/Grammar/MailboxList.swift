@@ -1,67 +1,106 @@
-/// The addresses in a To, Cc or Bcc field (RFC 5322 §3.4): without display names, comments and the names of groups.
+/// The parser for address fields such as From and To (RFC 5322 §3.4). Repair, sender authorization and DKIM key
+/// selection all use it, so they agree on the addresses in a malformed field.
 package enum MailboxList {
-    /// As they stand there, in their order: `ann@example.com`, `"a b"@example.com`, also `root`. They are not checked.
-    package static func addresses(in field: some Sequence<UInt8>) -> [String] {
+    struct Entry {
+        /// Without display name, comments and source route. Not validated.
+        var address: [UInt8]
+        /// The position of the address in the field.
+        var range: Range<Int>
+        /// The same including its angle brackets; nil without brackets.
+        var brackets: Range<Int>?
+    }
+
+    /// In lower case.
+    static let fieldNames: Set<String> = [
+        "from", "sender", "reply-to", "to", "cc", "bcc", "resent-from", "resent-sender", "resent-to", "resent-cc",
+        "resent-bcc",
+    ]
+
+    /// The addresses in order: `ann@example.com`, `"a b"@example.com`, also `root`. They are not validated.
+    package static func addresses(in value: some Sequence<UInt8>) -> [String] {
+        entries(in: Array(value)[...]).map { String(decoding: $0.address, as: UTF8.self) }
+    }
+
+    static func entries(in value: ArraySlice<UInt8>) -> [Entry] {
         var reader = Reader()
-        for byte in field { reader.consume(byte) }
-        reader.endMailbox()
-        return reader.found
+        for index in value.indices { reader.consume(value[index], at: index) }
+        reader.endMailbox(at: value.endIndex)
+        return reader.entries
     }
 
     private struct Reader {
-        private enum Place { case text, quoted, comment(Int), angle, literal }
-
-        var found: [String] = []
-        private var place = Place.text
+        var entries: [Entry] = []
         private var text: [UInt8] = []
-        /// What stood between angle brackets: then the text before it is a name.
-        private var bracketed: [UInt8]?
+        private var range = 0..<0
+        private var openBracket: Int?
+        /// The byte that ends the current quoted string or domain literal.
+        private var closingQuote: UInt8?
+        private var commentDepth = 0
         private var isEscaped = false
-        /// Where a quoted string or a literal goes on when it ends.
-        private var isInAngle = false
+        private var isAfterSpace = false
+        private var isAfterBrackets = false
 
-        mutating func consume(_ byte: UInt8) {
-            if isEscaped {
-                isEscaped = false
-                return keep(byte)
-            }
-            switch (place, byte) {
-            case (.quoted, UInt8(ascii: "\\")):
-                isEscaped = true
-                keep(byte)
-            case (.quoted, UInt8(ascii: "\"")), (.literal, UInt8(ascii: "]")):
-                keep(byte)
-                place = isInAngle ? .angle : .text
-            case (.comment, UInt8(ascii: "\\")): isEscaped = true
-            case (.comment(let depth), UInt8(ascii: "(")): place = .comment(depth + 1)
-            case (.comment(let depth), UInt8(ascii: ")")): place = depth > 1 ? .comment(depth - 1) : .text
-            case (.comment, _): break
-            case (.text, UInt8(ascii: "(")): place = .comment(1)
-            case (.text, UInt8(ascii: "<")):
-                (place, isInAngle, bracketed) = (.angle, true, [])
-            case (.angle, UInt8(ascii: ">")): (place, isInAngle) = (.text, false)
-            case (.text, UInt8(ascii: "\"")), (.angle, UInt8(ascii: "\"")):
-                keep(byte)
-                place = .quoted
-            case (.text, UInt8(ascii: "[")), (.angle, UInt8(ascii: "[")):
-                keep(byte)
-                place = .literal
-            // Between mailboxes, and after a group's last.
-            case (.text, UInt8(ascii: ",")), (.text, UInt8(ascii: ";")): endMailbox()
-            case (.text, UInt8(ascii: ":")): text = []
-            default: keep(byte)
+        mutating func consume(_ byte: UInt8, at index: Int) {
+            if byte == 0x0d || byte == 0x0a { return isAfterSpace = closingQuote == nil }
+            if commentDepth > 0 || closingQuote != nil { return consumeEnclosed(byte, at: index) }
+            switch Unicode.Scalar(byte) {
+            case " ", "\t": isAfterSpace = true
+            case "(": (commentDepth, isAfterSpace) = (1, true)
+            case "<":
+                if openBracket != nil { endMailbox(at: index) }
+                (text, openBracket) = ([], index)
+            case ">" where openBracket != nil:
+                endMailbox(at: index + 1)
+                isAfterBrackets = true
+            case "," where openBracket == nil, ";" where openBracket == nil: endMailbox(at: index)
+            // The end of a group's name, or of an obsolete route (§4.4).
+            case ":" where openBracket == nil || text.first == 0x40: text = []
+            default:
+                if byte == 0x22 { closingQuote = byte }
+                if byte == 0x5b, text.last == 0x40 { closingQuote = 0x5d }
+                keep(byte, at: index)
             }
         }
 
-        private mutating func keep(_ byte: UInt8) {
-            if case .comment = place { return }
-            if isInAngle { bracketed?.append(byte) } else { text.append(byte) }
+        private mutating func consumeEnclosed(_ byte: UInt8, at index: Int) {
+            if commentDepth == 0 { keep(byte, at: index) }
+            if isEscaped || byte == 0x5c { return isEscaped.toggle() }
+            if byte == closingQuote { closingQuote = nil }
+            if commentDepth > 0, byte == 0x28 { commentDepth += 1 }
+            if commentDepth > 0, byte == 0x29 { commentDepth -= 1 }
         }
 
-        mutating func endMailbox() {
-            let words = (bracketed ?? text).split { isBlank($0) || $0 == 0x0d || $0 == 0x0a }
-            if !words.isEmpty { found.append(String(decoding: Array(words.joined(separator: [0x20])), as: UTF8.self)) }
-            (place, text, bracketed, isInAngle) = (.text, [], nil, false)
+        private mutating func keep(_ byte: UInt8, at index: Int) {
+            range = (text.isEmpty ? index : range.lowerBound)..<index + 1
+            if isAfterSpace, let last = text.last, last != 0x40, byte != 0x40 { text.append(0x20) }
+            isAfterSpace = false
+            text.append(byte)
         }
+
+        mutating func endMailbox(at index: Int) {
+            // Text after `<address>` counts only if a reader could take it for another address.
+            if !text.isEmpty, openBracket != nil || !isAfterBrackets || text.contains(0x40) {
+                entries.append(Entry(address: text, range: range, brackets: openBracket.map { $0..<index }))
+            }
+            (text, openBracket, isAfterBrackets) = ([], nil, false)
+        }
+    }
+}
+
+extension [UInt8] {
+    /// A copy with these ranges, which are ascending and disjoint, replaced.
+    func applying(_ edits: [(range: Range<Int>, text: [UInt8])]) -> [UInt8] {
+        var result: [UInt8] = []
+        var position = 0
+        for edit in edits {
+            result += self[position..<edit.range.lowerBound] + edit.text
+            position = edit.range.upperBound
+        }
+        return result + self[position...]
+    }
+
+    /// As a quoted string (RFC 5322 §3.2.4), with spaces for control characters.
+    var quotedString: [UInt8] {
+        [0x22] + flatMap { $0 == 0x22 || $0 == 0x5c ? [0x5c, $0] : [$0 < 0x20 || $0 == 0x7f ? 0x20 : $0] } + [0x22]
     }
 }

@@ -9,22 +9,24 @@ package enum DecodedText {
         return String(decoding: Array(decoded(field).utf8.prefix(limit)), as: UTF8.self)
     }
 
-    /// White space between two encoded words belongs to neither (§6.2). What can't be decoded stays as it is.
     package static func decoded(_ text: String) -> String {
-        var result = ""
-        var rest = Substring(text)
+        String(decoding: decoded(Array(text.utf8)[...]), as: UTF8.self)
+    }
+
+    /// White space between two encoded words is dropped (§6.2). Words that cannot be decoded are kept.
+    static func decoded(_ text: ArraySlice<UInt8>) -> [UInt8] {
+        var result: [UInt8] = []
+        var rest = text
         var isAfterWord = false
-        while let start = rest.firstRange(of: "=?") {
-            let before = rest[..<start.lowerBound]
-            let parts = rest[start.upperBound...].split(
-                separator: "?", maxSplits: 3, omittingEmptySubsequences: false)
-            guard parts.count == 4, parts[3].hasPrefix("="), let word = word(parts[0], parts[1], parts[2]) else {
-                result += rest[..<start.upperBound]
-                rest = rest[start.upperBound...]
+        while let start = rest.indices.dropLast().first(where: { rest[$0] == 0x3d && rest[$0 + 1] == 0x3f }) {
+            let parts = rest[(start + 2)...].split(separator: 0x3f, maxSplits: 3, omittingEmptySubsequences: false)
+            guard parts.count == 4, parts[3].first == 0x3d, let word = word(parts[0], parts[1], Array(parts[2])) else {
+                result += rest[..<(start + 2)]
+                rest = rest[(start + 2)...]
                 isAfterWord = false
                 continue
             }
-            if !isAfterWord || before.contains(where: { $0 != " " && $0 != "\t" }) { result += before }
+            if !isAfterWord || !rest[..<start].allSatisfy(isBlank) { result += rest[..<start] }
             result += word
             rest = parts[3].dropFirst()
             isAfterWord = true
@@ -32,21 +34,17 @@ package enum DecodedText {
         return result + rest
     }
 
-    private static func word(_ charset: Substring, _ encoding: Substring, _ text: Substring) -> String? {
-        let bytes: [UInt8]?
-        switch encoding.lowercased() {
-        case "b": bytes = text.isEmpty ? [] : Base64.decode(Array(text.utf8))
-        case "q": bytes = quoted(Array(text.utf8))
-        default: bytes = nil
-        }
-        guard let bytes else { return nil }
+    private static func word(_ charset: ArraySlice<UInt8>, _ encoding: ArraySlice<UInt8>, _ text: [UInt8]) -> [UInt8]? {
+        let bytes: [UInt8]? =
+            switch encoding.map(lowercased) {
+            case [UInt8(ascii: "b")]: text.isEmpty ? [] : Base64.decode(text)
+            case [UInt8(ascii: "q")]: quoted(text)
+            default: nil
+            }
         // A language may follow the charset (RFC 2231 §5).
-        switch charset.prefix(while: { $0 != "*" }).lowercased() {
-        case "utf-8", "us-ascii": return String(decoding: bytes, as: UTF8.self)
-        case "iso-8859-1", "windows-1252", "iso-8859-15":
-            return String(String.UnicodeScalarView(bytes.map { UnicodeScalar($0) }))
-        default: return nil
-        }
+        let name = String(decoding: charset.prefix { $0 != 0x2a }, as: UTF8.self).lowercased()
+        // Some programs split a UTF-8 character between two words.
+        return name == "utf-8" ? bytes : bytes.flatMap { Charset.utf8($0, from: name) }
     }
 
     /// §4.2

@@ -1,12 +1,15 @@
-/// A header field in ASCII, whatever it was: where the grammar has a place for text, encoded words stand for what is not ASCII
-/// (RFC 2047 §5), and in the parameters of MIME fields percent signs do (RFC 2231 §4).
-///
-/// What has no such form stays as it is: addresses above all, and fields that are no text.
+/// Converts a header field to ASCII: text to encoded words (RFC 2047 §5), MIME parameters to percent encoding
+/// (RFC 2231 §4), and the domains of addresses to A-labels. What has no ASCII form is kept.
 package struct EncodedField {
-    private static let mailboxes: Set<String> = [
-        "from", "sender", "reply-to", "to", "cc", "bcc", "resent-from", "resent-sender", "resent-to", "resent-cc",
-        "resent-bcc",
-    ]
+    /// What is encoded.
+    package enum Scope {
+        case text
+        /// Also addresses with a non-ASCII local part, which become the names of empty groups (RFC 6857 §3.1.8).
+        case textAndAddresses
+        /// Also ASCII words that are too long for a line.
+        case longWords
+    }
+
     private static let others: Set<String> = [
         "message-id", "in-reply-to", "references", "received", "date", "return-path", "content-id", "resent-date",
         "resent-message-id", "dkim-signature", "authentication-results",
@@ -14,9 +17,12 @@ package struct EncodedField {
     private static let lineLength = 76
     /// So many octets of text make an encoded word of no more than 75, whatever the charset.
     private static let wordLength = 39
+    /// Leaves room on the line for the field's name.
+    private static let longestPlainWord = 900
 
     package private(set) var bytes: [UInt8]
-    private let field: [UInt8]
+    private var field: [UInt8]
+    private var longWords = RangeSet<Int>()
     private var charset = "utf-8"
     private var lineStart = 0
     /// What was written last is a long word: the rest of its line may need another one.
@@ -25,37 +31,66 @@ package struct EncodedField {
     /// - Parameters:
     ///   - name: In lower case.
     ///   - field: Its lines, each with its end.
-    package init(_ name: String, _ field: [UInt8]) {
-        self.field = field
-        bytes = field
-        guard field.contains(where: { $0 >= 0x80 }), let colon = field.firstIndex(of: 0x3a),
-            !Self.others.contains(name), !name.hasPrefix("list-"), !name.hasPrefix("arc-")
+    package init(_ name: String, _ original: [UInt8], encoding scope: Scope = .text) {
+        (field, bytes) = (original, original)
+        guard scope == .longWords || field.contains(where: { $0 >= 0x80 }), let colon = field.firstIndex(of: 0x3a),
+            Self.canEncode(name)
         else { return }
-        // Whoever reads it may know better (RFC 1428 §3).
-        if !field.withUnsafeBytes({ isCleanUTF8($0[...]) }) { charset = "unknown-8bit" }
-        bytes = Array(field[...colon])
-        let end = field.suffix(2) == [0x0d, 0x0a] ? field.count - 2 : field.count
-        if Self.mailboxes.contains(name) {
-            writeMailboxes(colon + 1..<end)
-        } else if name == "content-type" || name == "content-disposition" {
-            writeParameters(colon + 1..<end)
-        } else {
-            writeText(colon + 1..<end)
+        // RFC 1428 §3.
+        if String(validating: field, as: UTF8.self) == nil { charset = "unknown-8bit" }
+        let hasAddresses = MailboxList.fieldNames.contains(name)
+        let ending = field.suffix(2) == [0x0d, 0x0a] ? field.suffix(2) : []
+        field.removeLast(ending.count)
+        if hasAddresses {
+            convertAddresses(from: colon + 1, scope)
+        } else if scope == .longWords {
+            let words = field[(colon + 1)...].split(whereSeparator: isSpace)
+            longWords = RangeSet(words.filter { $0.count > Self.longestPlainWord }.map(\.indices))
         }
-        bytes += field[end...]
+        bytes = Array(field[...colon])
+        if hasAddresses {
+            writeMailboxes(colon + 1..<field.count)
+        } else if name == "content-type" || name == "content-disposition" {
+            writeParameters(colon + 1..<field.count)
+        } else {
+            writeText(colon + 1..<field.count)
+        }
+        // A-labels are longer than the names that they replace.
+        bytes = hasAddresses ? FoldedField.shortened(bytes + ending) : bytes + ending
     }
 
-    // MARK: What stands where
+    /// Whether the field with this lower-case name may have encoded words.
+    static func canEncode(_ name: String) -> Bool {
+        !others.contains(name) && !name.hasPrefix("list-") && !name.hasPrefix("arc-")
+    }
 
-    /// Encodes all from the first word that needs it to the last: white space between encoded words would be lost (§6.2).
+    private func needsEncoding(_ index: Int) -> Bool { field[index] >= 0x80 || longWords.contains(index) }
+
+    private mutating func convertAddresses(from start: Int, _ scope: Scope) {
+        field = field.applying(
+            MailboxList.entries(in: field[start...]).compactMap { entry in
+                let original = Address(parsed: entry.address)
+                guard original.isInternationalized, original.hasDomain else { return nil }
+                let address = original.withASCIIDomain
+                guard address.isInternationalized else { return (entry.range, address.bytes) }
+                guard scope == .textAndAddresses else { return nil }
+                return (entry.brackets ?? entry.range, entry.address.quotedString + " :;".utf8)
+            })
+    }
+
+    // MARK: Field syntax
+
+    /// Encodes from the first word that needs it to the last: white space between encoded words would be lost (§6.2).
     private mutating func writeText(_ range: Range<Int>) {
-        guard let first = field[range].firstIndex(where: { $0 >= 0x80 }),
-            let last = field[range].lastIndex(where: { $0 >= 0x80 })
-        else { return copy(range) }
-        let start = field[range.lowerBound..<first].lastIndex(where: isSpace).map { $0 + 1 } ?? range.lowerBound
-        let end = field[last..<range.upperBound].firstIndex(where: isSpace) ?? range.upperBound
+        guard range.contains(where: needsEncoding) else { return copy(range) }
+        // Existing encoded words are merged in for the same reason.
+        let words = field[range].split(whereSeparator: isSpace).filter {
+            $0.indices.contains(where: needsEncoding) || (charset == "utf-8" && DecodedText.decoded($0)[...] != $0)
+        }
+        guard let start = words.first?.startIndex, let end = words.last?.endIndex else { return copy(range) }
         copy(range.lowerBound..<start)
-        encode(field[start..<end].filter { $0 != 0x0d && $0 != 0x0a })
+        let text = field[start..<end].filter { $0 != 0x0d && $0 != 0x0a }
+        encode(charset == "utf-8" ? DecodedText.decoded(text[...]) : Array(text))
         copy(end..<range.upperBound)
     }
 
@@ -68,27 +103,35 @@ package struct EncodedField {
             case 0x22: index = end(of: index, in: range)
             case 0x3c:
                 write(name: start..<index)
-                start = index
-                index = end(of: index, in: range)
+                start = min(end(of: index, in: range) + 1, range.upperBound)
+                copy(index..<start)
+                index = start - 1
             case 0x28:
-                // What is in front may be an address.
-                if field[start..<index].contains(0x40) { copy(start..<index) } else { write(name: start..<index) }
+                write(bare: start..<index)
                 copy(index..<index + 1)
                 start = end(of: index, in: range)
                 write(name: index + 1..<start)
                 index = start
+                start = min(index + 1, range.upperBound)
+                copy(index..<start)
             case 0x3a:
                 write(name: start..<index)
                 copy(index..<index + 1)
                 start = index + 1
             case 0x2c, 0x3b:
-                copy(start..<index + 1)
+                write(bare: start..<index)
+                copy(index..<index + 1)
                 start = index + 1
             default: break
             }
             index += 1
         }
-        copy(start..<range.upperBound)
+        write(bare: start..<range.upperBound)
+    }
+
+    /// Text between commas is an address, or part of a name with an unquoted comma.
+    private mutating func write(bare range: Range<Int>) {
+        if field[range].contains(0x40) { copy(range) } else { write(name: range) }
     }
 
     /// Where the quoted string, comment or address ends that begins here.
@@ -134,13 +177,14 @@ package struct EncodedField {
 
     /// One of them, with the semicolon in front.
     private mutating func write(parameter range: Range<Int>) {
-        guard field[range].contains(where: { $0 >= 0x80 }), field[range.lowerBound] == 0x3b,
+        guard range.contains(where: needsEncoding), field[range.lowerBound] == 0x3b,
             let equals = field[range].firstIndex(of: 0x3d)
         else { return copy(range) }
         let name = field[range.lowerBound + 1..<equals].filter { !isSpace($0) }
         // The lines that divide the parts have it too.
         if name.elementsEqual("boundary".utf8, by: { lowercased($0) == $1 }) { return copy(range) }
-        var rest = Array("\(charset)''".utf8)
+        if name.contains(0x2a), field[range].allSatisfy({ $0 < 0x80 }) { return copy(range) }
+        var rest = Array("\(charset)''".utf8)[...]
         for byte in unquoted(equals + 1..<range.upperBound) {
             if isDigit(byte) || isLetter(byte) || byte == 0x2d || byte == 0x2e || byte == 0x5f {
                 rest.append(byte)
@@ -208,7 +252,7 @@ package struct EncodedField {
             bytes += field[range.lowerBound..<start]
             guard start < range.upperBound else { return }
             isAfterWord = false
-            makeRoom(for: (field[start...].firstIndex(of: 0x0d) ?? field.count) - start)
+            makeRoom(for: field[start...].prefix(Self.lineLength).prefix { $0 != 0x0d }.count)
         }
         bytes += field[start..<range.upperBound]
         if let end = field[start..<range.upperBound].lastIndex(of: 0x0a) {

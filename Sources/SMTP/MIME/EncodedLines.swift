@@ -156,7 +156,10 @@ package struct QuotedPrintableLines: Hashable, Sendable {
     }
 
     private mutating func put(_ byte: UInt8, _ output: inout [UInt8]) {
-        if digits > 0 { digits -= 1 } else { makeRoom(for: isEncoded && byte == 0x3d ? 3 : 1, &output) }
+        let isWithinLine = column > 0
+        if digits > 0, byte != 0x3d { digits -= 1 } else { makeRoom(for: isEncoded && byte == 0x3d ? 3 : 1, &output) }
+        // After a soft line break, a hyphen could start a multipart delimiter.
+        if isWithinLine, column == 0, byte == 0x2d { return escape(byte, &output) }
         if isEncoded, byte == 0x3d { digits = 2 }
         output.append(byte)
         column += 1

@@ -25,23 +25,30 @@ package enum FoldedField {
         }
     }
 
-    /// A whole field in which no line is too long, if it has spaces; others stay as they are.
+    /// Folds the lines that are longer than SMTP allows: before white space, or failing that by inserting a space.
     static func shortened(_ field: [UInt8]) -> [UInt8] {
         var result: [UInt8] = []
-        var rest = field[...]
-        while !rest.isEmpty {
-            let line = rest.prefix(through: rest.firstIndex(of: 0x0a) ?? rest.endIndex - 1)
-            rest = rest[line.endIndex...]
-            guard line.count > ContentCollector.maximumLine else {
-                result += line
-                continue
+        for line in RawLine.all(field, in: field.indices) {
+            var rest = field[line.text]
+            var indent: [UInt8] = []
+            while indent.count + rest.count > maximumLineLength {
+                let piece = rest[..<foldingPoint(in: rest.prefix(maximumLineLength - 1))]
+                // Some parsers take a line of white space for the end of the header.
+                if !piece.allSatisfy(isBlank) { result += indent + piece + [0x0d, 0x0a] }
+                rest = rest[piece.endIndex...]
+                indent = rest.first.map(isBlank) == true ? [] : [0x20]
             }
-            // The line with the name has some of the text, and no line is blank.
-            let name = result.isEmpty ? line.prefix { $0 != 0x3a }.count + 1 : 0
-            let start = line.dropFirst(name).firstIndex { !isBlank($0) } ?? line.endIndex
-            result += line[..<start]
-            append(line[start...], to: &result)
+            if rest.count == line.text.count || !rest.allSatisfy(isBlank) {
+                result += indent + rest + field[line.text.upperBound..<line.next]
+            }
         }
         return result
+    }
+
+    private static func foldingPoint(in text: ArraySlice<UInt8>) -> Int {
+        let words = text.drop(while: isBlank)
+        if let blank = words.lastIndex(where: isBlank) { return blank }
+        // Lists of addresses, parameters and message IDs allow white space after these.
+        return words.lastIndex { ",;>".utf8.contains($0) }.map { $0 + 1 } ?? text.endIndex
     }
 }

@@ -1,3 +1,5 @@
+internal import Primitives
+
 /// Whether a header field is not ASCII, at any level of the MIME structure: then the message needs SMTPUTF8, and else it does
 /// not, whatever its client said of it (RFC 6531 §3.2, §3.4).
 ///
@@ -10,12 +12,17 @@ struct InternationalizedFieldScan: Sendable {
     private enum Section { case header, part, text }
 
     private(set) var hasFound = false
+    /// Such a field is not UTF-8 either.
+    private(set) var hasFoundLegacyText = false
     private var section = Section.header
     /// The part is a message: a header of its own follows.
     private var holdsMessage = false
     /// The field that the next lines may belong to is one that counts.
     private var isField = false
     private var kept: [UInt8] = []
+
+    /// Only a line that starts with a hyphen matters now.
+    var isInText: Bool { section == .text }
 
     mutating func beginLine(_ bytes: UnsafeRawBufferPointer) {
         kept.append(contentsOf: bytes.prefix(max(0, Self.maximumKept - kept.count)))
@@ -56,6 +63,8 @@ struct InternationalizedFieldScan: Sendable {
                 holdsMessage = hasWord("MESSAGE/", in: line, at: value.startIndex)
             }
         }
-        if isField, line.contains(where: { $0 >= 0x80 }) { hasFound = true }
+        guard isField, !line.isASCII else { return }
+        hasFound = true
+        if !isCleanUTF8(line[...]) { hasFoundLegacyText = true }
     }
 }

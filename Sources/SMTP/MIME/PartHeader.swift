@@ -20,6 +20,8 @@ struct PartHeader: Sendable {
     private var replaceable: [UInt8] = []
     private var behind: [UInt8] = []
     private var isChanged = false
+    /// A field of this header or an earlier one is not ASCII after encoding.
+    private(set) var hasInternationalizedField = false
 
     /// `text/plain` when it has none, or one that makes no sense (RFC 2045 §5.2).
     private(set) var type = ContentType(nil)
@@ -32,6 +34,13 @@ struct PartHeader: Sendable {
     init(isPart: Bool, _ purpose: TransferEncoder.Purpose) {
         self.isPart = isPart
         self.purpose = purpose
+    }
+
+    /// The next header of the same message.
+    func next(isPart: Bool) -> PartHeader {
+        var next = PartHeader(isPart: isPart, purpose)
+        next.hasInternationalizedField = hasInternationalizedField
+        return next
     }
 
     var isEightBit: Bool { encoding == "8bit" || encoding == "binary" }
@@ -98,11 +107,10 @@ struct PartHeader: Sendable {
             let count = FieldName.end(in: bytes, from: 0, to: bytes.count)?.name ?? 0
             return String(decoding: bytes[..<count], as: UTF8.self).lowercased()
         }
-        if purpose.encodesWords, encodedCount < Self.maximumEncoded {
+        if purpose != .text, encodedCount < Self.maximumEncoded {
             encodedCount += field.count
-            field = EncodedField(name, field).bytes
+            field = EncodedField(name, field, encoding: purpose == .sevenBit ? .textAndAddresses : .text).bytes
         }
-        if purpose == .lineLength { field = FoldedField.shortened(field) }
         switch name {
         case "content-transfer-encoding" where replaceable.count < Self.maximumField: replaceable += field
         case "content-type" where isBoundaryMissing: replaceable += field
@@ -122,6 +130,7 @@ struct PartHeader: Sendable {
     }
 
     private mutating func pass(_ bytes: [UInt8], _ output: inout [UInt8]) {
+        if bytes.contains(where: { $0 >= 0x80 }) { hasInternationalizedField = true }
         guard !replaceable.isEmpty else { return output += bytes }
         behind += bytes
         guard behind.count > Self.maximumField else { return }

@@ -10,16 +10,15 @@ package struct SevenBitContent: Sendable {
     private var stuffer = DotStuffer()
     /// What came out of it so far is not all 7-bit: it had bytes that could not be encoded.
     package private(set) var hasEightBit = false
+    /// A header field had non-ASCII text that could not be encoded.
+    package var hasInternationalizedField: Bool { encoder.hasInternationalizedField }
 
-    /// For a server that does not offer 8BITMIME.
+    /// For a server that does not offer 8BITMIME or SMTPUTF8.
     package init() { encoder = TransferEncoder(.sevenBit) }
 
     /// For a message that is going to be signed, whole or in pieces.
-    ///
-    /// - Parameter smtputf8: It came with SMTPUTF8: its header stays.
-    package init(signing first: [UInt8], isWhole: Bool, smtputf8: Bool) {
-        encoder = TransferEncoder(
-            .signing(isInternationalized: smtputf8), window: isWhole ? first.count : TransferEncoder.defaultWindow)
+    package init(signing first: [UInt8], isWhole: Bool) {
+        encoder = TransferEncoder(.signing, window: isWhole ? first.count : TransferEncoder.defaultWindow)
     }
 
     package mutating func append(_ wire: ArraySlice<UInt8>) -> [UInt8] {

@@ -11,19 +11,10 @@ package struct TransferEncoder: Sendable {
         /// It came with `BODY=BINARYMIME` (RFC 3030 §3): parts that are `binary` become base64. What says of itself that it is text
         /// stays as it is, and is held to the rules of text.
         case text
-        /// A server without 8BITMIME gets it: nothing of it but addresses may have 8 bits, at whatever cost.
+        /// For a server without 8BITMIME or SMTPUTF8: everything that has a 7-bit form gets it, even if a signature breaks.
         case sevenBit
-        /// It is going to be signed (RFC 6376 §5.3): as much becomes 7-bit as loses nothing by it, neither a signature of its author's
-        /// nor a header that needs SMTPUTF8.
-        case signing(isInternationalized: Bool)
-        /// It came by HTTP, where lines may be of any length: parts with lines that SMTP does not take are encoded, and such header
-        /// fields folded.
-        case lineLength
-
-        /// Whether header fields become ASCII.
-        var encodesWords: Bool { self == .sevenBit || self == .signing(isInternationalized: false) }
-        /// Whether 8-bit content may stay.
-        fileprivate var keepsEightBit: Bool { self == .text || self == .lineLength }
+        /// Before signing (RFC 6376 §5.3): the same, except for parts that the author signed and non-ASCII local parts.
+        case signing
     }
 
     /// Parts within parts; what is deeper is taken for text.
@@ -70,8 +61,9 @@ package struct TransferEncoder: Sendable {
     private var separator: [UInt8] = []
     private var base64 = Base64Lines()
     private var quotedPrintable = QuotedPrintableLines()
-    /// Of the present line of base64 that came, so much is written.
-    private var column = 0
+
+    /// A header field is still not ASCII.
+    var hasInternationalizedField: Bool { header.hasInternationalizedField }
 
     package init(_ purpose: Purpose, window: Int = defaultWindow) {
         self.purpose = purpose
@@ -138,7 +130,7 @@ package struct TransferEncoder: Sendable {
             output += line
             multiparts.removeSubrange((isLast ? level : level + 1)...)
             place = isLast ? .aside : .header
-            header = PartHeader(isPart: true, purpose)
+            header = header.next(isPart: true)
         } else if place == .header {
             takeHeader(line, &output)
         } else {
@@ -149,10 +141,8 @@ package struct TransferEncoder: Sendable {
     /// Which of the open multiparts this line divides or ends.
     private func delimiter(of line: [UInt8]) -> (level: Int, isLast: Bool)? {
         guard line.starts(with: [0x2d, 0x2d]) else { return nil }
-        for level in multiparts.indices.reversed() where line.starts(with: multiparts[level].delimiter) {
-            let rest = line.dropFirst(multiparts[level].delimiter.count).dropLast(2)
-            let isLast = rest.starts(with: [0x2d, 0x2d])
-            if rest.dropFirst(isLast ? 2 : 0).allSatisfy(isBlank) { return (level, isLast) }
+        for level in multiparts.indices.reversed() {
+            if let isLast = line.dropLast(2).closes(delimiter: multiparts[level].delimiter) { return (level, isLast) }
         }
         return nil
     }
@@ -167,15 +157,12 @@ package struct TransferEncoder: Sendable {
         case .quotedPrintable: quotedPrintable.append(bytes, to: &output)
         case .beginning:
             waiting.append(contentsOf: bytes)
-            // Whole lines come here, or what is too long for one.
-            if purpose == .lineLength ? bytes.count > ContentCollector.maximumLine : isEightBit(bytes) {
+            if isEightBit(bytes) {
                 encode(&output)
             } else if waiting.count > window {
                 // What follows may be anything. Who says that it is 7-bit is believed where a mistake does no harm.
-                let isStrict = purpose == .sevenBit || purpose == .lineLength
-                if isStrict || header.isEightBit { encode(&output) } else { keep(&output) }
+                if purpose == .sevenBit || header.isEightBit { encode(&output) } else { keep(&output) }
             }
-        case .encoded where purpose == .lineLength: breakLines(bytes, &output)
         case .encoded where isEightBit(bytes):
             // Whoever decodes it passes them over (RFC 2045 §6.8).
             output.append(contentsOf: bytes.lazy.filter { $0 < 0x80 })
@@ -183,22 +170,6 @@ package struct TransferEncoder: Sendable {
             output.append(contentsOf: bytes.lazy.map { $0 < 0x80 ? $0 : 0x3f })
         case .encoded, .aside: output.append(contentsOf: bytes)
         }
-    }
-
-    /// Base64 is the same however it is divided (RFC 2045 §6.8).
-    private mutating func breakLines(_ bytes: UnsafeRawBufferPointer, _ output: inout [UInt8]) {
-        var rest = bytes[...]
-        while let next = rest.first {
-            if column >= Base64Lines.length, next != 0x0d, next != 0x0a {
-                output.append(text: "\r\n")
-                column = 0
-            }
-            let piece = rest.prefix(max(1, Base64Lines.length - column))
-            output.append(contentsOf: piece)
-            column += piece.count
-            rest = rest.dropFirst(piece.count)
-        }
-        if bytes.last == 0x0a { column = 0 }
     }
 
     private func isEightBit(_ bytes: UnsafeRawBufferPointer) -> Bool { !bytes.isASCII }
@@ -263,14 +234,14 @@ package struct TransferEncoder: Sendable {
             !header.isEncoded
         {
             endComposite(&output)
-            header = PartHeader(isPart: false, purpose)
+            header = header.next(isPart: false)
             place = .header
         } else if purpose == .text {
             if header.encoding == "binary" { encode(&output) } else { endKept(.kept, &output) }
         } else if mustStay(type) {
             endKept(.kept, &output)
         } else if header.encoding == "quoted-printable" {
-            quotedPrintable = QuotedPrintableLines(isEncoded: true, mayBeLong: purpose == .lineLength)
+            quotedPrintable = QuotedPrintableLines(isEncoded: true)
             endKept(.quotedPrintable, &output)
         } else if header.encoding == "base64" {
             endKept(.encoded, &output)
@@ -281,7 +252,7 @@ package struct TransferEncoder: Sendable {
 
     /// Its author signed it: any change would break that (RFC 1847 §2.1).
     private func mustStay(_ type: ContentType) -> Bool {
-        purpose != .text && purpose != .sevenBit && type.type == "multipart/signed"
+        purpose == .signing && type.type == "multipart/signed"
     }
 
     /// What holds other parts is no more than the parts are (RFC 2045 §6.4).
@@ -292,8 +263,8 @@ package struct TransferEncoder: Sendable {
 
     /// Says no more of the content than it is now.
     private mutating func correctEncoding() {
-        if purpose.keepsEightBit ? header.encoding == "binary" : header.isEightBit {
-            header.encoding = purpose.keepsEightBit ? "8bit" : "7bit"
+        if purpose == .text ? header.encoding == "binary" : header.isEightBit {
+            header.encoding = purpose == .text ? "8bit" : "7bit"
         }
     }
 
@@ -301,5 +272,15 @@ package struct TransferEncoder: Sendable {
         header.end(&output)
         output += separator
         self.place = place
+    }
+}
+
+extension ArraySlice<UInt8> {
+    /// Whether this line closes the multipart, or only starts its next part; nil if it does neither (RFC 2046 §5.1.1).
+    func closes(delimiter: [UInt8]) -> Bool? {
+        guard starts(with: delimiter) else { return nil }
+        let rest = dropFirst(delimiter.count)
+        let isLast = rest.starts(with: [0x2d, 0x2d])
+        return rest.dropFirst(isLast ? 2 : 0).allSatisfy(isBlank) ? isLast : nil
     }
 }

@@ -122,7 +122,9 @@ extension ServerCommand {
         } catch {
             return refused(.malformedSender(error))
         }
-        let sender = mailbox.map { Address($0, in: line).completed(by: policy) }
+        let repairs = policy.mayRelay && policy.malformed == .repair
+        let domain = repairs && policy.domain.isEmpty ? policy.hostname : policy.domain
+        let sender = mailbox.map { Address($0, in: line).completed(by: domain) }
         // A bare postmaster is a recipient only (RFC 5321 §4.1.1.3).
         if let sender, !sender.hasDomain {
             return refused(policy.mayRelay ? .senderNeedsDomain : .malformedSender(.missingDomain))
@@ -133,7 +135,7 @@ extension ServerCommand {
                 ParameterScanner(line: line, position: path.position), policy, isTLS: isTLS)
             if let refusal = reader.read(into: &envelope) { return refused(refusal) }
         }
-        if mailbox?.isInternationalized == true, !envelope.smtputf8 { return refused(.needsSMTPUTF8) }
+        if mailbox?.isInternationalized == true, !envelope.smtputf8, !repairs { return refused(.needsSMTPUTF8) }
         if let size = envelope.declaredSize, size > policy.maximumMessageSize {
             return .failure(
                 Refused(reply: .messageTooBig(limit: policy.maximumMessageSize), isClientError: false))
@@ -161,10 +163,12 @@ extension ServerCommand {
             case .failure(let refused): return .failure(refused)
             }
         }
-        if mailbox.isInternationalized, !smtputf8 { return refused(.needsSMTPUTF8) }
+        if mailbox.isInternationalized, !smtputf8, !mayRelay || policy.malformed == .reject {
+            return refused(.needsSMTPUTF8)
+        }
         var address = Address(mailbox, in: line)
         if !address.hasDomain, !address.isBarePostmaster {
-            address = address.completed(by: policy)
+            address = address.completed(by: policy.domain)
             if !address.hasDomain { return refused(.recipientNeedsDomain) }
         }
         return .success(RecipientCommand(address: address, options: options))
@@ -181,9 +185,9 @@ extension ServerCommand {
 }
 
 extension Address {
-    /// `ann` becomes `ann@example.com` where `smtp.domain` is set.
-    fileprivate func completed(by policy: ServerPolicy) -> Address {
-        guard !hasDomain, !policy.domain.isEmpty else { return self }
-        return Address(parsed: bytes + [0x40] + policy.domain)
+    /// `ann` becomes `ann@example.com`, unless the domain is empty.
+    fileprivate func completed(by domain: [UInt8]) -> Address {
+        guard !hasDomain, !domain.isEmpty else { return self }
+        return Address(parsed: bytes + [0x40] + domain)
     }
 }

@@ -16,6 +16,8 @@ package struct ServerPolicy: Hashable, Sendable {
     package var mayRelay: Bool
     /// Completes addresses of clients that may relay; empty for none.
     package var domain: [UInt8] = []
+    /// Applies to clients that may relay; the others' malformed mail is always rejected.
+    package var malformed = ContentCollector.Malformed.reject
     /// Nil: AUTH is not offered.
     package var authentication: Authentication?
     /// Whether this client is a proxy that may name the one for whom it speaks (XCLIENT).
@@ -62,7 +64,7 @@ package struct ServerPolicy: Hashable, Sendable {
 package struct HoldLimit: Hashable, Sendable {
     /// From the message's acceptance.
     package var seconds: UInt32
-    /// The same for a session that begins now: it does not live long enough for the difference to matter.
+    /// The latest release time, as EHLO announces it for the whole session.
     package var latest: WallTime
 
     package init(_ longest: Duration, now: WallTime) {

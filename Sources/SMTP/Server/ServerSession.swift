@@ -60,7 +60,7 @@ package struct ServerSession: ~Copyable, Sendable {
     package private(set) var messages = 0
     var stage = Stage.connected
     /// Of the open transaction. Not part of `stage`, so that it changes in place.
-    private(set) var envelope = Envelope(reversePath: nil)
+    package private(set) var envelope = Envelope(reversePath: nil)
     /// Of the client, since its last message.
     package private(set) var errors = 0
     private var idleCommands = 0

@@ -50,6 +50,7 @@ struct Runbook: Codable, Sendable {
         case .upstreamBudgetSpent: upstreamBudgetSpent
         case .suspended: suspended
         case .redirected: redirected
+        case .foreignFrom: foreignFrom
         case .recordsFull: recordsFull
         }
     }

@@ -23,6 +23,18 @@ extension Runbook {
             What to do: baton queue redirect --to-domain NAME --off, when its own route is to be used again.
             """)
 
+    static let foreignFrom = Runbook(
+        .foreignFrom, title: "a user sends mail with a From outside its own domains",
+        text: """
+            An SMTP user sent a message whose From is in a domain where the user has no permitted sender. Baton relayed it without
+            a DKIM signature. This is normal for forwarders and mailing lists. The warning ends an hour after the last such message.
+
+            What to do
+            1. find the foreign-from lines in the log: they name the user and the author
+            2. if the user may send for that domain, add it to senders in smtp.usersFile, then: baton reload
+            3. to reject such mail, set smtp.foreignFrom to "reject"
+            """)
+
     static let recordsFull = Runbook(
         .recordsFull, title: "the cluster's records are nearly full",
         text: """

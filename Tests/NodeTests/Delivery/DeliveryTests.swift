@@ -266,21 +266,14 @@ struct DeliveryTests {
 
     // MARK: What an upstream lacks
 
-    static let lacks: [(name: String, eightBit: Bool, utf8: Bool, code: String)] = [
-        ("8BITMIME", true, false, "5.6.3"), ("SMTPUTF8", true, true, "5.6.7"),
-    ]
-
-    @Test("mail that no upstream of its route can carry is bounced rather than mangled", arguments: lacks)
-    func lack(name: String, eightBit: Bool, utf8: Bool, code: String) throws {
+    @Test("mail that no upstream of its route can carry is bounced rather than mangled")
+    func lack() throws {
         let probe = NodeProbe("up").started()
-        let (id, _) = probe.submit {
-            $0.hasEightBit = eightBit
-            $0.envelope.smtputf8 = utf8
-        }
+        let (id, _) = probe.submit { $0.hasEightBit = true }
         try probe.connect("up", Capabilities())
         #expect(!probe.transactions.contains { $0.transaction.message == id })
         #expect(probe.message(id) == nil)
-        #expect(probe.outcomes[0].results.map(\.enhanced) == [code])
+        #expect(probe.outcomes[0].results.map(\.enhanced) == ["5.6.3"])
         #expect(probe.notices.count == 1)
     }
 
@@ -288,7 +281,7 @@ struct DeliveryTests {
     func smtputf8() throws {
         let addresses: [(sender: String, recipient: String, isCarried: Bool)] = [
             ("s@a.example", "r@b.example", true), ("s@a.example", "ü@b.example", false),
-            ("ü@a.example", "r@b.example", false),
+            ("ü@a.example", "r@b.example", false), ("s@ä.example", "r@ü.example", true),
         ]
         for (sender, recipient, isCarried) in addresses {
             let probe = NodeProbe("up").started()

@@ -1,5 +1,6 @@
 import DNS
 import Primitives
+import SMTP
 import Testing
 
 @testable import Node

@@ -23,7 +23,9 @@ struct RequestedMailTests {
             name: "shop", secret: "a secret of the shop", accessKeyID: nil, senders: senders, by: "", at: Clock.wall())
         key.messagesPerHour = messagesPerHour
         let pieces = PieceSource(text)
-        return RequestedMail(envelope, key: key, authors: [ann], client: "127.0.0.1", sign: sign) { pieces.next() }
+        return RequestedMail(
+            envelope, key: key, originators: Originators(ofStuffed: []), client: "127.0.0.1", sign: sign
+        ) { pieces.next() }
     }
 
     @Test("it is delivered without its Bcc field, and a request that names itself is answered again")

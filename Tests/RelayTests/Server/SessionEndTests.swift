@@ -21,6 +21,16 @@ struct SessionEndTests {
         }
     }
 
+    @Test("by default a trusted client's session has no limit on messages or age")
+    func unlimited() async throws {
+        #expect(Configuration.SMTP().maximumSessionAge == nil)
+        try await withNode({ _ in }) { loop, address, _, _ in
+            let client = try await TestClient(address, on: loop)
+            try await client.begin()
+            for _ in 0...1000 { try #require(try await client.send(body).hasPrefix("250 ")) }
+        }
+    }
+
     @Test("an old session ends between transactions: at once when it is idle, else after its message")
     func age() async throws {
         try await withNode({ $0.smtp.maximumSessionAge = .milliseconds(300) }) { loop, address, _, _ in

@@ -106,9 +106,12 @@ struct DKIMTests {
             ("Staff: ann@example.net, bob@example.org;", "example.net"),
             ("<@a.example,@b.example:ann@example.net>", "example.net"), ("Ann, ann@example.net", "example.net"),
             ("ann @ example.net (a (nested) one)", "example.net"), ("Ann", nil), ("", nil), ("ann@", nil),
-            ("(a@b", nil),
+            ("(a@b", nil), ("B <b@bank.example> <a@shop.example>", "bank.example"),
+            ("ann@Bücher.example", "xn--bcher-kva.example"),
         ])
-    func author(from: String, domain: String?) { #expect(AuthorDomain.find(in: from.utf8) == domain) }
+    func author(from: String, domain: String?) {
+        #expect(Originators(ofStuffed: Array("From: \(from)\r\n".utf8)).authorDomain == domain)
+    }
 
     @Test("a domain's own keys sign, or those of the nearest domain above that signs subdomains")
     func choice() throws {

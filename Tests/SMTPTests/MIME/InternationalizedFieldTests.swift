@@ -29,7 +29,7 @@ struct InternationalizedFieldTests {
     func needs(content: String, needs: Bool) throws {
         let wire = content.replacing("\n", with: "\r\n") + ".\r\n"
         for pieces in cuts(wire) {
-            var collector = ContentCollector(maximumSize: 10_000, smtputf8: true)
+            var collector = ContentCollector(maximumSize: 10_000)
             var kept: [UInt8] = []
             for piece in pieces where !piece.isEmpty { _ = piece.withUnsafeBytes { collector.feed($0, into: &kept) } }
             #expect(collector.result.hasInternationalizedField == needs)

@@ -4,7 +4,7 @@ import Testing
 @testable import SMTP
 
 /// Reads the parts of a message as a receiver does, at any depth.
-private enum Reader {
+enum Reader {
     /// What each part holds that holds no others, decoded.
     static func leaves(of message: [UInt8], defaultType: String = "text/plain") -> [[UInt8]] {
         let header = HeaderFields(message, in: 0..<message.count)
@@ -169,16 +169,15 @@ struct TransferEncodingTests {
 
     // MARK: Before a signature
 
-    @Test("what is going to be signed loses nothing: headers that need SMTPUTF8, signed parts, text around parts")
+    @Test("before signing, header text is encoded, but signed parts and epilogues are kept")
     func signing() {
         let header = "Subject: ü\nMIME-Version: 1.0\nContent-Type: text/plain\n\nü\n"
-        #expect(encoded(header, .signing(isInternationalized: true)).hasPrefix("Subject: ü\n"))
-        #expect(encoded(header, .signing(isInternationalized: false)).hasPrefix("Subject: =?utf-8?B?w7w=?=\n"))
+        #expect(encoded(header, .signing).hasPrefix("Subject: =?utf-8?B?w7w=?=\n"))
         let parts = "--b\nContent-Type: text/plain\nContent-Transfer-Encoding: 8bit\n\nü\n--b--\nü\n"
         let sealed = "Content-Type: multipart/signed; boundary=b\n\n" + parts
-        #expect(encoded(sealed, .signing(isInternationalized: false)) == sealed)
+        #expect(encoded(sealed, .signing) == sealed)
         #expect(encoded(sealed) != sealed)
-        let mixed = encoded(sealed.replacing("signed", with: "mixed"), .signing(isInternationalized: false))
+        let mixed = encoded(sealed.replacing("signed", with: "mixed"), .signing)
         #expect(mixed.hasSuffix("\n\n=C3=BC\n--b--\nü\n"))
     }
 
@@ -188,72 +187,11 @@ struct TransferEncodingTests {
         let late = long + Array("ü\r\n".utf8)
         // Whoever can't take 8 bits gets all of it encoded; a signature is worth no more than the word of who wrote it.
         #expect(isSevenBit(encoded(late, window: 100)))
-        #expect(encoded(long, .signing(isInternationalized: false), window: 100) == long)
-        #expect(encoded(late, .signing(isInternationalized: false), window: 100) == late)
-        #expect(isSevenBit(encoded(late, .signing(isInternationalized: false))))
+        #expect(encoded(long, .signing, window: 100) == long)
+        #expect(encoded(late, .signing, window: 100) == late)
+        #expect(isSevenBit(encoded(late, .signing)))
         let said = Array("Content-Transfer-Encoding: 8bit\r\n".utf8) + late
-        #expect(isSevenBit(encoded(said, .signing(isInternationalized: false), window: 100)))
-    }
-
-    // MARK: Lines of any length
-
-    private static let long = String(repeating: "<td>ü</td>", count: 100)
-
-    /// Of a message in which another part has a long line.
-    static let lengths: [(before: String, after: String)] = [
-        // 8-bit text may stay, and what is no longer binary is not called so.
-        ("Content-Transfer-Encoding: 8bit\n\nü\n", "Content-Transfer-Encoding: 8bit\n\nü\n"),
-        ("Content-Transfer-Encoding: binary\n\nü\n", "Content-Transfer-Encoding: 8bit\n\nü\n"),
-        (
-            "Content-Transfer-Encoding: base64\n\n\(String(repeating: "QUFB", count: 40))\neA==\n",
-            "Content-Transfer-Encoding: base64\n\n\(String(repeating: "QUFB", count: 19))\n\(String(repeating: "QUFB", count: 19))\nQUFBQUFB\neA==\n"
-        ),
-        (
-            "Content-Transfer-Encoding: quoted-printable\n\n\(String(repeating: "=C3=BC", count: 200))\n",
-            "Content-Transfer-Encoding: quoted-printable\n\n\(String(repeating: "=C3=BC", count: 166))=\n\(String(repeating: "=C3=BC", count: 34))\n"
-        ),
-        (
-            "Content-Type: multipart/signed; boundary=b\n\n--b\n\n\(long)\n--b--\n",
-            "Content-Type: multipart/signed; boundary=b\n\n--b\n\n\(long)\n--b--\n"
-        ),
-    ]
-
-    @Test("of a message with long lines those parts change that have them", arguments: lengths)
-    func lineLengths(before: String, after: String) {
-        #expect(encoded(before, .lineLength) == after)
-    }
-
-    @Test(
-        "long header fields are folded where they have spaces", arguments: ["To: ", "To:", "X: a\r\n ", "X: a\r\n\t"])
-    func longFieldsOfAnyLength(start: String) {
-        let text = (0..<200).map { "user\($0)@x.example," }.joined(separator: " ")
-        let message = Array("\(start)\(text)\r\nSubject: \(String(repeating: "x", count: 100)) y\r\n\r\nbody\r\n".utf8)
-        let output = String(decoding: encoded(message, .lineLength), as: UTF8.self)
-        #expect(output.hasPrefix("\(start)user0@x.example, user1"))
-        #expect(output.split(separator: "\r\n").allSatisfy { $0.utf8.count <= 76 || $0.hasPrefix("Subject: xx") })
-        let unfolded = [output, String(decoding: message, as: UTF8.self)].map {
-            $0.replacing("\r\n user", with: " user")
-        }
-        #expect(unfolded[0] == unfolded[1])
-    }
-
-    @Test("a part with a long line is encoded, wherever that is in it")
-    func longLines() {
-        let lines = String(repeating: "text\r\n", count: 100)
-        for text in ["\(Self.long)\r\n\(lines)", "\(lines)\(Self.long)\r\n"] {
-            for encoding in ["8bit", "binary", "quoted-printable"] {
-                let kept = "--b\r\n\r\nü\r\n--b\r\n"
-                let header = "Content-Type: multipart/mixed; boundary=b\r\n\r\n\(kept)"
-                let body = encoding == "quoted-printable" ? text.replacing("ü", with: "=C3=BC") : text
-                let message = Array(
-                    "\(header)Content-Type: text/html\r\nContent-Transfer-Encoding: \(encoding)\r\n\r\n\(body)--b--\r\n"
-                        .utf8)
-                let output = encoded(message, .lineLength, window: 100, step: 77)
-                #expect(output.split(separator: 0x0a).allSatisfy { $0.count <= 999 })
-                #expect(output.starts(with: Array(header.utf8)))
-                #expect(Reader.leaves(of: output) == Reader.leaves(of: message))
-            }
-        }
+        #expect(isSevenBit(encoded(said, .signing, window: 100)))
     }
 
     // MARK: Anything
@@ -267,7 +205,7 @@ struct TransferEncodingTests {
             #expect(isSevenBit(output), "seed \(seed)")
             #expect(Reader.leaves(of: message.bytes) == message.leaves, "seed \(seed): the test itself")
             #expect(Reader.leaves(of: output) == message.leaves, "seed \(seed)")
-            let short = encoded(message.bytes, .lineLength, window: 200)
+            let short = MessageRepair.repaired(message.bytes, defaults: .init(domain: "", author: nil))
             #expect(short.split(separator: 0x0a).allSatisfy { $0.count <= 999 }, "seed \(seed)")
             #expect(Reader.leaves(of: short) == message.leaves, "seed \(seed)")
             // However it is cut.
@@ -365,7 +303,7 @@ private struct RandomMessage {
 }
 
 extension SplitMix {
-    fileprivate mutating func pick<Element>(_ all: [Element]) -> Element {
+    mutating func pick<Element>(_ all: [Element]) -> Element {
         all[Int.random(in: all.indices, using: &self)]
     }
 }

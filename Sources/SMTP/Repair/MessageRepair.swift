@@ -1,0 +1,222 @@
+/// Makes a malformed message valid without changing its decoded content (`smtp.md`, 'Repairs').
+///
+/// Line endings become CRLF. A MIME part with a NUL, a lone CR or an overlong line gets a transfer encoding; the other parts
+/// keep their bytes. A part's header depends on the part's last line, so the whole message is the input. The output is
+/// passed on in pieces. Neither is dot-stuffed.
+package struct MessageRepair {
+    /// Values for what the header lacks.
+    package struct Defaults: Sendable {
+        /// Appended to addresses without a domain; empty to leave them.
+        let domain: String
+        /// For a missing From field; nil to add none.
+        let author: Address?
+        let authorName: String
+
+        package init(domain: String, author: Address?, authorName: String = "") {
+            self.domain = domain
+            self.author = author
+            self.authorName = authorName
+        }
+    }
+
+    /// The context of a header and its body (RFC 2045 §2.4).
+    private struct Entity {
+        enum Kind { case message, attachedMessage, part, digestPart }
+
+        var kind: Kind
+        /// It is signed, or part of an attached message, so it gets only the repairs without which SMTP cannot carry it.
+        var isProtected: Bool
+    }
+
+    private struct Header {
+        var range: Range<Int>
+        var type: ContentType?
+        var encoding: String?
+        var hasFrom = false
+        var hasVersion = false
+        var hasSignature = false
+
+        var isEncoded: Bool { !["7bit", "8bit", "binary", ""].contains(encoding ?? "") }
+    }
+
+    private let message: [UInt8]
+    private let defaults: Defaults
+    private var output: RepairOutput
+    private var position: Int
+    /// The open multiparts, innermost last.
+    private var multiparts: [(delimiter: [UInt8], part: Entity)] = []
+    /// The first charset that the message declares: the best guess for raw 8-bit text in its header.
+    private lazy var declaredCharset: String = {
+        let start = message.prefix(64 << 10).map(lowercased)
+        guard let found = start.firstRange(of: Array("charset=".utf8)) else { return "" }
+        return String(decoding: start[found.upperBound...].drop { $0 == 0x22 }.prefix(while: isAtomText), as: UTF8.self)
+    }()
+
+    package static func repaired(_ message: [UInt8], defaults: Defaults) -> [UInt8] {
+        var result: [UInt8] = []
+        repair(message, defaults: defaults) { result += $0 }
+        return result
+    }
+
+    package static func repair(_ message: [UInt8], defaults: Defaults, write: ([UInt8]) -> Void) {
+        withoutActuallyEscaping(write) { write in
+            var repair = MessageRepair(message, defaults, RepairOutput(write: write))
+            var next: Entity? = Entity(kind: .message, isProtected: false)
+            while let entity = next { next = repair.copy(entity) ?? repair.nextPart() }
+            repair.output.flush()
+        }
+    }
+
+    /// The length of what precedes the header in a file: a byte order mark, and the separator lines of an mbox.
+    package static func headerOffset(in message: [UInt8]) -> Int {
+        var start = message.starts(with: [0xef, 0xbb, 0xbf]) ? 3 : 0
+        while RawField(message, at: start) == nil {
+            guard message.withUnsafeBytes({ HeaderScan.isMailboxLine($0, from: start) }) else { return 0 }
+            start = RawLine(message, at: start).next
+        }
+        return start
+    }
+
+    private init(_ message: [UInt8], _ defaults: Defaults, _ output: RepairOutput) {
+        self.message = message
+        self.defaults = defaults
+        self.output = output
+        position = Self.headerOffset(in: message)
+    }
+
+    // MARK: Structure
+
+    /// Copies a header and its body up to the next delimiter. If the body is a message, returns that instead of copying it.
+    private mutating func copy(_ entity: Entity) -> Entity? {
+        let header = readHeader()
+        let isProtected = entity.isProtected || header.hasSignature
+        let type = header.type ?? ContentType(entity.kind == .digestPart ? "message/rfc822" : nil)
+        let separator = RawLine(message, at: position)
+        let needsSeparator = position < message.count && (separator.text.isEmpty || entity.kind == .message)
+        if separator.text.isEmpty { position = separator.next }
+        if type.type == "message/rfc822" || type.type == "message/global", !header.isEncoded {
+            write(header, of: entity, newEncoding: nil)
+            if needsSeparator { output.appendLine([]) }
+            return Entity(kind: .attachedMessage, isProtected: true)
+        }
+        let boundary = type.type.hasPrefix("multipart/") ? type.parameter("boundary") ?? "" : ""
+        if !boundary.isEmpty, multiparts.count < TransferEncoder.maximumDepth {
+            let part = Entity(
+                kind: type.type == "multipart/digest" ? .digestPart : .part,
+                isProtected: isProtected || type.type == "multipart/signed")
+            multiparts.append((Array("--\(boundary)".utf8), part))
+        }
+        let body = readBody()
+        let method = body.method(type: type, encoding: header.encoding ?? "")
+        write(header, of: entity, newEncoding: method.newEncoding)
+        if method.newEncoding != nil, header.type == nil, let charset = body.charset {
+            output.appendLine("Content-Type: text/plain; charset=\(charset)".utf8)
+        }
+        if needsSeparator || method.newEncoding != nil { output.appendLine([]) }
+        body.write(by: method, to: &output)
+        return nil
+    }
+
+    /// Copies delimiters and epilogues up to the next part; nil at the end of the message.
+    private mutating func nextPart() -> Entity? {
+        while case let line = RawLine(message, at: position), let (level, isLast) = delimiter(line) {
+            output.appendLine(message[line.text])
+            position = line.next
+            multiparts.removeSubrange((isLast ? level : level + 1)...)
+            guard isLast else { return multiparts[level].part }
+            readBody().write(by: .fold, to: &output)
+        }
+        return nil
+    }
+
+    /// Which of the open multiparts this line divides or closes (RFC 2046 §5.1.1).
+    private func delimiter(_ line: RawLine) -> (level: Int, isLast: Bool)? {
+        guard !line.isDefective, message[line.text].first == 0x2d else { return nil }
+        for level in multiparts.indices.reversed() {
+            if let isLast = message[line.text].closes(delimiter: multiparts[level].delimiter) { return (level, isLast) }
+        }
+        return nil
+    }
+
+    private mutating func readBody() -> RawBody {
+        var body = RawBody(message, at: position)
+        for line in RawLine.all(message, in: position..<message.count) {
+            guard delimiter(line) == nil else { break }
+            body.append(line)
+            position = line.next
+        }
+        return body
+    }
+
+    // MARK: Headers
+
+    /// The header ends at the first line that is not a field.
+    private mutating func readHeader() -> Header {
+        var header = Header(range: position..<position)
+        while delimiter(RawLine(message, at: position)) == nil, let field = RawField(message, at: position) {
+            switch field.name {
+            case "content-type" where header.type == nil: header.type = ContentType(field.text)
+            case "content-transfer-encoding" where header.encoding == nil:
+                header.encoding = String(decoding: field.text.utf8.prefix(while: isAtomText), as: UTF8.self)
+                    .lowercased()
+            case "from": header.hasFrom = true
+            case "mime-version": header.hasVersion = true
+            case "dkim-signature": header.hasSignature = true
+            default: break
+            }
+            position = field.next
+        }
+        header.range = header.range.lowerBound..<position
+        return header
+    }
+
+    private mutating func write(_ header: Header, of entity: Entity, newEncoding: String?) {
+        if entity.kind == .message, !header.hasFrom, let author = defaults.author {
+            let name = defaults.authorName.isEmpty ? [] : Array(defaults.authorName.utf8).quotedString + [0x20]
+            let field = Array("From: ".utf8) + name + Array("<\(author)>\r\n".utf8)
+            output.append(FoldedField.shortened(EncodedField("from", field).bytes))
+        }
+        var next = header.range.lowerBound
+        while next < header.range.upperBound, var field = RawField(message, at: next) {
+            next = field.next
+            if newEncoding != nil, field.name == "content-transfer-encoding" { continue }
+            if entity.kind == .message { field.normalizeName() }
+            if !entity.isProtected, !header.hasSignature {
+                field.encodeLegacyText(charset: header.type?.parameter("charset") ?? declaredCharset)
+                if entity.kind == .message { field.completeAddresses(defaults) }
+            }
+            output.append(field.folded)
+        }
+        guard let newEncoding else { return }
+        if entity.kind != .part, !header.hasVersion { output.appendLine("MIME-Version: 1.0".utf8) }
+        output.appendLine("Content-Transfer-Encoding: \(newEncoding)".utf8)
+    }
+}
+
+/// Collects repaired bytes and passes them on in pieces, so that the whole result need not be in memory.
+struct RepairOutput {
+    static let pieceSize = 64 << 10
+
+    let write: ([UInt8]) -> Void
+    var buffer: [UInt8] = []
+
+    mutating func append(_ bytes: some Sequence<UInt8>) {
+        buffer += bytes
+        flushIfFull()
+    }
+
+    mutating func appendLine(_ text: some Sequence<UInt8>) {
+        buffer += text
+        buffer.append(text: "\r\n")
+        flushIfFull()
+    }
+
+    mutating func flushIfFull() {
+        if buffer.count >= Self.pieceSize { flush() }
+    }
+
+    mutating func flush() {
+        write(buffer)
+        buffer.removeAll(keepingCapacity: true)
+    }
+}

@@ -1,0 +1,97 @@
+/// The body of one MIME part of an unrepaired message, and the ways to write it as valid lines.
+struct RawBody {
+    enum Method {
+        case encodeQuotedPrintable, encodeBase64
+        /// The body is already encoded, so its lines can be divided without loss.
+        case wrapQuotedPrintable, wrapBase64
+        /// For bodies that need no encoding, or may not have one (RFC 2045 §6.4), such as a multipart's preamble.
+        case fold
+
+        var newEncoding: String? {
+            self == .encodeBase64 ? "base64" : self == .encodeQuotedPrintable ? "quoted-printable" : nil
+        }
+    }
+
+    private let message: [UInt8]
+    private var range: Range<Int>
+    private var hasDefectiveLine = false
+    private var hasOtherLineEnding = false
+
+    init(_ message: [UInt8], at start: Int) {
+        self.message = message
+        range = start..<start
+    }
+
+    mutating func append(_ line: RawLine) {
+        range = range.lowerBound..<line.next
+        if line.isDefective { hasDefectiveLine = true }
+        if line.next - line.text.upperBound != 2 { hasOtherLineEnding = true }
+    }
+
+    /// The label for a body that has none (RFC 1428 §3); nil for ASCII.
+    var charset: String? {
+        guard message[range].contains(where: { $0 >= 0x80 }) else { return nil }
+        return message.withUnsafeBytes { isCleanUTF8($0[range]) } ? "utf-8" : "unknown-8bit"
+    }
+
+    func method(type: ContentType, encoding: String) -> Method {
+        if type.type.hasPrefix("multipart/") { return .fold }
+        if encoding == "base64" { return .wrapBase64 }
+        if encoding == "quoted-printable" { return .wrapQuotedPrintable }
+        if type.type.hasPrefix("message/") || encoding.contains("uu") { return .fold }
+        let isWide = ["utf-16", "utf-32"].contains { type.parameter("charset")?.lowercased().hasPrefix($0) == true }
+        if type.type.hasPrefix("text/"), !isWide { return hasDefectiveLine ? .encodeQuotedPrintable : .fold }
+        // In binary data an LF is not a line ending.
+        return hasDefectiveLine || (encoding == "binary" && hasOtherLineEnding) ? .encodeBase64 : .fold
+    }
+
+    func write(by method: Method, to output: inout RepairOutput) {
+        guard method != .encodeBase64 else { return writeBase64(to: &output) }
+        for line in RawLine.all(message, in: range) {
+            let text = message[line.text]
+            if method == .encodeQuotedPrintable || (method == .wrapQuotedPrintable && line.isDefective) {
+                var encoder = QuotedPrintableLines(isEncoded: method == .wrapQuotedPrintable, mayBeLong: true)
+                encode(line.text, to: &output) { encoder.append($0, to: &$1) }
+                encoder.finish(&output.buffer)
+                output.appendLine([])
+            } else if !line.isDefective {
+                output.appendLine(text)
+            } else if method == .wrapBase64 {
+                // Decoders ignore these bytes (RFC 2045 §6.8), and a hyphen could start a delimiter.
+                let digits = text.filter { $0 > 0x20 && $0 != 0x2d }
+                for start in stride(from: 0, to: digits.count, by: Base64Lines.length) {
+                    output.appendLine(digits[start...].prefix(Base64Lines.length))
+                }
+            } else {
+                output.append(FoldedField.shortened(text.map { $0 == 0 || $0 == 0x0d ? 0x3f : $0 } + [0x0d, 0x0a]))
+            }
+        }
+    }
+
+    private func writeBase64(to output: inout RepairOutput) {
+        var data = range
+        // The line ending before a delimiter belongs to the delimiter (RFC 2046 §5.1.1), whose own ending shows its form.
+        if range.upperBound < message.count {
+            let delimiter = RawLine(message, at: range.upperBound)
+            data = data.dropLast()
+            if message[data].last == 0x0d, message[delimiter.text.upperBound...].first != 0x0a {
+                data = data.dropLast()
+            }
+        }
+        var encoder = Base64Lines()
+        encode(data, to: &output) { encoder.append($0, to: &$1) }
+        encoder.appendLineEnd(&output.buffer)
+        encoder.finish(&output.buffer)
+    }
+
+    /// A line can be as long as the message, so it is encoded in pieces.
+    private func encode(
+        _ range: Range<Int>, to output: inout RepairOutput, by encoder: (UnsafeRawBufferPointer, inout [UInt8]) -> Void
+    ) {
+        for start in stride(from: range.lowerBound, to: range.upperBound, by: RepairOutput.pieceSize) {
+            let piece = message[start..<range.upperBound].prefix(RepairOutput.pieceSize)
+            piece.withUnsafeBytes { encoder($0, &output.buffer) }
+            output.flushIfFull()
+        }
+    }
+}

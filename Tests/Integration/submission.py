@@ -1,0 +1,251 @@
+#!/usr/bin/python3
+"""Repair, sender authorization and international mail on every input path, read by Python's email package and dkimpy.
+
+Debian installs dkimpy for its own python3.
+"""
+
+import base64
+import email
+import email.policy
+import http.client
+import json
+import re
+import smtplib
+import subprocess
+
+import dkim
+from support import BATON, Stage, Upstream, check, command, connect, equal, free_port, main, submit, until, write_file
+
+FROM = b"From: app@shop.example\r\n"
+PASSWORD = "correct horse battery"
+
+
+def baton(*words, stdin=""):
+    return subprocess.run([BATON, *words], input=stdin, capture_output=True, text=True, check=True).stdout
+
+
+class Relay:
+    """A node with DKIM keys for three domains, and a user and an API key that are limited to shop.example."""
+
+    def __init__(self, stage, offers=("8BITMIME", "SMTPUTF8"), smtp=None, **changes):
+        self.up, self.api, self.strict = Upstream(stage, offers=offers), free_port(), free_port()
+        key = f"{stage.directory}/dkim.key"
+        made = baton("dkim", "keygen", "--domain", "shop.example", "--selector", "s", "--out", key, "--json")
+        self.record = json.loads(made)["text"].encode()
+        domains = ("shop.example", "bank.example", "xn--bcher-kva.example")
+        user = baton("user", "hash", "shop", "--sender", "app@shop.example", stdin=PASSWORD + "\n")
+        self.node = stage.node(
+            [self.up.port],
+            dkim=[{"domain": domain, "selector": "s", "keyFile": key} for domain in domains],
+            smtp={"usersFile": write_file(stage, "users.json5", f"{{{user}}}"), **(smtp or {})},
+            api={"listen": f"127.0.0.1:{self.api}"},
+            **changes,
+        )
+        listeners = self.node.configuration["smtp"]["listeners"]
+        listeners[0].update(authentication="optional", authenticationWithoutTls=True)
+        listeners.append({"address": f"127.0.0.1:{self.strict}", "malformed": "reject"})
+        self.node.write()
+        self.node.start()
+        self.key = json.loads(command(self.node, "key", "add", "web", "--sender", "shop.example", "--json").stdout)[
+            "key"
+        ]
+        until(lambda: self.post({}) != 401, "the key is in force")
+
+    def post(self, fields):
+        connection = http.client.HTTPConnection("127.0.0.1", self.api, timeout=60)
+        connection.request("POST", "/api/v1/messages", json.dumps(fields), {"Authorization": f"Bearer {self.key}"})
+        return connection.getresponse().status
+
+    def by_http(self, content):
+        return self.post(
+            {"from": "app@shop.example", "to": "ann@example.net", "raw": base64.b64encode(content).decode()}
+        )
+
+    def by_data(self, content, login=False, port=None):
+        with connect(self.node, port) as client:
+            if login:
+                client.login("shop", PASSWORD)
+            try:
+                client.sendmail("app@shop.example", ["ann@example.net", "bob@example.net"], content)
+            except smtplib.SMTPDataError as error:
+                return error.smtp_code
+            return 250
+
+    def by_bdat(self, content):
+        with connect(self.node) as client:
+            client.ehlo()
+            client.mail("app@shop.example")
+            client.rcpt("ann@example.net")
+            client.send(b"BDAT %d LAST\r\n%s" % (len(content), content))
+            return client.getreply()[0]
+
+    def delivered(self, status=250):
+        """The one message that a submission with this status led to."""
+        check(status in (202, 250), f"rejected with {status}")
+        self.node.await_empty()
+        until(lambda: self.up.mail, "the message arrives")
+        equal(len(self.up.mail), 1, "messages")
+        mail = self.up.mail.pop()
+        check(not re.search(rb"\0|\r(?!\n)|(?<!\r)\n|\n[^\r]{999}", mail.content), "the output is malformed")
+        return mail
+
+    def signer(self, mail):
+        """The domain of the verified signature; None without a signature."""
+        if not mail.content.startswith(b"DKIM-Signature"):
+            return None
+        check(dkim.verify(mail.content, dnsfunc=lambda *_, **__: self.record), "dkimpy rejects the signature")
+        return re.search(rb"\sd=([^;]*)", mail.content)[1].decode()
+
+
+def repairs():
+    """Malformed mail arrives signed and with the same decoded content by DATA, BDAT and HTTP"""
+    lines = b"".join(b"line %d\r\n" % number for number in range(40_000))
+    bodies = [b"x" * 5000 + b"\r\n", b"./a\0./b\0\r\n", b"1%\r2%\r\n", lines + b"\0" + b"y" * 2000 + b"\r\n"]
+    cases = [(FROM + b"\r\n" + body, body, {}) for body in bodies] + [
+        (b"From: app@shop.example\n\na\n.\n.b\n", b"a\r\n.\r\n.b\r\n", {}),
+        (
+            b"Subject: s\r\r\nBcc: eve@example.net\r\r\n\r\r\na\r\r\n",
+            b"a\r\n",
+            {"From": "app@shop.example", "Bcc": None},
+        ),
+        (
+            FROM + b"Subject: a\rCc: b\0c\r\nno blank line\r\n",
+            b"no blank line\r\n",
+            {"Subject": "a Cc: b c", "Cc": None},
+        ),
+        (b"From root Tue\nFrom: root (Cron Daemon)\nTo: root\n\nx\n", b"x\r\n", {"To": "root@shop.example"}),
+        (FROM + "Subject: Grüße aus Köln\r\n\r\n".encode("latin-1"), b"", {"Subject": "Grüße aus Köln"}),
+        (FROM + b"Subject: a " + b"z" * 3000 + b"\r\n\r\n", b"", {"Subject": "a " + "z" * 3000}),
+        (b"X-Pad: " + b"\r\n ".join([b"p" * 900] * 400) + b"\r\nBcc: e@example.net\r\n\r\n", b"", {"Bcc": None}),
+    ]
+    with Stage() as stage:
+        relay = Relay(stage)
+        for path in (relay.by_data, relay.by_bdat, relay.by_http):
+            for content, body, fields in cases:
+                what = f"{path.__name__} {content[:60]}"
+                mail = relay.delivered(path(content))
+                parsed = mail.parsed()
+                equal(parsed.get_payload(decode=True), body, what)
+                equal({name: parsed[name] for name in fields}, fields, what)
+                equal(relay.signer(mail), "shop.example", what)
+            for clean in (FROM + b"To: Doe, Ann <ann@example.net>\r\n\r\n.\r\n", FROM + b"\r\n" + lines):
+                check(relay.delivered(path(clean)).content.endswith(clean), f"{path.__name__} changed a clean message")
+        for content, _, _ in cases[:7]:
+            equal(relay.by_data(content, port=relay.strict), 550, "the strict listener")
+
+
+def smuggling():
+    """Repair turns no line ending around a dot into the end of a message (CVE-2023-51764)"""
+    with Stage() as stage:
+        relay = Relay(stage)
+        for ending in (b"\n.\n", b"\n.\r\n", b"\r\n.\n", b"\r.\r", b"\r\n.\r", b"\r\n\0.\r\n", b"\r\r\n.\r\r\n"):
+            with connect(relay.node) as client:
+                client.ehlo()
+                client.mail("app@shop.example")
+                client.rcpt("ann@example.net")
+                client.docmd("DATA")
+                client.send(FROM + b"\r\na" + ending + b"MAIL FROM:<e@x>\r\nRCPT TO:<f@x>\r\nDATA\r\nlast\r\n.\r\n")
+                mail = relay.delivered(client.getreply()[0])
+            check(mail.content.endswith(b"DATA\r\nlast\r\n"), f"{ending} ended the message")
+
+
+FOREIGN = [
+    b"From: b@bank.example\r\n",
+    b"From: B <b@bank.example> <app@shop.example>\r\n",
+    b"From: app@shop.example, b@bank.example\r\n",
+    b".From: app@shop.example\r\nFrom: b@bank.example\r\n",
+    FROM + b"From: b@bank.example\r\n",
+    b"From\0: b@bank.example\n",
+    b"From: b@bank.example@shop.example\r\n",
+    b"X: y\rFrom: app@shop.example\nFrom : b@bank.example\r\n",
+    "From: b@ｂank.example\r\n".encode(),
+    b"From: b@bank.example app@shop.example\r\n",
+]
+
+
+def foreign_authors():
+    """A limited user or key never gets another domain's signature"""
+    with Stage() as stage:
+        relay = Relay(stage)
+        own_domain = relay.by_data(b"From: news@shop.example\r\n\r\n", login=True)
+        equal(relay.signer(relay.delivered(own_domain)), "shop.example", "another address in the user's domain")
+        equal(relay.signer(relay.delivered(relay.by_data(FOREIGN[0]))), "bank.example", "a client in relayFrom")
+        check("foreign-from" not in relay.node.problems(), "a problem without a cause")
+        for header in FOREIGN:
+            equal(relay.signer(relay.delivered(relay.by_data(header + b"\r\nx\r\n", login=True))), None, header)
+        check("user shop" in relay.node.problems()["foreign-from"]["summary"], "status does not name the user")
+        for header in [*FOREIGN, FROM + FROM, FROM + b"Sender: b@bank.example\r\n"]:
+            equal(relay.by_http(header + b"\r\nx\r\n"), 403, header)
+        name = '"\\"\u0301 <b@bank.example> \\"\u0301" <app@shop.example>'
+        mail = relay.delivered(relay.post({"from": name, "to": "ann@example.net", "text": "x"}))
+        equal([one.addr_spec for one in mail.parsed()["From"].addresses], ["app@shop.example"], "authors")
+        equal(relay.signer(mail), "shop.example", "a display name with a combining mark")
+
+
+def rejected_authors():
+    """smtp.foreignFrom rejects foreign authors, and the operator's rewrite is trusted"""
+    with Stage() as stage:
+        relay = Relay(
+            stage, smtp={"foreignFrom": "reject"}, rewrite=[{"sender": "shop.example", "from": "b@bank.example"}]
+        )
+        for header in FOREIGN:
+            equal(relay.by_data(header + b"\r\nx\r\n", login=True), 553, header)
+        equal(relay.signer(relay.delivered(relay.by_data(FROM, login=True))), "bank.example", "SMTP")
+        equal(relay.signer(relay.delivered(relay.by_http(FROM))), "bank.example", "HTTP")
+
+
+def international():
+    """An upstream without SMTPUTF8 gets A-labels and encoded words; one with it gets unsigned mail unchanged"""
+
+    def message(domain):
+        return f"From: Jörg <j@{domain}>\r\nTo: ann@münchen.example\r\nSubject: Grüße\r\n\r\nx\r\n".encode()
+
+    with Stage() as stage:
+        relay = Relay(stage, offers=["8BITMIME"])
+        for domain, signer in ("bücher.example", "xn--bcher-kva.example"), ("köln.example", None):
+            submit(relay.node, message(domain), f"j@{domain}", ["ann@münchen.example"], ["SMTPUTF8"])
+            mail, sender = relay.delivered(), "j@" + domain.encode("idna").decode()
+            equal((mail.sender, mail.recipients), (sender, ["ann@xn--mnchen-3ya.example"]), "envelope")
+            equal((mail.parsed()["From"], mail.parsed()["Subject"]), (f"Jörg <{sender}>", "Grüße"), "header")
+            equal((mail.content.isascii(), relay.signer(mail)), (True, signer), "ASCII and signer")
+        submit(relay.node, "Cc: jörg@example.net\r\n\r\n".encode(), options=["SMTPUTF8"])
+        group = email.message_from_string(relay.delivered().content.decode("ascii"), policy=email.policy.default)["Cc"]
+        equal(group.groups[0].display_name, "jörg@example.net", "a local part without an ASCII form")
+    with Stage() as stage:
+        relay = Relay(stage)
+        submit(relay.node, message("köln.example"), to=["ann@münchen.example"], options=["SMTPUTF8"])
+        mail = relay.delivered()
+        check(mail.content.endswith(message("köln.example")) and "SMTPUTF8" in mail.parameters, "it was converted")
+
+
+def rejection_log():
+    """Every rejection is logged with client, sender and recipients"""
+    with Stage() as stage:
+        relay = Relay(stage, log={"format": "json"})
+        with connect(relay.node) as client:
+            client.login("shop", PASSWORD)
+            client.mail("b@bank.example")
+            client.mail("app@shop.example")
+            client.docmd("RCPT TO:<bob@example..net>")
+        relay.by_data(b"\0", port=relay.strict)
+        relay.by_http(FOREIGN[0])
+
+        def rejections():
+            lines = map(json.loads, re.findall(r'(?m)^.*"refused".*"from".*}$', relay.node.log()))
+            return [(line["client"], line["stage"], line["from"], line.get("to")) for line in lines]
+
+        until(lambda: len(rejections()) >= 4, "four rejections are logged")
+        equal(
+            sorted(rejections()),
+            [
+                ("127.0.0.1", "content", "app@shop.example", "ann@example.net,bob@example.net"),
+                ("127.0.0.1", "http", "app@shop.example", "ann@example.net"),
+                ("127.0.0.1", "mail", "b@bank.example", None),
+                ("127.0.0.1", "rcpt", "app@shop.example", "bob@example..net"),
+            ],
+            "log",
+        )
+
+
+if __name__ == "__main__":
+    main(repairs, smuggling, foreign_authors, rejected_authors, international, rejection_log)

@@ -1,0 +1,138 @@
+import Testing
+
+@testable import SMTP
+
+@Suite("Message repair")
+struct MessageRepairTests {
+    private static let from = "From: a@x.example\r\n"
+    private static let encoded = "MIME-Version: 1.0\r\nContent-Transfer-Encoding: quoted-printable\r\n\r\n"
+    private let defaults = MessageRepair.Defaults(
+        domain: "x.example", author: Address(parsed: Array("a@x.example".utf8)))
+
+    /// Each scalar of the text is one byte.
+    private func bytes(_ text: String) -> [UInt8] { text.unicodeScalars.map { UInt8($0.value) } }
+
+    private func repaired(_ text: String) -> String {
+        String(String.UnicodeScalarView(MessageRepair.repaired(bytes(text), defaults: defaults).map { .init($0) }))
+    }
+
+    private func summary(_ message: [UInt8], _ malformed: ContentCollector.Malformed) -> ContentSummary {
+        var collector = ContentCollector(maximumSize: .max, malformed: malformed)
+        var content: [UInt8] = []
+        message.withUnsafeBytes { collector.feed(chunk: $0, into: &content) }
+        collector.finish(into: &content)
+        return collector.result
+    }
+
+    static let faults: [(String, String)] = [
+        ("From: a@x.example\nA: b\r\r\n\none\r\r\ntwo", "\(from)A: b\r\n\r\none\r\ntwo\r\n"),
+        ("\(from)Subject: a\rBcc: b\0c\r\n\r\n", "\(from)Subject: a Bcc: b c\r\n\r\n"),
+        ("\(from)\r\n1%\r2%\0 \r\n", "\(from)\(encoded)1%=0D2%=00=20\r\n"),
+        ("\(from)not a field\r\nA: b\r\n", "\(from)\r\nnot a field\r\nA: b\r\n"),
+        (" indented\r\n", "\(from.replacing("a@x.example", with: "<a@x.example>"))\r\n indented\r\n"),
+        ("A: b\r\n\r\n", "From: <a@x.example>\r\nA: b\r\n\r\n"),
+        ("From:\r\n\r\n", "From: <a@x.example>\r\n\r\n"),
+        ("From: Cron Daemon\r\n\r\n", "From: Cron Daemon <a@x.example>\r\n\r\n"),
+        ("From: root (Cron Daemon)\r\n\r\n", "From: root@x.example (Cron Daemon)\r\n\r\n"),
+        (
+            "\(from)Cc: b@y, \"c@d\"\r\n <c>, g: d;\r\n",
+            "\(from)Cc: b@y, \"c@d\"\r\n <c@x.example>, g: d@x.example;\r\n"
+        ),
+        ("From : a@x.example\r\n\r\n", "\(from)\r\n"),
+        ("From root Tue Nov 24\r\n\(from)\r\n", "\(from)\r\n"),
+        ("\u{ef}\u{bb}\u{bf}\(from)\r\n", "\(from)\r\n"),
+        ("\(from)Subject: 5 \u{80} für\r\n", "\(from)Subject: 5 =?utf-8?B?4oKsIGbDvHI=?=\r\n"),
+        (
+            "\(from)Subject: \u{c4}\u{c1}\r\nContent-Type: text/plain; charset=koi8-r\r\n",
+            "\(from)Subject: =?utf-8?B?0LTQsA==?=\r\nContent-Type: text/plain; charset=koi8-r\r\n"
+        ),
+        (
+            "\(from)Content-Type: multipart/mixed; boundary=b\r\n\r\n--b\r\nContent-Type: a/b; name=\"ü\"\r\n\r\n--b--\r\n",
+            "\(from)Content-Type: multipart/mixed; boundary=b\r\n\r\n--b\r\nContent-Type: a/b; name*=utf-8''%C3%BC\r\n\r\n--b--\r\n"
+        ),
+    ]
+
+    @Test("each fault is detected and repaired", arguments: faults)
+    func fault(before: String, after: String) {
+        #expect(summary(bytes(before), .repair).needsRepair)
+        #expect(repaired(before) == after)
+        #expect(repaired(after) == after)
+    }
+
+    static let unchanged: [String] = [
+        "From: Doe, John <a@y.example>\r\nTo: Roe, Jane <b@y.example>, undisclosed:;\r\n\r\n",
+        "From: MAILER-DAEMON <>\r\n", "\(from)Subject: \u{c3}\u{bc}\r\n\r\nü\r\n",
+        "DKIM-Signature: v=1\r\n\(from)To: root\r\nSubject: ü\r\n\r\n",
+        "\(from)Content-Type: message/rfc822\r\n\r\nTo: root\r\nSubject: ü\r\ntext\r\n",
+        "\(from)\r\n\(String(repeating: "x", count: 998))\r\n",
+    ]
+
+    @Test("names, UTF-8, signed headers and attached messages are left alone", arguments: unchanged)
+    func leftAlone(message: String) { #expect(repaired(message) == message) }
+
+    @Test("an ordinary message skips the repair")
+    func fastPath() {
+        let message = "From: \"Doe, J\" <a@x>\r\nTo: b@y (B, b),\r\n C\r\n <c@y>\r\nCc: none:;\r\n\r\n-- \r\nü\r\n"
+        #expect(!summary(bytes(message), .repair).needsRepair)
+    }
+
+    @Test("an overlong field decodes to the same text", arguments: ["word ", "x", "{\"k\":1},", "\u{c3}\u{bc}"])
+    func longField(unit: String) throws {
+        let text = String(repeating: unit, count: 1500) + "."
+        let output = bytes(repaired("Subject: \(text)\r\n\r\n"))
+        #expect(summary(output, .reject).refusal == nil)
+        let value = try #require(HeaderSection(ofStuffed: output, limit: .max).field("Subject"))
+        #expect(DecodedText.decoded(value[...]) == bytes(text))
+    }
+
+    @Test("an overlong address list is folded between addresses")
+    func longAddressList() throws {
+        let addresses = (0..<300).map { "user\($0)@y.example" }
+        let output = bytes(repaired("To:\(addresses.joined(separator: ","))\r\n\r\n"))
+        #expect(summary(output, .reject).refusal == nil)
+        let value = try #require(HeaderSection(ofStuffed: output, limit: .max).field("To"))
+        #expect(MailboxList.addresses(in: value) == addresses)
+    }
+
+    @Test("a soft line break never creates a delimiter")
+    func softBreak() {
+        for length in 1000..<1080 {
+            let line = String(repeating: "x", count: length)
+            let output = repaired("Content-Type: multipart/mixed; boundary=b\n\n--b\n\n\(line)--b\n--b--\n")
+            #expect(output.split(separator: "\r\n").count { $0 == "--b" } == 1)
+        }
+    }
+
+    @Test("random parts decode to what was sent", arguments: ["\n", "\r\n"])
+    func randomParts(ending: String) {
+        let words = ["a", " ", "=", ".", "--", "\0", "\rx", "ü", "\n", "\n.\n", String(repeating: "y", count: 700)]
+        for seed in 0..<200 as Range<UInt64> {
+            var random = SplitMix(state: seed)
+            let text = bytes((0..<12).map { _ in random.pick(words) }.joined() + "z")
+            let binary = [0] + (0..<200).map { _ in UInt8.random(in: 0..<16, using: &random) }
+            func lines(_ text: [UInt8], _ ending: String) -> [UInt8] { text.replacing([0x0a], with: ending.utf8) }
+            var message = bytes("Content-Type: multipart/mixed; boundary=b\n\n--b\n\n") + text
+            message += bytes("\n--b\nContent-Type: image/png\nContent-Transfer-Encoding: binary\n\n")
+            message = lines(message, ending) + binary + lines(bytes("\n--b--\n"), ending)
+            let output = MessageRepair.repaired(message, defaults: defaults)
+            #expect(summary(output, .reject).refusal == nil, "seed \(seed)")
+            #expect(Reader.leaves(of: output) == [lines(text, "\r\n"), binary], "seed \(seed)")
+        }
+    }
+
+    static let dots: [(ContentFraming, String, String)] = [
+        // smtplib, then curl with and without a single dot.
+        (.data(declaredSize: 7), "a\n..\n..b\n\r\n", "a\n.\n.b\n"),
+        (.data(declaredSize: nil), "a\n.\n../b\n\r\n", "a\n.\n../b\n"),
+        (.data(declaredSize: 7), "a\n../b\n\r\n", "a\n../b\n"),
+        (.data(declaredSize: nil), "..a\r\n..\r\n\r\n", ".a\r\n.\r\n\r\n"),
+        (.chunks, "a\n..\r\n..\n\r\n", "a\n..\r\n.\n\r\n"),
+    ]
+
+    @Test("dots after a bare LF are unstuffed only if the client stuffed them", arguments: dots)
+    func unstuffing(framing: ContentFraming, wire: String, message: String) {
+        var content = bytes(wire)
+        framing.unstuff(&content)
+        #expect(content == bytes(message))
+    }
+}

@@ -192,6 +192,7 @@ def rejected_authors():
             equal(relay.by_data(header + b"\r\nx\r\n", login=True), 553, header)
         equal(relay.signer(relay.delivered(relay.by_data(FROM, login=True))), "bank.example", "SMTP")
         equal(relay.signer(relay.delivered(relay.by_http(FROM))), "bank.example", "HTTP")
+        equal(relay.delivered(relay.by_data(b"no header\r\n")).parsed().get_payload(), "no header\r\n", "the body")
 
 
 def international():

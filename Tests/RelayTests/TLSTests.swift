@@ -232,6 +232,7 @@ struct RelayTLSTests {
         let files = try TestCertificates(directory: directory).make("relay")
         try await withNode {
             $0.show(files, .required)
+            $0.smtp.listeners[0].malformed = .reject
         } _: { loop, address, _, sink in
             let client = try await TestClient(address, on: loop)
             try await client.beginWithTLS(trusting: files)

@@ -12,8 +12,10 @@ struct RawHeader {
         // The end of a malformed header is known only after repair, so ever longer prefixes are tried.
         for length in [4 << 10, 256 << 10, ContentCollector.maximumHeader] {
             while hasMore, start.count < 2 * length { hasMore = reader.read(into: &start) }
-            let repaired = MessageRepair.repaired(
-                Array(start.prefix(2 * length)), defaults: MessageRepair.Defaults(domain: "", author: nil))
+            let prefix = Array(start.prefix(2 * length))
+            // Only the whole message shows whether its lines end in CR.
+            guard prefix.count < 2 * length || prefix.dropLast().contains(0x0a) else { continue }
+            let repaired = MessageRepair.repaired(prefix, defaults: MessageRepair.Defaults(domain: "", author: nil))
             let header = HeaderSection(ofStuffed: DotStuffing.stuffed(repaired), limit: length)
             guard !header.isCut else { continue }
             stuffed = DotStuffing.stuffed(header.bytes)

@@ -57,7 +57,7 @@ extension Configuration.Rewrite {
         for field in replaced + added {
             lines += EncodedField(field.name.lowercased(), Array("\(field.name): \(field.value)\r\n".utf8)).bytes
         }
-        if !hasHeader { lines += [0x0d, 0x0a] }
+        if !hasHeader, !content.starts(with: [0x0d, 0x0a]) { lines += [0x0d, 0x0a] }
         content.insert(contentsOf: lines, at: 0)
         return content.count - before
     }

@@ -78,10 +78,17 @@ package struct MessageRepair {
     }
 
     private init(_ message: [UInt8], _ defaults: Defaults, _ output: RepairOutput) {
-        self.message = message
+        self.message = Self.convertingCREndings(message)
         self.defaults = defaults
         self.output = output
-        position = Self.headerOffset(in: message)
+        position = Self.headerOffset(in: self.message)
+    }
+
+    /// CR is a line ending only in a message that has no other, as on classic Mac OS. DATA adds one final CRLF.
+    private static func convertingCREndings(_ message: [UInt8]) -> [UInt8] {
+        let text = message.dropLast(message.suffix(2) == [0x0d, 0x0a] ? 2 : 0)
+        guard !text.contains(0x0a), text.contains([0x0d, 0x0d]) else { return message }
+        return text.map { $0 == 0x0d ? 0x0a : $0 }
     }
 
     // MARK: Structure

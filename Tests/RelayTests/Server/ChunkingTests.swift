@@ -106,7 +106,7 @@ struct ChunkingTests {
 
     @Test("no published sequence smuggles a message in, however the reads cut it")
     func smuggling() async throws {
-        try await withNode { loop, address, runner, sink in
+        try await withNode({ $0.smtp.listeners[0].malformed = .reject }) { loop, address, runner, sink in
             let client = try await TestClient(address, on: loop)
             try await client.begin()
             try await smuggle(into: client)

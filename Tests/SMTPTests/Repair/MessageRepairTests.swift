@@ -31,6 +31,7 @@ struct MessageRepairTests {
         ("\(from)not a field\r\nA: b\r\n", "\(from)\r\nnot a field\r\nA: b\r\n"),
         (" indented\r\n", "\(from.replacing("a@x.example", with: "<a@x.example>"))\r\n indented\r\n"),
         ("A: b\r\n\r\n", "From: <a@x.example>\r\nA: b\r\n\r\n"),
+        ("From: a@x.example\r\rone\rtwo\r", "\(from)\r\none\r\ntwo\r\n"),
         ("From:\r\n\r\n", "From: <a@x.example>\r\n\r\n"),
         ("From: Cron Daemon\r\n\r\n", "From: Cron Daemon <a@x.example>\r\n\r\n"),
         ("From: root (Cron Daemon)\r\n\r\n", "From: root@x.example (Cron Daemon)\r\n\r\n"),

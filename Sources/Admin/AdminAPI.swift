@@ -35,7 +35,7 @@ package struct AdminAPI: Sendable {
     }
 
     package func refusal(of head: AdminRequest) -> AdminResponse? {
-        guard head.path.hasPrefix(AdminAPI.prefix) else { return nil }
+        guard head.path.hasPrefix(bytes: AdminAPI.prefix) else { return nil }
         switch scope {
         case .local, .peer: return nil
         case .health: return .error(404, "only /healthz, /readyz and /metrics are here")
@@ -89,11 +89,11 @@ package struct AdminAPI: Sendable {
         if case .health = scope { throw BadRequest("only /healthz, /readyz and /metrics are here", status: 404) }
         // The page itself holds no data: it asks for the token and sends it with each question.
         if let page = Dashboard.answer(request.path) { return page }
-        guard request.path.hasPrefix(AdminAPI.prefix) else {
+        guard request.path.hasPrefix(bytes: AdminAPI.prefix) else {
             throw BadRequest("nothing is at \(request.path)", status: 404)
         }
         if let refusal = refusal(of: request) { return refusal }
-        let parts = request.path.dropFirst(AdminAPI.prefix.count).split(separator: "/").map(String.init)
+        let parts = request.path.removing(prefix: AdminAPI.prefix)?.split(bytes: "/") ?? []
         switch request.method {
         case "GET": return try await get(parts, request)
         case "POST": return try await post(parts, request)

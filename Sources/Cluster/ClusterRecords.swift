@@ -79,11 +79,11 @@ package struct ClusterRecords: Sendable {
 
     /// The same in no order. A prefix with a slash looks only at records of its kind.
     package func unsorted(prefix: String, at now: WallTime) -> [ClusterRecord] {
-        guard prefix.contains("/") else {
-            return current.records.values.filter { $0.key.hasPrefix(prefix) && $0.isVisible(at: now) }
+        guard prefix.unicodeScalars.contains("/") else {
+            return current.records.values.filter { $0.key.hasPrefix(bytes: prefix) && $0.isVisible(at: now) }
         }
         let keys = current.kinds[RecordsTable.kind(of: prefix)]?.keys ?? []
-        return keys.lazy.filter { $0.hasPrefix(prefix) }.compactMap { key in
+        return keys.lazy.filter { $0.hasPrefix(bytes: prefix) }.compactMap { key in
             current.records[key].flatMap { $0.isVisible(at: now) ? $0 : nil }
         }
     }

@@ -78,7 +78,7 @@ struct RecordsTable: Sendable {
         recent.removeFirst(RecordsTable.recentLimit)
     }
 
-    static func kind(of key: String) -> String { String(key.prefix { $0 != "/" }) }
+    static func kind(of key: String) -> String { String(key.unicodeScalars.prefix { $0 != "/" }) }
 
     /// As they were when a file was written.
     mutating func know(_ heads: [ReplicaID: WallTime]) { self.heads = heads }

@@ -62,9 +62,9 @@ package struct EnvelopeTags: Sendable {
     package var isEmpty: Bool { templates.isEmpty || keys.isEmpty }
 
     /// What stands before and after `{id}`; nil when it is not there once, in the local part.
-    package static func halves(of sender: String) -> (before: Substring, after: Substring)? {
-        let parts = sender.split(separator: "{id}", omittingEmptySubsequences: false)
-        guard parts.count == 2, !parts[0].contains("@"), parts[1].contains("@") else { return nil }
+    package static func halves(of sender: String) -> (before: String, after: String)? {
+        let parts = sender.split(bytes: "{id}", omittingEmptySubsequences: false)
+        guard parts.count == 2, !parts[0].contains(bytes: "@"), parts[1].contains(bytes: "@") else { return nil }
         return (parts[0], parts[1])
     }
 

@@ -53,7 +53,7 @@ package struct ReportedEvent: Hashable, Sendable {
 
     /// Message-IDs with their angle brackets, as in the header.
     static func bracketed(_ messageID: String) -> String {
-        messageID.isEmpty || messageID.hasPrefix("<") ? messageID : "<\(messageID)>"
+        messageID.isEmpty || messageID.hasPrefix(bytes: "<") ? messageID : "<\(messageID)>"
     }
 }
 

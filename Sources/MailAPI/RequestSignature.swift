@@ -20,7 +20,7 @@ package struct RequestSignature: Hashable, Sendable {
         for part in text.split(separator: ",") {
             let pair = part.split(separator: "=", maxSplits: 1)
             if pair.count == 2 {
-                parts[String(String(pair[0]).trimmingBlanks)] = String(String(pair[1]).trimmingBlanks)
+                parts[String(pair[0]).trimmingBlanks] = String(pair[1]).trimmingBlanks
             }
         }
         let credential = (parts["Credential"] ?? "").split(separator: "/").map(String.init)
@@ -82,11 +82,12 @@ package struct RequestSignature: Hashable, Sendable {
     }
 
     private func canonicalRequest(_ request: MailAPIRequest, body: String) -> String {
-        let query = request.query.map { "\(encoded($0.name))=\(encoded($0.value))" }.sorted().joined(separator: "&")
-        let path = request.path.split(separator: "/", omittingEmptySubsequences: false).map { encoded(String($0)) }
+        let query = request.query.map { "\($0.name.percentEncoded)=\($0.value.percentEncoded)" }.sorted().joined(
+            separator: "&")
+        let path = request.path.split(bytes: "/", omittingEmptySubsequences: false).map(\.percentEncoded)
         let headers = signedHeaders.map { name in
             let values = request.headers.filter { $0.name.lowercased() == name }.map { header in
-                header.value.split(separator: " ").joined(separator: " ")
+                header.value.split(bytes: " ").joined(separator: " ")
             }
             return "\(name):\(values.joined(separator: ","))"
         }
@@ -95,18 +96,6 @@ package struct RequestSignature: Hashable, Sendable {
                 "", signedHeaders.joined(separator: ";"), body,
             ])
             .joined(separator: "\n")
-    }
-
-    /// RFC 3986 §2.3 has what stands for itself.
-    private func encoded(_ text: String) -> String {
-        var result: [UInt8] = []
-        for byte in text.utf8 {
-            switch byte {
-            case 0x30...0x39, 0x41...0x5a, 0x61...0x7a, 0x2d, 0x2e, 0x5f, 0x7e: result.append(byte)
-            default: result += Array("%\(hexadecimal([byte]).uppercased())".utf8)
-            }
-        }
-        return String(decoding: result, as: UTF8.self)
     }
 }
 

@@ -155,8 +155,7 @@ package struct MailHistory: Sendable {
     /// Erases an address, as recipient and as sender. Returns how many rows had it.
     package func erase(_ address: String) throws(DatabaseError) -> Int {
         let address = address.lowercased()
-        let at = address.lastIndex(of: "@") ?? address.endIndex
-        let (local, domain) = (String(address[..<at]), String(address[at...].dropFirst()))
+        let (local, domain) = address.split(atLast: "@") ?? (address, "")
         var count = 0
         for file in files() {
             let database = try Database(file.path, .write)

@@ -81,10 +81,10 @@ struct DaySearch {
             values += value
         }
         if let to = query.to?.lowercased() {
-            if let at = to.lastIndex(of: "@") {
-                guard let domain = try key(of: String(to[to.index(after: at)...])) else { return nil }
+            if let (local, name) = to.split(atLast: "@") {
+                guard let domain = try key(of: name) else { return nil }
                 add("domain = ?", .integer(domain))
-                if at > to.startIndex { add("local = ?", .text(String(to[..<at]))) }
+                if !local.isEmpty { add("local = ?", .text(local)) }
             } else {
                 add(
                     "(local LIKE ? ESCAPE '\\' OR domain IN (SELECT key FROM names WHERE text LIKE ? ESCAPE '\\'))",
@@ -92,11 +92,11 @@ struct DaySearch {
             }
         }
         if let from = query.from?.lowercased() {
-            if from == "<>" || from.contains("@"), !from.hasPrefix("@") {
+            if from == "<>" || from.contains(bytes: "@"), !from.hasPrefix(bytes: "@") {
                 guard let sender = try key(of: from == "<>" ? "" : from) else { return nil }
                 add("sender = ?", .integer(sender))
             } else {
-                let like = from.hasPrefix("@") ? String(pattern(from).dropLast()) : pattern(from)
+                let like = from.hasPrefix(bytes: "@") ? "%" + from.backslashEscaping("%_") : pattern(from)
                 add("sender IN (SELECT key FROM names WHERE text LIKE ? ESCAPE '\\')", .text(like))
             }
         }
@@ -109,7 +109,7 @@ struct DaySearch {
             add("upstream = ?", .integer(key))
         }
         if let messageID = query.messageID {
-            let whole = messageID.hasPrefix("<") ? messageID : "<\(messageID)>"
+            let whole = messageID.hasPrefix(bytes: "<") ? messageID : "<\(messageID)>"
             let hashes = try MessageHashes.all(for: whole, in: database).map(String.init).joined(separator: ",")
             add("key IN (SELECT key FROM mail WHERE message_hash IN (\(hashes))) AND message_id = ?", .text(whole))
         }
@@ -152,7 +152,7 @@ struct DaySearch {
 
     /// What contains the text, whatever characters are in it.
     private func pattern(_ text: String) -> String {
-        "%" + text.map { "%_\\".contains($0) ? "\\\($0)" : String($0) }.joined() + "%"
+        "%" + text.backslashEscaping("%_") + "%"
     }
 
     /// Every word, each as it stands or longer. Quoted, nothing in them is an operator of the search. Divided as SQLite divides the

@@ -145,7 +145,7 @@ package struct LogText: ~Copyable {
             case 0x0a: append(#"\n"#)
             case 0x0d: append(#"\r"#)
             case 0x09: append(#"\t"#)
-            case let value where LogText.isControl(value):
+            case let value where scalar.isTerminalControl:
                 append(#"\u"#)
                 for shift in [12, 8, 4, 0] as [UInt32] {
                     let digit = UInt8(truncatingIfNeeded: value >> shift & 15)
@@ -155,15 +155,6 @@ package struct LogText: ~Copyable {
             }
         }
         append(0x22)
-    }
-
-    /// What could move a terminal's cursor or reorder its line: C0 and C1 controls (0x9b begins an escape sequence), line and
-    /// paragraph separators, and the marks of text direction.
-    private static func isControl(_ scalar: UInt32) -> Bool {
-        switch scalar {
-        case 0..<0x20, 0x7f...0x9f, 0x061c, 0x200e, 0x200f, 0x2028...0x202e, 0x2066...0x2069: true
-        default: false
-        }
     }
 
     // MARK: Bytes, for which there is room

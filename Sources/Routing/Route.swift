@@ -163,7 +163,9 @@ extension Route {
     }
 
     private static func domain(_ domain: String, matches pattern: String) -> Bool {
-        if pattern.hasPrefix("*.") { return domain.hasSuffix(pattern.dropFirst()) }
+        if pattern.hasPrefix(bytes: "*.") {
+            return domain.utf8.reversed().starts(with: pattern.utf8.dropFirst().reversed())
+        }
         return domain == pattern
     }
 }

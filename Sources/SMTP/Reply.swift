@@ -1,3 +1,5 @@
+internal import Primitives
+
 /// An enhanced status code, `5.7.1` (RFC 3463).
 package struct EnhancedCode: Hashable, Sendable, CustomStringConvertible {
     package var `class`: UInt8
@@ -73,7 +75,7 @@ package struct Reply: Hashable, Sendable, CustomStringConvertible {
 
     /// `550 5.1.1 no such user`, on one line.
     package var description: String {
-        let words = String(decoding: text, as: UTF8.self).replacing("\n", with: " ")
+        let words = String(decoding: text, as: UTF8.self).replacing(bytes: "\n", with: " ")
         return "\(code) " + (enhanced.map { "\($0) " } ?? "") + words
     }
 }

@@ -134,11 +134,11 @@ extension AdminAPI {
                 }
                 facts.size = size.bytes
             case "header":
-                guard let colon = value.firstIndex(of: ":"), colon > value.startIndex else {
+                guard let (field, rest) = value.split(atFirst: ":"), !field.isEmpty else {
                     throw BadRequest("header: expected a field such as X-Campaign: news, got \(value)")
                 }
-                let text = value[value.index(after: colon)...].drop { $0 == " " }
-                facts.headerFields.append(Array("\(value[..<colon].lowercased()):\(text)".utf8))
+                let text = String(rest.unicodeScalars.drop { $0 == " " })
+                facts.headerFields.append(Array("\(field.lowercased()):\(text)".utf8))
             case "scope": break
             default: throw BadRequest("unknown parameter \(name)")
             }

@@ -50,6 +50,6 @@ extension FeedbackRecord {
         let codes = [code.map { "\($0)" }, enhanced?.description].compactMap { $0 }
         let line = (codes + [String(decoding: text, as: UTF8.self)]).filter { !$0.isEmpty }.joined(separator: " ")
         let host = remoteHost.isEmpty ? "" : " (\(remoteHost))"
-        return line.isEmpty ? host : ": " + line.replacing("\n", with: " ") + host
+        return line.isEmpty ? host : ": " + line.replacing(bytes: "\n", with: " ") + host
     }
 }

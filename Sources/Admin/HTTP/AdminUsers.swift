@@ -1,3 +1,4 @@
+internal import Primitives
 package import Relay
 internal import Synchronization
 
@@ -46,7 +47,7 @@ package final class AdminUsers: Sendable {
 extension AdminRequest {
     /// What somebody has to be allowed for this.
     var neededRole: Configuration.Admin.Role {
-        let parts = path.dropFirst(AdminAPI.prefix.count).split(separator: "/").map(String.init)
+        let parts = path.removing(prefix: AdminAPI.prefix)?.split(bytes: "/") ?? []
         switch (method, parts.first ?? "") {
         // The role `read` does not give access to the content of mail.
         case ("GET", "queue") where parts.last == "raw": return .operate

@@ -157,7 +157,7 @@ extension AdminAPI {
             remains.append("\(matched) unfinished messages \(name) it: \(command) \(address)")
         }
         if (try? await suppression(address)) != nil {
-            remains.append("an entry of the suppression list: baton suppressions remove \(address)")
+            remains.append("an entry of the suppression list: baton suppressions remove \(address.shellQuoted)")
         }
         remains.append("what baton trace reads, without contents: for 7 days at most")
         remains.append("the log, wherever it is kept")

@@ -61,7 +61,7 @@ extension QueueSummaryAnswer.Key {
     }
 
     private func domain(_ address: String) -> String {
-        address.lastIndex(of: "@").map { String(address[address.index(after: $0)...]).lowercased() } ?? address
+        address.split(atLast: "@")?.after.lowercased() ?? address
     }
 
     private func codes(_ reply: String) -> String {

@@ -80,7 +80,7 @@ extension AdminAPI {
     private static func subject(_ asked: RuleRequest) throws(BadRequest) -> MailRule.Subject {
         let value = asked.value.lowercased()
         if let provider = asked.provider?.lowercased() {
-            guard !provider.isEmpty, !provider.contains("/"), !asked.value.isEmpty,
+            guard !provider.isEmpty, !provider.contains(bytes: "/"), !asked.value.isEmpty,
                 let subject = MailRule.Subject(asked.mail, asked.value, at: provider)
             else { throw BadRequest("provider: expected it with a user or client") }
             return subject
@@ -91,13 +91,13 @@ extension AdminAPI {
             return .user(asked.value)
         case "from":
             if value == "<>" { return .from(value) }
-            let domain = value.hasPrefix("@") ? String(value.dropFirst()) : value
-            if domain.contains("@") {
+            let domain = value.removing(prefix: "@") ?? value
+            if domain.contains(bytes: "@") {
                 return .from(try mailbox(value, "from"))
             }
             return .from("@" + (try self.domain(domain, "from")))
         case "toDomain":
-            return .toDomain(try domain(value.hasPrefix("@") ? String(value.dropFirst()) : value, "toDomain"))
+            return .toDomain(try domain(value.removing(prefix: "@") ?? value, "toDomain"))
         default: throw BadRequest("mail: expected user, from or toDomain, or client with provider, got \(asked.mail)")
         }
     }

@@ -48,7 +48,7 @@ extension AdminAPI {
     /// Whether mail to this address is suppressed, by itself or by its domain.
     func suppression(_ address: String) async throws(BadRequest) -> SuppressionAnswer {
         let lower = address.lowercased()
-        let domain = lower.lastIndex(of: "@").map { String(lower[$0...]) } ?? lower
+        let domain = lower.split(atLast: "@").map { "@" + $0.after } ?? lower
         let found = await entries().filter { [lower, domain].contains($0.address.lowercased()) }
         guard let entry = found.max(by: { $0.address.count < $1.address.count }) else {
             throw BadRequest("\(address) is not on the suppression list", status: 404)
@@ -117,8 +117,8 @@ extension AdminAPI {
     ) throws(BadRequest) -> Suppression {
         let text = entry.address
         let address =
-            text.hasPrefix("@")
-            ? "@" + (try domain(String(text.dropFirst()), "address")) : try mailbox(text, "address")
+            text.hasPrefix(bytes: "@")
+            ? "@" + (try domain(String(text.unicodeScalars.dropFirst()), "address")) : try mailbox(text, "address")
         guard address.utf8.count <= Suppression.maximumAddress else {
             throw BadRequest("address: it is longer than \(Suppression.maximumAddress) bytes")
         }

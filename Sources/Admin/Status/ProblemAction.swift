@@ -1,3 +1,4 @@
+internal import Primitives
 internal import Node
 
 extension ProblemAnswer.Action {
@@ -5,7 +6,7 @@ extension ProblemAnswer.Action {
     init?(_ problem: Problem, nodes: [String]) {
         // Of an upstream at a provider, the subject names both.
         let upstream = problem.subject.map { subject in
-            problem.provider.map { String(subject.dropLast(" at \($0)".count)) } ?? subject
+            problem.provider.flatMap { subject.removing(suffix: " at \($0)") } ?? subject
         }
         switch problem.kind {
         case .nodeDrained:
@@ -16,7 +17,7 @@ extension ProblemAnswer.Action {
             self.init(label: "Switch \(upstream) on", path: "upstreams/\(upstream)/enable", body: [:])
         case .upstreamDown, .upstreamLoginFailed, .upstreamRefusing, .upstreamBlocked, .bounceStorm:
             guard let upstream else { return nil }
-            let provider = problem.provider.map { "?at=\($0)" } ?? ""
+            let provider = problem.provider.map { "?at=\($0.percentEncoded)" } ?? ""
             self.init(
                 label: "It is solved: use \(upstream) again", path: "upstreams/\(upstream)/reset\(provider)", body: [:])
         case .diskLow, .foreignFrom, .reloadRefused, .restartNeeded, .certificateExpiry, .diskBroken, .queueFull,

@@ -1,3 +1,4 @@
+internal import Primitives
 internal import Node
 
 /// Administrative rules for future mail, among the problems of `status`: they stand until somebody takes them back.
@@ -38,7 +39,7 @@ struct RuleProblems {
                 .redirected, "\(rule.subject) goes by \(rule.upstream ?? "?") \(who)",
                 effect:
                     "its route is not looked at while that upstream is in the configuration; it waits when that takes no mail",
-                you: "take it back: baton queue redirect --to-domain \(rule.value) --off")
+                you: "take it back: baton queue redirect --to-domain \(rule.value.shellQuoted) --off")
         case "hold":
             return problem(
                 .suspended, "\(rule.subject) is held \(who)",
@@ -47,7 +48,7 @@ struct RuleProblems {
                     ? "look: baton queue list --state held \(option(rule))  ·  take it back and let go what is held: "
                         + "baton queue release \(option(rule))"
                     : rule.mail == "toDomain"
-                        ? "take it back and let go what is held: baton queue release --to-domain \(rule.value)"
+                        ? "take it back and let go what is held: baton queue release --to-domain \(rule.value.shellQuoted)"
                         : "look: baton queue list --state held  ·  take it back: baton queue resume \(option(rule))")
         default:
             return problem(
@@ -68,10 +69,10 @@ struct RuleProblems {
     private func option(_ rule: RuleAnswer) -> String {
         switch rule.mail {
         case "user" where rule.provider != nil, "client":
-            "--\(rule.mail) \(rule.value) --at \(rule.provider ?? "")"
-        case "user": "--user \(rule.value)"
-        case "from": "--from '\(rule.value)'"
-        default: "--to-domain \(rule.value)"
+            "--\(rule.mail) \(rule.value.shellQuoted) --at \((rule.provider ?? "").shellQuoted)"
+        case "user": "--user \(rule.value.shellQuoted)"
+        case "from": "--from \(rule.value.shellQuoted)"
+        default: "--to-domain \(rule.value.shellQuoted)"
         }
     }
 

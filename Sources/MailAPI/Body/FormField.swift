@@ -1,3 +1,4 @@
+internal import Primitives
 internal import Glibc
 
 /// A field of a form, by whichever of the two ways it came.
@@ -84,10 +85,10 @@ struct FormField: Sendable {
     private static func field(_ header: String, _ value: BodyText) -> FormField? {
         var field: FormField?
         var type: String?
-        for line in header.split(whereSeparator: \.isNewline) {
-            guard let colon = line.firstIndex(of: ":") else { continue }
-            let text = String(line[line.index(after: colon)...].drop { $0 == " " })
-            switch line[..<colon].lowercased() {
+        for line in header.unicodeScalars.split(whereSeparator: { $0 == "\r" || $0 == "\n" }) {
+            guard let (key, rest) = String(line).split(atFirst: ":") else { continue }
+            let text = rest.trimmingBlanks
+            switch key.lowercased() {
             case "content-disposition":
                 let parameters = ParameterList(text)
                 guard let name = parameters.value("name") else { return nil }
@@ -152,7 +153,7 @@ struct ParameterList {
     func value(_ name: String) -> String? { values[name + "*"] ?? values[name] }
 
     private static func extended(_ text: String) -> String {
-        let parts = text.split(separator: "'", maxSplits: 2, omittingEmptySubsequences: false)
+        let parts = text.split(bytes: "'", maxSplits: 2, omittingEmptySubsequences: false)
         guard parts.count == 3 else { return text }
         let bytes = Array(parts[2].utf8)
         var decoded: [UInt8] = []

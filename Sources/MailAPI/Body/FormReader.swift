@@ -1,3 +1,5 @@
+internal import Primitives
+
 /// The fields of a form, asked for by name, as `ObjectReader` is. A name may stand there more than once.
 struct FormReader {
     private var fields: [FormField]
@@ -32,8 +34,8 @@ struct FormReader {
     /// What follows the prefix in each name, with its value.
     mutating func pairs(prefix: String) throws(RequestError) -> [(name: String, value: String)] {
         var pairs: [(name: String, value: String)] = []
-        for field in all({ $0.hasPrefix(prefix) }) {
-            pairs.append((String(field.name.dropFirst(prefix.count)), try FormReader.text(field)))
+        for field in all({ $0.hasPrefix(bytes: prefix) }) {
+            pairs.append((field.name.removing(prefix: prefix) ?? "", try FormReader.text(field)))
         }
         return pairs
     }

@@ -83,13 +83,13 @@ package struct MailRequest: Sendable {
         for (index, attachment) in attachments.enumerated() {
             let field = "attachments[\(index)]"
             try attachment.file.check(field)
-            _ = try HeaderText.unfolded(attachment.name, field)
+            attachments[index].name = try HeaderText.unfolded(attachment.name, field)
             let type = attachment.type
             let isType = type.split(separator: "/").count == 2 && type.utf8.allSatisfy { $0 >= 0x20 && $0 < 0x7f }
             guard isType else { throw RequestError(.malformed, field, "\"\(type)\" is no type such as text/csv") }
             if var id = attachment.contentID {
                 // As it stands in the header, it comes with its angle brackets.
-                if id.hasPrefix("<"), id.hasSuffix(">") { id = String(id.dropFirst().dropLast()) }
+                id = id.removing(prefix: "<")?.removing(suffix: ">") ?? id
                 refer(to: try HeaderText.unfolded(id, field), index)
             }
         }
@@ -113,8 +113,8 @@ package struct MailRequest: Sendable {
         let escaped = id.utf8.map {
             $0 > 0x20 && $0 < 0x7f ? String(UnicodeScalar($0)) : "%" + hexadecimal([$0]).uppercased()
         }
-        html = html?.replacing("cid:\(id)", with: "cid:\(word)")
-            .replacing("cid:\(escaped.joined())", with: "cid:\(word)")
+        html = html?.replacing(bytes: "cid:\(id)", with: "cid:\(word)")
+            .replacing(bytes: "cid:\(escaped.joined())", with: "cid:\(word)")
     }
 
     /// Of these names the new ones count.

@@ -1,3 +1,4 @@
+internal import Primitives
 package import SMTP
 
 /// Somebody in a header: an address, and perhaps a name (RFC 5322 §3.4).
@@ -82,15 +83,14 @@ package struct Mailbox: Hashable, Sendable {
                 isEscaped = false
             }
         }
-        return String(String(decoding: result, as: UTF8.self).trimmingBlanks)
+        return String(decoding: result, as: UTF8.self).trimmingBlanks
     }
 
     /// As it stands in a header field; not ASCII yet.
     var text: String {
         guard !name.isEmpty else { return address.description }
         let isWord = name.utf8.allSatisfy { $0 >= 0x80 || $0 == 0x20 || isAtom($0) }
-        let quoted = name.replacing("\\", with: "\\\\").replacing("\"", with: "\\\"")
-        return "\(isWord ? name : "\"\(quoted)\"") <\(address)>"
+        return "\(isWord ? name : name.doubleQuoted) <\(address)>"
     }
 
     /// RFC 5322 §3.2.3.
@@ -131,8 +131,5 @@ private struct QuoteScan {
 }
 
 extension String {
-    var trimmingBlanks: Substring {
-        let start = drop { $0.isWhitespace }
-        return start.lastIndex { !$0.isWhitespace }.map { start[...$0] } ?? ""
-    }
+    var trimmingBlanks: String { trimmingScalars(where: \.properties.isWhitespace) }
 }

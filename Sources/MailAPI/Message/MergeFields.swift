@@ -1,3 +1,5 @@
+internal import Primitives
+
 /// Fills in the fields of a text that differs for each recipient. Values are put in as they are: what has to be escaped within HTML
 /// is the application's to escape, as with the providers.
 struct MergeFields: Sendable {
@@ -30,19 +32,21 @@ struct MergeFields: Sendable {
 
     /// `{{name}}`. What it doesn't know is refused: a recipient would see it.
     func filling(braces text: String?, _ field: String) throws(RequestError) -> String? {
-        guard var rest = text.map({ Substring($0) }) else { return nil }
-        var result = ""
-        while let start = rest.firstRange(of: "{{") {
-            guard let end = rest[start.upperBound...].firstRange(of: "}}") else { break }
-            let name = String(String(rest[start.upperBound..<end.lowerBound]).trimmingBlanks)
+        guard let text else { return nil }
+        var rest = text.utf8[...]
+        var result: [UInt8] = []
+        while let start = text.firstRange(bytes: "{{", from: rest.startIndex) {
+            guard let end = text.firstRange(bytes: "}}", from: start.upperBound) else { break }
+            let name = String(decoding: rest[start.upperBound..<end.lowerBound], as: UTF8.self).trimmingBlanks
             guard let value = values[name] else {
                 throw RequestError(
                     .malformed, field, "nothing is given for {{\(name)}}; baton fills in plain fields only")
             }
-            result += rest[..<start.lowerBound] + value
+            result += rest[..<start.lowerBound]
+            result += value.utf8
             rest = rest[end.upperBound...]
         }
-        return result + rest
+        return String(decoding: result + rest, as: UTF8.self)
     }
 
     /// The names stand in the text as they are. Of two that begin alike the longer one is meant.

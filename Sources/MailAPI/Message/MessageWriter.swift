@@ -1,3 +1,4 @@
+internal import Primitives
 internal import SMTP
 internal import Synchronization
 
@@ -113,11 +114,11 @@ package final class MessageWriter: Sendable {
 
     /// Its fields.
     static func header(_ attachment: MailRequest.Attachment) throws(RequestError) -> [UInt8] {
-        let quoted = attachment.name.replacing("\\", with: "\\\\").replacing("\"", with: "\\\"")
-        let name = attachment.name.isEmpty ? "" : "; name=\"\(quoted)\""
+        let quoted = attachment.name.doubleQuoted
+        let name = attachment.name.isEmpty ? "" : "; name=\(quoted)"
         var header = try HeaderText.line("Content-Type", attachment.type + name)
         let disposition = attachment.isInline ? "inline" : "attachment"
-        let fileName = attachment.name.isEmpty ? "" : "; filename=\"\(quoted)\""
+        let fileName = attachment.name.isEmpty ? "" : "; filename=\(quoted)"
         header += try HeaderText.line("Content-Disposition", disposition + fileName)
         if let id = attachment.contentID { header += try HeaderText.line("Content-ID", "<\(id)>") }
         header += Array("Content-Transfer-Encoding: base64\r\n\r\n".utf8)

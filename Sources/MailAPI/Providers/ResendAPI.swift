@@ -158,7 +158,6 @@ enum FileType {
     ]
 
     static func guessed(from name: String) -> String {
-        guard let dot = name.lastIndex(of: ".") else { return "application/octet-stream" }
-        return types[name[name.index(after: dot)...].lowercased()] ?? "application/octet-stream"
+        name.split(atLast: ".").flatMap { types[$0.after.lowercased()] } ?? "application/octet-stream"
     }
 }

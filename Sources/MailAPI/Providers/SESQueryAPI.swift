@@ -79,10 +79,7 @@ struct SESQueryAPI: MailAPI {
             case .notFound: (400, "InvalidAction")
             case .wrongMethod: (405, "InvalidAction")
             }
-        // XML has no control characters, not even escaped (XML 1.0 §2.2).
-        let characters = error.sentence.unicodeScalars.map { $0.value < 0x20 ? "\u{fffd}" : Character($0) }
-        let text = String(characters).replacing("&", with: "&amp;").replacing("<", with: "&lt;").replacing(
-            ">", with: "&gt;")
+        let text = error.sentence.xmlEscaped
         return xml(
             status,
             "<ErrorResponse xmlns=\"\(SESQueryAPI.space)\"><Error><Type>\(status < 500 ? "Sender" : "Receiver")</Type>"

@@ -65,10 +65,10 @@ package struct MailRule: Hashable, Sendable {
     /// Nil for a record that this version does not understand.
     package init?(_ record: ClusterRecord) {
         guard let texts = RecordTexts(record.value) else { return nil }
-        let isRedirection = record.key.hasPrefix(MailRule.redirection)
-        guard isRedirection || record.key.hasPrefix(MailRule.suspension) else { return nil }
+        let isRedirection = record.key.hasPrefix(bytes: MailRule.redirection)
+        guard isRedirection || record.key.hasPrefix(bytes: MailRule.suspension) else { return nil }
         let prefix = isRedirection ? MailRule.redirection : MailRule.suspension
-        guard let subject = Subject(key: record.key.dropFirst(prefix.count)) else { return nil }
+        guard let subject = record.key.removing(prefix: prefix).flatMap(Subject.init(key:)) else { return nil }
         switch texts[.action] {
         case "reject" where !isRedirection: action = .reject
         case "hold" where !isRedirection: action = .hold
@@ -117,16 +117,16 @@ extension MailRule.Action {
 }
 
 extension MailRule.Subject {
-    init?(key: Substring) {
-        let parts = key.split(separator: "/", maxSplits: 1)
+    init?(key: String) {
+        let parts = key.split(bytes: "/", maxSplits: 1)
         guard parts.count == 2 else { return nil }
-        let value = String(parts[1])
+        let value = parts[1]
         switch parts[0] {
         case "user": self = .user(value)
         case "from": self = .from(value)
         case "to": self = .toDomain(value)
         case "userat", "clientat":
-            let place = value.split(separator: "/", maxSplits: 1).map(String.init)
+            let place = value.split(bytes: "/", maxSplits: 1)
             guard place.count == 2 else { return nil }
             self =
                 parts[0] == "userat" ? .userAt(place[1], provider: place[0]) : .clientAt(place[1], provider: place[0])
@@ -148,7 +148,7 @@ extension MailRule.Subject {
     package var words: String {
         switch self {
         case .user(let name): "of user \(name)"
-        case .from(let sender): "from \(sender.hasPrefix("@") ? String(sender.dropFirst()) : sender)"
+        case .from(let sender): "from \(sender.removing(prefix: "@") ?? sender)"
         case .toDomain(let domain): "to \(domain)"
         case .userAt(let name, let provider): "of user \(name) to \(provider)"
         case .clientAt(let address, let provider): "from client \(address) to \(provider)"

@@ -169,8 +169,7 @@ extension Node {
     /// The names that a kind of record speaks of: `upstream/NAME/off`.
     func recordedNames(prefix: String, suffix: String = "", at now: Now) -> [String] {
         shared.records.records(prefix: prefix, at: now.wall).compactMap { record in
-            guard record.key.hasSuffix(suffix) else { return nil }
-            return String(record.key.dropFirst(prefix.count).dropLast(suffix.count))
+            record.key.removing(prefix: prefix)?.removing(suffix: suffix)
         }
     }
 

@@ -91,10 +91,10 @@ extension Node {
 
     /// What people change is told in one line.
     func noteSuppressions(_ writes: [RecordWrite], by: String, _ effects: inout [NodeEffect]) {
-        let mine = writes.filter { $0.key.hasPrefix(Suppression.prefix) }
+        let mine = writes.filter { $0.key.hasPrefix(bytes: Suppression.prefix) }
         guard let first = mine.first else { return }
         let added = mine.count { !$0.value.isEmpty }
-        let address = mine.count == 1 ? String(first.key.dropFirst(Suppression.prefix.count)) : ""
+        let address = mine.count == 1 ? first.key.removing(prefix: Suppression.prefix) ?? "" : ""
         effects.append(
             .note(.suppressionsChanged(added: added, removed: mine.count - added, address: address, by: by)))
     }

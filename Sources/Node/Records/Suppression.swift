@@ -47,9 +47,11 @@ package struct Suppression: Hashable, Sendable {
 
     /// Nil for a record that this version does not understand.
     package init?(_ record: ClusterRecord) {
-        guard record.key.hasPrefix(Suppression.prefix), let texts = RecordTexts(record.value) else { return nil }
+        guard let key = record.key.removing(prefix: Suppression.prefix), let texts = RecordTexts(record.value) else {
+            return nil
+        }
         let spelled = texts[.address]
-        address = spelled.isEmpty ? String(record.key.dropFirst(Suppression.prefix.count)) : spelled
+        address = spelled.isEmpty ? key : spelled
         cause = Cause(rawValue: texts[.cause]) ?? .hand
         reason = texts[.reason]
         by = texts[.by]
@@ -78,7 +80,7 @@ package struct Suppression: Hashable, Sendable {
     /// What the client, or the sender by a bounce, is told.
     var refusal: Reply {
         let why = reason.isEmpty ? "" : ": " + reason.printableASCII(160)
-        let what = address.hasPrefix("@") ? "All of \(address.dropFirst())" : "This address"
+        let what = address.removing(prefix: "@").map { "All of \($0)" } ?? "This address"
         return Reply(
             550, 5, 1, 1,
             "\(what.printableASCII(280)) is on the suppression list here since \(at.rfc3339.prefix(10)) (\(cause.words))\(why)"

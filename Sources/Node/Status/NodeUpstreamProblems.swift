@@ -137,7 +137,7 @@ extension Node {
             says: trust.lastReply.isEmpty ? nil : "\(trust.lastReply) (\(source))", messages: fed > 0 ? fed : nil,
             effect: effect, baton: baton,
             you:
-                "baton upstreams show \(name) --at \(provider) · solved: baton upstreams reset \(name) --at \(provider)"
+                "baton upstreams show \(name) --at \(provider.shellQuoted) · solved: baton upstreams reset \(name) --at \(provider.shellQuoted)"
         )
         problem.provider = provider
         return problem

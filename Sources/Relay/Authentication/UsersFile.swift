@@ -58,14 +58,15 @@ package enum UsersFile {
     private static func read(_ name: String, _ section: ConfigurationSection) -> User? {
         var user: User?
         if section.value("password") == nil {
-            section.error("password", "missing: baton user hash \(name)")
+            section.error("password", "missing: baton user hash \(name.shellQuoted)")
         } else if let text = section.string("password") {
             if let password = StoredPassword(text: text) {
                 user = User(name: name, password: password, senders: [])
             } else {
                 section.error(
                     "password",
-                    "expected the hash of a password, \"SCRAM-SHA-256$…\"; to make one: baton user hash \(name)")
+                    "expected the hash of a password, \"SCRAM-SHA-256$…\"; to make one: baton user hash \(name.shellQuoted)"
+                )
             }
         }
         let expectation = "an address, a domain, or \"*\" for any"
@@ -86,7 +87,7 @@ package enum UsersFile {
     /// `*` stands for any part of either; the rest must make an address or a domain.
     package static func isSender(_ text: String) -> Bool {
         if text == "*" { return true }
-        let plain = text.replacing("*", with: "x")
-        return plain.contains("@") ? (try? Address(path: plain.utf8)) != nil : isDomainName(plain)
+        let plain = text.replacing(bytes: "*", with: "x")
+        return plain.contains(bytes: "@") ? (try? Address(path: plain.utf8)) != nil : isDomainName(plain)
     }
 }

@@ -58,7 +58,7 @@ extension Configuration {
             file.report.error("\(path).feedback", file.place, "needs feedback.listen, where its events come in")
         }
         guard let sender = upstream.envelopeSender, let halves = EnvelopeTags.halves(of: sender) else { return }
-        let domain = halves.after.drop { $0 != "@" }.dropFirst().lowercased()
+        let domain = halves.after.split(atLast: "@")?.after.lowercased() ?? ""
         if feedback.domain != domain {
             let has = feedback.domain.map { "is \"\($0)\"" } ?? "is missing"
             file.report.error(
@@ -76,7 +76,7 @@ extension Configuration {
     /// The keys `feedback` and `envelopeSender` of an upstream.
     func readFeedback(_ section: ConfigurationSection, into upstream: inout Upstream, _ directory: String) {
         if let sender = section.string("envelopeSender", "a sender such as \"b+{id}@b.example.net\"") {
-            let sample = sender.replacing("{id}", with: String(repeating: "0", count: EnvelopeTags.length))
+            let sample = sender.replacing(bytes: "{id}", with: String(repeating: "0", count: EnvelopeTags.length))
             let address = try? Address(path: Array(sample.utf8))
             if EnvelopeTags.halves(of: sender) == nil || address == nil {
                 let room = Address.Limit.localPart - EnvelopeTags.length

@@ -1,3 +1,4 @@
+internal import Primitives
 internal import CLinux
 internal import Glibc
 internal import Node
@@ -18,7 +19,7 @@ extension Configuration {
             let problem = ConfigurationProblem(path: "", line: 0, text: "cannot be read: \(failure.text)")
             return Reading(configuration: nil, errors: [problem], warnings: [])
         }
-        let directory = path.lastIndex(of: "/").map { $0 == path.startIndex ? "/" : String(path[..<$0]) } ?? ""
+        let directory = path.split(atLast: "/").map { $0.before.isEmpty ? "/" : $0.before } ?? ""
         var reading = read(text, directory: directory)
         guard readsNamedFiles else { return reading }
         var (configuration, _) = parse(text, directory: directory)
@@ -48,7 +49,7 @@ extension Configuration {
             guard let valid = String(validating: bytes, as: UTF8.self) else { return problem("\(path) is not UTF-8") }
             text = valid
         }
-        let name = path.lastIndex(of: "/").map { String(path[path.index(after: $0)...]) } ?? path
+        let name = path.split(atLast: "/")?.after ?? path
         do throws(ReplyRuleError) {
             _ = try ReplyClassifier(extending: text, named: name)
         } catch {

@@ -11,7 +11,7 @@ extension Configuration {
     func readLimits(_ section: ConfigurationSection, into upstream: inout Upstream) {
         upstream.rates = rates(section)
         upstream.account = section.string("account", "a short name such as \"aws-1\"")
-        if let account = upstream.account, account.utf8.count > 64 || account.contains("/") {
+        if let account = upstream.account, account.utf8.count > 64 || account.contains(bytes: "/") {
             section.error("account", "expected up to 64 characters and no slash, got \"\(account)\"")
         }
         readCost(section, into: &upstream)

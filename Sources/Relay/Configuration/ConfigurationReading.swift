@@ -98,5 +98,5 @@ extension Configuration {
 
 /// A path inside a file is relative to the file, wherever the process was started.
 func resolve(_ path: String, _ directory: String) -> String {
-    path.hasPrefix("/") || directory.isEmpty ? path : directory + "/" + path
+    path.hasPrefix(bytes: "/") || directory.isEmpty ? path : directory + "/" + path
 }

@@ -154,7 +154,7 @@ final class STSPolicies {
                 let age = Int64(fields[4])
             else { continue }
             let policy = STSPolicy(
-                mode: mode, hosts: fields[5].split(separator: ",").map(String.init), maximumAge: .milliseconds(age))
+                mode: mode, hosts: fields[5].split(bytes: ","), maximumAge: .milliseconds(age))
             // Looked at long ago: its version is asked for at the first use.
             entries[fields[0]] = Entry(
                 policy: policy, id: fields[1], fetched: WallTime(milliseconds: fetched),

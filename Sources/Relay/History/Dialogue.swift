@@ -168,7 +168,9 @@ struct Dialogues {
             let number: UInt8 = try? reader.read(), let speaker = Dialogue.Speaker(rawValue: number),
             let bytes = try? reader.readBytes(count: Int(count))
         {
-            for line in String(decoding: bytes, as: UTF8.self).split(whereSeparator: \.isNewline) {
+            for line in String(decoding: bytes, as: UTF8.self).unicodeScalars.split(whereSeparator: {
+                $0 == "\r" || $0 == "\n"
+            }) {
                 lines.append(
                     Dialogue.Line(time: WallTime(milliseconds: milliseconds), speaker: speaker, text: String(line)))
             }

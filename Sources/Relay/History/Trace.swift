@@ -124,7 +124,8 @@ struct TraceBuilder {
         for result in record.results {
             let reply = result.code == 0 ? "" : "\(result.code) "
             let enhanced = result.enhanced.isEmpty ? "" : result.enhanced + " "
-            let words = reply + enhanced + String(decoding: result.reply, as: UTF8.self).replacing("\n", with: " ")
+            let words =
+                reply + enhanced + String(decoding: result.reply, as: UTF8.self).replacing(bytes: "\n", with: " ")
             let said = words.isEmpty ? "no reply" : words
             let next = result.due.map { ", next try \($0.clock)" } ?? (result.isHeld ? ", held" : "")
             switch result.status {
@@ -200,9 +201,7 @@ struct TraceBuilder {
             delivered: delivered.count, isFinished: finished.count >= accept.recipients.count, takeovers: takeovers,
             isUncertain: isUncertain, events: events)
         trace.labels = accept.headerFields.map { String(decoding: $0, as: UTF8.self) }
-            .filter { $0.hasPrefix(RequestedMail.labelField) }.map {
-                String($0.dropFirst(RequestedMail.labelField.count))
-            }
+            .compactMap { $0.removing(prefix: RequestedMail.labelField) }
         return trace
     }
 }

@@ -236,7 +236,7 @@ private final class Deferred<Value>: @unchecked Sendable {
 
 /// One line, and the end: no destructor runs, nothing more is written.
 func endProcess(_ line: String) -> Never {
-    let bytes = Array((line + "\n").utf8)
+    let bytes = Array((line.terminalEscaped + "\n").utf8)
     _ = bytes.withUnsafeBytes { write(STDERR_FILENO, $0.baseAddress, $0.count) }
     _exit(1)
 }

@@ -59,15 +59,15 @@ package func makeDirectory(_ path: String) throws(FileError) {
         return try synchronizeDirectory(parent(of: path))
     }
     if errno == EEXIST { return }
-    guard errno == ENOENT, path.contains("/") else { throw FileError("make directory", path) }
+    guard errno == ENOENT, path.contains(bytes: "/") else { throw FileError("make directory", path) }
     try makeDirectory(parent(of: path))
     guard mkdir(path, 0o700) == 0 || errno == EEXIST else { throw FileError("make directory", path) }
     try synchronizeDirectory(parent(of: path))
 }
 
 private func parent(of path: String) -> String {
-    guard let slash = path.lastIndex(of: "/") else { return "." }
-    return slash == path.startIndex ? "/" : String(path[..<slash])
+    guard let slash = path.unicodeScalars.lastIndex(of: "/") else { return "." }
+    return slash == path.startIndex ? "/" : String(path.unicodeScalars[..<slash])
 }
 
 /// Puts creations, renames and removals in it on the disk.

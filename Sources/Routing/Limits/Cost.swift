@@ -139,7 +139,7 @@ package struct Cost: Sendable {
 
     package mutating func recordChanged(key: String, value: [UInt8]?, at now: Now) {
         observe(now.wall)
-        let parts = key.split(separator: "/", omittingEmptySubsequences: false)
+        let parts = key.split(bytes: "/", omittingEmptySubsequences: false)
         guard parts.count >= 4, parts[0] == "spent" else { return }
         var amount: UInt64 = 0
         if let value {

@@ -37,7 +37,7 @@ extension Limits {
     /// A cluster record changed, by any node, or is there at start-up; nil when it was removed.
     package mutating func recordChanged(key: String, value: [UInt8]?, at now: Now) {
         observe(now)
-        let parts = key.split(separator: "/", omittingEmptySubsequences: false)
+        let parts = key.split(bytes: "/", omittingEmptySubsequences: false)
         var number: Int?
         if let value {
             var reader = ByteReader(value)

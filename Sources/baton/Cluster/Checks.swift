@@ -156,7 +156,7 @@ enum CheckText {
             result.value.map { "\(result.name.replacing("-", with: "_"))=\(number($0))" }
         }
         // A bar begins the figures.
-        let line = printable(words.replacing("|", with: "/"))
+        let line = printable(words.replacing(bytes: "|", with: "/"))
         return "BATON \(worst.rawValue.uppercased()) - \(line) | \(figures.joined(separator: " "))\n"
     }
 

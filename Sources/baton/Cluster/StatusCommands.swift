@@ -28,7 +28,7 @@ private func status(_ arguments: Arguments) async throws -> Int32 {
     let client = try AdminClient(arguments)
     guard arguments.has("watch") else { return try show(client, arguments) }
     while true {
-        if Output.isTerminal { Output.write("\u{1b}[H\u{1b}[2J") }
+        if Output.isTerminal { Output.clearScreen() }
         do {
             _ = try show(client, arguments)
         } catch let failure as CommandFailure where failure.code == 3 {

@@ -1,3 +1,4 @@
+internal import Primitives
 internal import Admin
 internal import FoundationEssentials
 internal import Glibc
@@ -181,17 +182,4 @@ struct AdminClient: Sendable {
 }
 
 /// Percent-encodes all but unreserved characters (RFC 3986 §2.3).
-func encoded(_ text: String) -> String {
-    var result = ""
-    for byte in text.utf8 {
-        switch byte {
-        case 0x30...0x39, 0x41...0x5a, 0x61...0x7a, UInt8(ascii: "-"), UInt8(ascii: "."), UInt8(ascii: "_"),
-            UInt8(ascii: "~"):
-            result.unicodeScalars.append(UnicodeScalar(byte))
-        default:
-            let hexadecimal = String(byte, radix: 16, uppercase: true)
-            result += "%" + (byte < 16 ? "0" : "") + hexadecimal
-        }
-    }
-    return result
-}
+func encoded(_ text: String) -> String { text.percentEncoded }

@@ -1,3 +1,4 @@
+internal import Primitives
 internal import Relay
 
 extension AdminClient {
@@ -13,7 +14,7 @@ extension AdminClient {
         } else if let path = arguments.text("config") {
             let reading = Configuration.load(path: path, readsNamedFiles: false)
             guard let configuration = reading.configuration else {
-                throw UsageError("\(path) has errors; see: baton config check \(path)")
+                throw UsageError("\(path) has errors; see: baton config check \(path.shellQuoted)")
             }
             target = .unix(configuration.adminSocketPath)
         } else {

@@ -39,8 +39,8 @@ struct Arguments: Sendable {
                 takesOptions = false
                 continue
             }
-            let parts = word.drop { $0 == "-" }.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
-            let name = parts.first.map(String.init) ?? ""
+            let parts = word.split(bytes: "=", maxSplits: 1, omittingEmptySubsequences: false)
+            let name = String(parts[0].drop { $0 == "-" })
             guard word.hasPrefix("--"), let option = options.first(where: { $0.name == name }) else {
                 let hint = nearest(name, of: options.map(\.name)).map { "; did you mean --\($0)?" } ?? ""
                 throw UsageError("unknown option \(word)\(hint)")
@@ -49,7 +49,7 @@ struct Arguments: Sendable {
                 guard parts.count == 1 else { throw UsageError("--\(name) takes no value") }
                 values[name, default: []].append("")
             } else {
-                guard let value = parts.count == 2 ? String(parts[1]) : rest.popFirst() else {
+                guard let value = parts.count == 2 ? parts[1] : rest.popFirst() else {
                     throw UsageError("--\(name) needs a value: \(option.value ?? "")")
                 }
                 values[name, default: []].append(value)

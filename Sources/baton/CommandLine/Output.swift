@@ -2,6 +2,8 @@ internal import Glibc
 internal import Primitives
 
 /// Standard output and error. Colour only on a terminal, and never with `NO_COLOR` (no-color.org).
+///
+/// Replies, addresses and subjects come from outside, so `write` escapes terminal controls in everything that is printed.
 enum Output {
     enum Tone: String { case good = "32", warning = "33", bad = "31", heading = "1" }
 
@@ -13,17 +15,37 @@ enum Output {
         return !plain && environment("TERM") != "dumb"
     }()
 
-    static func write(_ text: String) { write(Array(text.utf8), to: STDOUT_FILENO) }
+    /// Stands for ESC in Baton's own colour sequences until they are written. It is random, so outside text cannot forge it.
+    private static let escapeMarker = "<\(UInt64.random(in: .min ... .max))>"
 
-    static func line(_ text: String) { write(text + "\n") }
-
-    static func error(_ text: String) { write(Array((text + "\n").utf8), to: STDERR_FILENO) }
-
-    static func tinted(_ text: String, _ tone: Tone, colour: Bool = hasColour) -> String {
-        colour ? "\u{1b}[\(tone.rawValue)m\(text)\u{1b}[0m" : text
+    static func write(_ text: String, to descriptor: Int32 = STDOUT_FILENO) {
+        writeUnescaped(Array(rendered(text).utf8), to: descriptor)
     }
 
     static func write(_ bytes: [UInt8], to descriptor: Int32 = STDOUT_FILENO) {
+        write(String(decoding: bytes, as: UTF8.self), to: descriptor)
+    }
+
+    /// Writes data that is to be imported again: byte for byte, unless it goes to a terminal.
+    static func export(_ bytes: [UInt8]) {
+        if isTerminal { write(bytes) } else { writeUnescaped(bytes, to: STDOUT_FILENO) }
+    }
+
+    static func rendered(_ text: String, colour: Bool = hasColour) -> String {
+        colour ? text.terminalEscaped.replacing(bytes: escapeMarker, with: "\u{1b}") : text.terminalEscaped
+    }
+
+    static func clearScreen() { writeUnescaped(Array("\u{1b}[H\u{1b}[2J".utf8), to: STDOUT_FILENO) }
+
+    static func line(_ text: String) { write(text + "\n") }
+
+    static func error(_ text: String) { write(text + "\n", to: STDERR_FILENO) }
+
+    static func tinted(_ text: String, _ tone: Tone, colour: Bool = hasColour) -> String {
+        colour ? "\(escapeMarker)[\(tone.rawValue)m\(text)\(escapeMarker)[0m" : text
+    }
+
+    private static func writeUnescaped(_ bytes: [UInt8], to descriptor: Int32) {
         var done = 0
         while done < bytes.count {
             let written = bytes.withUnsafeBytes { buffer in
@@ -41,7 +63,7 @@ enum Output {
     /// One line of a terminal that counts up.
     static func progress(_ done: Int, of all: Int) {
         guard isatty(STDERR_FILENO) == 1 else { return }
-        write(Array("\r\(grouped(done)) of \(grouped(all))\(done == all ? "\n" : "")".utf8), to: STDERR_FILENO)
+        writeUnescaped(Array("\r\(grouped(done)) of \(grouped(all))\(done == all ? "\n" : "")".utf8), to: STDERR_FILENO)
     }
 
     /// Asks on the terminal; only `y` and `yes` are yes.
@@ -93,12 +115,8 @@ func cut(_ text: String, _ width: Int) -> String {
     return line.count > width ? trimmed(line.prefix(width - 1)) + "…" : line
 }
 
-/// What a peer sent must not move a terminal's cursor.
-func printable(_ text: String) -> String {
-    String(
-        String.UnicodeScalarView(
-            text.unicodeScalars.map { $0.value < 0x20 || (0x7f...0x9f).contains($0.value) ? "\u{fffd}" : $0 }))
-}
+/// Replaces each control, line breaks included, with one visible character, so that columns stay aligned.
+func printable(_ text: String) -> String { text.escapingScalars { $0.isTerminalControl ? "\u{fffd}" : nil } }
 
 /// `1,204`.
 func grouped(_ number: some BinaryInteger) -> String {

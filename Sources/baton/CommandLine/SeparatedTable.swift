@@ -1,13 +1,19 @@
+internal import Primitives
+
 /// Fields for spreadsheets, as RFC 4180 has them.
 enum CSV {
     /// A field that would begin a formula gets an apostrophe, which `SeparatedTable` takes off.
     static func field(_ text: String) -> String {
-        let text = text.first.map(formulas.contains) == true ? "'" + text : text
-        guard text.utf8.contains(where: { [0x2c, 0x22, 0x0a, 0x0d].contains($0) }) else { return text }
-        return "\"" + text.replacing("\"", with: "\"\"") + "\""
+        let text = needsApostrophe(text) ? "'" + text : text
+        // Spreadsheets in many locales also split at semicolons and tabs, which would start a new cell.
+        guard text.utf8.contains(where: ",;\t\"\r\n".utf8.contains) else { return text }
+        return "\"" + text.replacing(bytes: "\"", with: "\"\"") + "\""
     }
 
-    static let formulas: Set<Character> = ["=", "+", "-", "@"]
+    /// Skips white space, as spreadsheets may, and apostrophes, so that a field's own apostrophe survives an import.
+    static func needsApostrophe(_ text: String) -> Bool {
+        text.utf8.first { $0 > 0x20 && $0 != UInt8(ascii: "'") }.map("=+-@".utf8.contains) ?? false
+    }
 }
 
 /// A table as people, spreadsheets and services save it: separated by commas, semicolons or tabs, with any line ends, perhaps with
@@ -56,7 +62,7 @@ struct SeparatedTable {
         let (all, unfinished) = SeparatedTable.rows(text, best?.separator ?? separators[0])
         if let unfinished { throw Malformed(line: unfinished, text: "a quotation does not end") }
         guard var best else {
-            rows = all.filter { !$0.fields[0].hasPrefix("#") }
+            rows = all.filter { !$0.fields[0].hasPrefix(bytes: "#") }
             return
         }
         while best.names.count > 1, best.names.last == "" { best.names.removeLast() }
@@ -128,11 +134,7 @@ struct SeparatedTable {
     }
 
     private static func trimmed(_ text: String) -> String {
-        var text = text[...]
-        while let first = text.first, first == " " || first == "\t" || first == "\u{a0}" { text.removeFirst() }
-        while let last = text.last, last == " " || last == "\t" || last == "\u{a0}" { text.removeLast() }
-        // As `CSV.field` writes what would begin a formula.
-        if text.first == "'", text.dropFirst().first.map(CSV.formulas.contains) == true { text.removeFirst() }
-        return String(text)
+        let text = text.trimmingScalars { $0 == " " || $0 == "\t" || $0 == "\u{a0}" }
+        return CSV.needsApostrophe(text) ? text.removing(prefix: "'") ?? text : text
     }
 }

@@ -58,7 +58,7 @@ struct DomainCheck {
     var senders: [(domain: String, upstreams: [SendingAnswer.Upstream])] {
         var result: [(domain: String, upstreams: [SendingAnswer.Upstream])] = []
         for upstream in sending.nodes.flatMap(\.upstreams) {
-            let sender = upstream.envelopeSender?.split(separator: "@").last.map { $0.lowercased() } ?? domain
+            let sender = upstream.envelopeSender?.split(atLast: "@")?.after.lowercased() ?? domain
             let index = result.firstIndex { $0.domain == sender } ?? result.count
             if index == result.count { result.append((sender, [])) }
             if !result[index].upstreams.contains(where: { $0.name == upstream.name }) {
@@ -191,7 +191,7 @@ struct Tags {
     private var values: [String: String] = [:]
 
     init(_ text: String) {
-        for tag in text.split(separator: ";") {
+        for tag in text.split(bytes: ";") {
             let halves = tag.filter { !$0.isWhitespace }.split(
                 separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
             if halves.count == 2 { values[String(halves[0])] = String(halves[1]) }

@@ -7,11 +7,17 @@ struct ZoneRecord: Codable, Equatable, Sendable {
     /// As a zone file wants it: a long text in strings of at most 255 bytes (RFC 1035 §3.3.14), which receivers join.
     var zoneLine: String {
         var strings: [String] = []
-        var rest = value[...]
+        var rest = value.utf8[...]
         while !rest.isEmpty {
-            strings.append("\"\(rest.prefix(255))\"")
+            strings.append("\"\(rest.prefix(255).map(ZoneRecord.escaped).joined())\"")
             rest = rest.dropFirst(255)
         }
         return "\(name). IN \(type) \(strings.joined(separator: " "))"
+    }
+
+    /// RFC 1035 §5.1. A suggested SPF record repeats terms from the DNS, which may contain any byte.
+    private static func escaped(_ byte: UInt8) -> String {
+        let isPlain = (0x20..<0x7f).contains(byte) && byte != UInt8(ascii: "\"") && byte != UInt8(ascii: "\\")
+        return isPlain ? String(Unicode.Scalar(byte)) : "\\\(String(1000 + Int(byte)).dropFirst())"
     }
 }

@@ -1,3 +1,4 @@
+internal import Primitives
 internal import CLinux
 internal import Glibc
 internal import Synchronization
@@ -90,14 +91,12 @@ private let signalPipe = Atomic<Int32>(-1)
 
 /// Writes at once, without the buffer that a pipe would keep until the end.
 func drillPrint(_ text: String, to descriptor: Int32 = 1) {
-    Array((text + "\n").utf8).withUnsafeBytes { _ = write(descriptor, $0.baseAddress, $0.count) }
+    Output.write(text + "\n", to: descriptor)
 }
 
-/// A field of a CSV line, quoted where it must be (RFC 4180).
+/// A CSV field without line breaks, so that each message has exactly one line.
 func drillField(_ text: String) -> String {
-    guard text.utf8.contains(where: { $0 == 0x2c || $0 == 0x22 || $0 < 0x20 }) else { return text }
-    let clean = text.map { $0 == "\"" ? "\"\"" : $0.isNewline ? " " : String($0) }
-    return "\"" + clean.joined() + "\""
+    CSV.field(text.utf8.contains { $0 < 0x20 } ? text.escapingScalars { $0 < " " ? " " : nil } : text)
 }
 
 /// `0.25`: a fixed number of decimals, without Foundation.

@@ -146,7 +146,7 @@ struct SendOptions {
                 given.refuse("pipelining", text, "off, envelope or ahead")
             }
         }
-        if run.contains(where: { !$0.isLetter && !$0.isNumber && $0 != "_" }) {
+        if run.unicodeScalars.map(Character.init).contains(where: { !$0.isLetter && !$0.isNumber && $0 != "_" }) {
             given.refuse("run", run, "a name of letters, digits and _")
         }
     }

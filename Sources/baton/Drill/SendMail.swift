@@ -25,7 +25,7 @@ struct SendMail {
 
     /// `a%n@example.com` → `a17@example.com`.
     static func filled(_ pattern: String, _ number: Int) -> String {
-        pattern.split(separator: "%n", omittingEmptySubsequences: false).joined(separator: String(number))
+        pattern.replacing(bytes: "%n", with: String(number))
     }
 
     func sender(_ number: Int) -> String { SendMail.filled(from, number) }

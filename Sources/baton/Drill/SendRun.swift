@@ -200,7 +200,7 @@ final class SendRun {
         let times = "\(SendRun.seconds(message.firstTry)),\(SendRun.seconds(DrillClock.wall()))"
         return "\(mail.run)-\(message.number),\(id),\(status),\(times),\(drillDecimal(Double(latency) / 1e6, 3)),"
             + "\(message.tries + 1),\(recipients),\(String(digest, radix: 16)),\(size),"
-            + "\(mail.sender(message.number)),\(drillField(reply))\n"
+            + "\(drillField(mail.sender(message.number))),\(drillField(reply))\n"
     }
 
     private static func seconds(_ wall: Int64) -> String { drillDecimal(Double(wall) / 1e9, 6) }

@@ -1,3 +1,4 @@
+internal import Primitives
 internal import Admin
 
 /// A report as a picture that stands by itself: a bar for each row, of what was delivered, what bounced and what waits.
@@ -16,10 +17,10 @@ struct ReportPicture {
         let title = "Recipients by \(answer.by), \(answer.since.prefix(10)) to \(answer.until.prefix(10))"
         var text = """
             <svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 960 \(height)" role="img" font-family="system-ui, sans-serif" font-size="13">
-            <title>\(ReportPicture.escaped(title))</title>
+            <title>\(title.xmlEscaped)</title>
             <style>.d{fill:#2f7d5b}.b{fill:#c0392b}.w{fill:#d9a441}.o{fill:#8a94a3}text{fill:#1b1f24}.s{fill:#667080}
             @media(prefers-color-scheme:dark){text{fill:#e6e9ee}.s{fill:#96a0b0}}</style>
-            <text x="8" y="22" font-size="16" font-weight="600">\(ReportPicture.escaped(title))</text>
+            <text x="8" y="22" font-size="16" font-weight="600">\(title.xmlEscaped)</text>
 
             """
         var x = 8
@@ -33,7 +34,7 @@ struct ReportPicture {
             let y = 62 + index * ReportPicture.height
             let name = row.key.isEmpty ? "(none)" : row.key
             text += "<text x=\"\(ReportPicture.left - 8)\" y=\"\(y + 12)\" text-anchor=\"end\">"
-            text += "\(ReportPicture.escaped(cut(printable(name), 26)))</text>"
+            text += "\(cut(printable(name), 26).xmlEscaped)</text>"
             var x = Double(ReportPicture.left)
             for part in parts(row) where part.count > 0 {
                 let width = Double(part.count) / Double(most) * Double(ReportPicture.width)
@@ -52,8 +53,4 @@ struct ReportPicture {
     }
 
     private func tenths(_ value: Double) -> String { "\((value * 10).rounded() / 10)" }
-
-    private static func escaped(_ text: String) -> String {
-        text.replacing("&", with: "&amp;").replacing("<", with: "&lt;").replacing(">", with: "&gt;")
-    }
 }

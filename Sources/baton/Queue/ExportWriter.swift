@@ -16,7 +16,6 @@ final class ExportWriter {
     private(set) var written = 0
     var skipped = 0
     private let encoder = JSONEncoder()
-    private let showsProgress = isatty(STDERR_FILENO) == 1
 
     init(_ directory: String) throws(CommandFailure) {
         self.directory = directory
@@ -49,8 +48,7 @@ final class ExportWriter {
     }
 
     func progress(_ done: Int, of all: Int) {
-        guard showsProgress, done % 100 == 0 || done == all else { return }
-        Output.write(Array("\r\(grouped(done)) of \(grouped(all))\(done == all ? "\n" : "")".utf8), to: STDERR_FILENO)
+        if done % 100 == 0 || done == all { Output.progress(done, of: all) }
     }
 
     func finish(json: Bool, remaining: Int = 0) {

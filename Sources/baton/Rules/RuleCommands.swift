@@ -1,3 +1,4 @@
+internal import Primitives
 internal import Admin
 internal import FoundationEssentials
 internal import Glibc
@@ -77,8 +78,8 @@ private func filter(_ rule: RuleRequest) -> ActionRequest.Filter {
     switch rule.mail {
     case "user": filter.user = value
     case "client": filter.client = value
-    case "from": filter.from = value.contains("@") || value == "<>" ? value : "@" + value
-    default: filter.to = value.hasPrefix("@") ? value : "@" + value
+    case "from": filter.from = value.contains(bytes: "@") || value == "<>" ? value : "@" + value
+    default: filter.to = value.hasPrefix(bytes: "@") ? value : "@" + value
     }
     return filter
 }

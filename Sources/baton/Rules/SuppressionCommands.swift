@@ -138,7 +138,7 @@ private func export(_ arguments: Arguments) async throws -> Int32 {
         for entry in found { bytes += Array((SuppressionText.csv(entry) + "\n").utf8) }
     }
     guard let file = files.first, file != "-" else {
-        Output.write(bytes)
+        if arguments.has("json") { Output.write(bytes) } else { Output.export(bytes) }
         return 0
     }
     guard FileContent.write(bytes, to: file) else {

@@ -1,3 +1,4 @@
+internal import Primitives
 internal import Admin
 internal import FoundationEssentials
 
@@ -35,7 +36,7 @@ struct SuppressionList {
             throw Malformed(text: "line \(error.line): \(error.text)")
         }
         guard let header = table.header else {
-            if let first = table.rows.first, !first.fields.contains(where: { $0.contains("@") }) {
+            if let first = table.rows.first, !first.fields.contains(where: { $0.contains(bytes: "@") }) {
                 throw Malformed(
                     text: "line \(first.line): expected a header row with a column named address, or one address a line"
                 )

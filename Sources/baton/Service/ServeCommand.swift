@@ -1,3 +1,4 @@
+internal import Primitives
 internal import Admin
 internal import EventLoop
 internal import Glibc
@@ -65,7 +66,7 @@ private func serve(_ arguments: Arguments) async throws -> Int32 {
     }
     if admin.localPath != configuration.adminSocketPath {
         Output.error(
-            "baton: \(configuration.node.dataDirectory) is read-only: no mail is taken; baton status --socket \(admin.localPath)"
+            "baton: \(configuration.node.dataDirectory) is read-only: no mail is taken; baton status --socket \(admin.localPath.shellQuoted)"
         )
     }
     // As soon as peers find this node: the first of a cluster has no majority before the next one is started.

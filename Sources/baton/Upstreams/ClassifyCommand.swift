@@ -1,3 +1,4 @@
+internal import Primitives
 internal import FoundationEssentials
 internal import Glibc
 internal import Routing
@@ -111,7 +112,7 @@ struct ReplyTable {
             replies.append(
                 Row(
                     line: row.line, code: Int(code), enhanced: named("enhanced") ?? "",
-                    text: (named("text") ?? "").replacing("\\n", with: "\n"), provider: named("provider"),
+                    text: (named("text") ?? "").replacing(bytes: "\\n", with: "\n"), provider: named("provider"),
                     stage: named("stage")))
         }
     }

@@ -106,8 +106,8 @@ struct StatusTextTests {
         status.queue.messages = 0
         status.queue.oldest = nil
         #expect(StatusText(status, colour: false).text.contains("\nQUEUE  empty\n"))
-        #expect(!StatusText(status, colour: false).text.contains("\u{1b}"))
-        #expect(StatusText(status, colour: true).text.hasPrefix("\u{1b}[32mhealthy"))
+        #expect(!Output.rendered(StatusText(status, colour: false).text, colour: true).contains("\u{1b}"))
+        #expect(Output.rendered(StatusText(status, colour: true).text, colour: true).hasPrefix("\u{1b}[32mhealthy"))
     }
 
     @Test("what a peer sent cannot move the cursor")

@@ -1,0 +1,27 @@
+"""A node with the sending API, and a client of it."""
+
+import http.client
+import json
+from contextlib import closing
+
+from support import command, equal, free_port, until
+
+MESSAGE = {"from": "shop@example.com", "to": "ann@example.net", "text": "hello"}
+
+
+class API:
+    def __init__(self, stage, upstream, key="a-key-for-the-sending-api"):
+        self.port, self.key = free_port(), key
+        self.node = stage.node([upstream.port], api={"listen": f"127.0.0.1:{self.port}"}).start()
+        added = command(self.node, "key", "add", "shop", "--sender", "example.com", "--take-over", stdin=key)
+        equal(added.returncode, 0, added.stderr)
+        until(lambda: self.post("/api/v1/messages", {})[0] != 401, "the key is known")
+
+    def post(self, path, body, headers=None):
+        """Sends a string as a form and anything else as JSON; returns the status and the response text."""
+        kind, body = ("x-www-form-urlencoded", body) if isinstance(body, str) else ("json", json.dumps(body))
+        headers = {"Authorization": f"Bearer {self.key}", "Content-Type": f"application/{kind}", **(headers or {})}
+        with closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)) as connection:
+            connection.request("POST", path, body, headers)
+            response = connection.getresponse()
+            return response.status, response.read().decode()

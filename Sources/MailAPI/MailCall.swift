@@ -8,6 +8,8 @@ package struct MailCall: Sendable {
     package var isWhole = true
     /// Everything is checked, and nothing is sent.
     package var isTest = false
+    /// Indices of the batch entries that are only checked, even if the others are sent.
+    package var testEntries: Set<Int> = []
 
     init(_ messages: [Result<MailRequest, RequestError>]) { self.messages = messages }
 
@@ -57,7 +59,7 @@ package enum MailAPIs {
     /// Who is meant by a request. One to an unknown place is answered in the form that its credentials or the path suggest.
     package static func api(for request: MailAPIRequest) -> (api: any MailAPI, isKnown: Bool) {
         // One who sets the URL with a slash at its end asks for two.
-        let parts = request.path.split(separator: "/").map(String.init)
+        let parts = request.path.split(bytes: "/")
         switch (parts.first, parts.count) {
         case ("api", 3...4) where parts[1] == "v1" && parts[2] == "messages": return (BatonAPI(), true)
         case ("v3", 3) where parts[1] == "mail" && parts[2] == "send": return (SendGridAPI(), true)

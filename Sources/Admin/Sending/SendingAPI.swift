@@ -101,6 +101,7 @@ struct SendingAPI: HTTPAnswering {
     private func read(
         _ request: MailAPIRequest, by api: any MailAPI, _ credentials: Credentials, _ key: SendingKey
     ) async throws(RequestError) -> MailCall {
+        try TestFlag.rejectInQuery(of: request)
         let encoding = request.header("Content-Encoding")?.lowercased() ?? ""
         guard ["gzip", "identity", ""].contains(encoding) else {
             throw RequestError(.malformed, "Content-Encoding", "expected gzip or none, got \"\(encoding)\"")
@@ -133,7 +134,9 @@ struct SendingAPI: HTTPAnswering {
     private func send(
         _ call: MailCall, _ request: MailAPIRequest, _ key: SendingKey, _ socket: Int32?, _ name: String?
     ) async throws(RequestError) -> [Result<TakenMail, RequestError>] {
-        let digests = call.messages.map { (try? $0.get().digest) ?? [] }
+        var digests = call.messages.map { (try? $0.get().digest) ?? [] }
+        // The stored response to a test entry must not answer a request that really sends it.
+        for index in call.testEntries { digests[index] += "test".utf8 }
         guard let name, !call.isTest else { return try await submit(call, request, key, socket, digests, name: nil) }
         let hash = hexadecimal(SHA256.hash(Array("\(key.name)\n\(name)".utf8)))
         let digest = hexadecimal(SHA256.hash(digests.flatMap(\.self)))
@@ -187,19 +190,8 @@ struct SendingAPI: HTTPAnswering {
                 return requested(mail, key, request, socket, sign)
             }
         }
-        if call.isTest {
-            for (index, mail) in mails.enumerated() {
-                guard case .success(let mail) = mail, let refusal = await relay.refusal(of: mail) else { continue }
-                let error = await error(refusal, key)
-                if call.isWhole { throw error }
-                mails[index] = .failure(error)
-            }
-            return mails.indices.map { index in
-                mails[index].map { _ in TakenMail(id: "test", messageID: "<test@baton>", to: call.recipient(index)) }
-            }
-        }
         // One alone is looked at when it is handed in.
-        if call.isWhole, mails.count > 1 {
+        if call.isWhole, !call.isTest, mails.count > 1 {
             var all = try mails.map { mail throws(RequestError) in try mail.get() }
             if let refusal = await relay.admit(&all) { throw await error(refusal, key) }
             mails = all.map { .success($0) }
@@ -263,13 +255,12 @@ struct SendingAPI: HTTPAnswering {
     private func submit(
         _ mails: [Result<RequestedMail, RequestError>], _ call: MailCall, _ key: SendingKey
     ) async -> [Result<TakenMail, RequestError>] {
-        if mails.count == 1 { return [await submit(mails[0], to: call.recipient(0), key)] }
+        if mails.count == 1 { return [await submit(mails[0], at: 0, of: call, key)] }
         var results = mails.map { _ in Result<TakenMail, RequestError>.failure(RequestError(.notNow, "was not tried")) }
         await withTaskGroup(of: (Int, Result<TakenMail, RequestError>).self) { group in
             for (index, mail) in mails.enumerated() {
                 if index >= SendingAPI.concurrent, let (done, result) = await group.next() { results[done] = result }
-                let to = call.recipient(index)
-                group.addTask { (index, await submit(mail, to: to, key)) }
+                group.addTask { (index, await submit(mail, at: index, of: call, key)) }
             }
             for await (done, result) in group { results[done] = result }
         }
@@ -277,9 +268,14 @@ struct SendingAPI: HTTPAnswering {
     }
 
     private func submit(
-        _ mail: Result<RequestedMail, RequestError>, to: String, _ key: SendingKey
+        _ mail: Result<RequestedMail, RequestError>, at index: Int, of call: MailCall, _ key: SendingKey
     ) async -> Result<TakenMail, RequestError> {
         do throws(RequestError) {
+            let to = call.recipient(index)
+            if call.isTest || call.testEntries.contains(index) {
+                if let refusal = await relay.refusal(of: try mail.get()) { throw await error(refusal, key) }
+                return .success(TakenMail(id: "test", messageID: "<test@baton>", to: to))
+            }
             let answer = await relay.submit(try mail.get())
             switch answer.answer {
             case .queued(let id): return .success(TakenMail(id: id.description, messageID: answer.messageID, to: to))
@@ -308,7 +304,7 @@ struct SendingAPI: HTTPAnswering {
     }
 
     private func state(_ request: MailAPIRequest, _ key: SendingKey) async throws(RequestError) -> AdminResponse {
-        let id = request.path.split(separator: "/").last.map(String.init) ?? ""
+        let id = request.path.split(bytes: "/").last ?? ""
         let unknown = RequestError(.notFound, "no message \(id) of this key is known")
         guard ULID(text: id) != nil else { throw unknown }
         var question = AdminRequest(method: "GET", path: "/api/v1/mail")
@@ -363,7 +359,7 @@ extension MailAPIRequest {
     fileprivate var isForDescription: Bool { method == "GET" && path == "/api/v1/openapi.json" }
     /// `/api/v1/messages/ID`
     fileprivate var isForState: Bool {
-        let parts = path.split(separator: "/")
+        let parts = path.split(bytes: "/")
         return parts.count == 4 && parts.starts(with: ["api", "v1", "messages"]) && parts[3] != "batch"
     }
 }
@@ -397,6 +393,6 @@ extension RequestError {
             case (_, 1, _), (_, 2, 1): .suppressedRecipient
             default: .refusedContent
             }
-        self.init(kind, String(decoding: reply.text, as: UTF8.self).replacing("\n", with: " "))
+        self.init(kind, String(decoding: reply.text, as: UTF8.self).replacing(bytes: "\n", with: " "))
     }
 }

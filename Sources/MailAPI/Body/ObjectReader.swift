@@ -37,9 +37,10 @@ struct ObjectReader {
     }
 
     func end() throws(RequestError) {
-        guard let name = left.sorted().first else { return }
-        if case .null? = members[name] { return }
-        throw RequestError(.malformed, path(name), "is not a field that baton knows")
+        for name in left.sorted() {
+            if case .null? = members[name] { continue }
+            throw RequestError(.malformed, path(name), "is not a field that baton knows")
+        }
     }
 
     // MARK: Plain values

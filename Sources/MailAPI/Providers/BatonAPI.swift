@@ -22,9 +22,17 @@ struct BatonAPI: MailAPI {
             throw RequestError(
                 .malformed, "messages", "expected 1 to \(BatonAPI.maximumBatch) messages, got \(entries.count)")
         }
-        var call = MailCall(entries.map { entry in attempt { () throws(RequestError) in try message(entry).mail } })
+        var call = MailCall([])
+        for (index, entry) in entries.enumerated() {
+            let result = attempt { () throws(RequestError) in
+                let (mail, isTest) = try message(entry)
+                if isTest { call.testEntries.insert(index) }
+                return mail
+            }
+            call.messages.append(result)
+        }
         call.isWhole = false
-        call.isTest = isTest
+        call.isTest = isTest || call.testEntries.count == entries.count
         return call
     }
 

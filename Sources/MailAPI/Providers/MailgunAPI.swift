@@ -30,7 +30,8 @@ struct MailgunAPI: MailAPI {
                 mail.headers.append((name, value))
             }
         }
-        let isTest = try readOptions(&form, into: &mail)
+        try readOptions(&form, into: &mail)
+        let isTest = try readTestMode(&form, mail)
         let variables = try form.text("recipient-variables")
         if form.all({ $0 == "template" || $0.hasPrefix("t:") }).contains(where: { !$0.value.range.isEmpty }) {
             throw RequestError(.unknownTemplate, "template", "baton keeps no templates: send text and html")
@@ -55,8 +56,7 @@ struct MailgunAPI: MailAPI {
         }
     }
 
-    /// Whether nothing is to be sent.
-    private func readOptions(_ form: inout FormReader, into mail: inout MailRequest) throws(RequestError) -> Bool {
+    private func readOptions(_ form: inout FormReader, into mail: inout MailRequest) throws(RequestError) {
         mail.labels = try form.texts { $0 == "o:tag" || $0.hasPrefix("o:tag[") }.map {
             MailRequest.Label(name: "tag", value: $0)
         }
@@ -70,13 +70,37 @@ struct MailgunAPI: MailAPI {
             mail.sendAt = time
         }
         mail.requiresTLS = isYes(try form.text("o:require-tls"))
-        let isTest = isYes(try form.text("o:testmode"))
         // Tracking, pools and signatures: nothing that recipients notice.
         let harmless = [
             "o:dkim", "o:tracking", "o:sending-ip", "o:skip-verification", "o:deliver-within", "o:archive-to",
         ]
         _ = form.all { name in harmless.contains { name.hasPrefix($0) } }
+    }
+
+    /// Mailgun's test mode is set by an option or by a header field. An unclear value must not send the message.
+    private func readTestMode(_ form: inout FormReader, _ mail: MailRequest) throws(RequestError) -> Bool {
+        let headers = mail.headers + (mail.raw.map(headerFields) ?? [])
+        let flags =
+            try form.texts("o:testmode").map { (name: "o:testmode", value: $0) }
+            + headers.filter { $0.name.lowercased() == "x-mailgun-drop-message" }
+        var isTest = false
+        for (name, value) in flags where !TestFlag.isOff(value) && !value.isEmpty {
+            guard isYes(value.trimmingBlanks) else {
+                throw RequestError(.malformed, name, "expected yes or no, got \"\(value)\"")
+            }
+            isTest = true
+        }
         return isTest
+    }
+
+    /// The first line of each header field of a raw message.
+    private func headerFields(of raw: BodyFile) -> [(name: String, value: String)] {
+        var reader = BodyFileReader(raw)
+        var content: [UInt8] = []
+        while content.count < 64 << 10, reader.read(into: &content) {}
+        return content.split(separator: 0x0a, omittingEmptySubsequences: false).prefix { $0.count > 1 }.compactMap {
+            String(decoding: $0, as: UTF8.self).split(atFirst: ":").map { ($0.before, $0.after) }
+        }
     }
 
     private func isYes(_ text: String?) -> Bool { ["yes", "true", "1"].contains(text?.lowercased() ?? "") }
@@ -86,7 +110,7 @@ struct MailgunAPI: MailAPI {
         MailRequest, RequestError
     >] {
         for text in [mail.subject, mail.text, mail.html] + mail.headers.map(\.value)
-        where text?.contains("unsubscribe_url%") == true {
+        where text?.contains(bytes: "unsubscribe_url%") == true {
             throw RequestError(
                 .malformed, "text", "baton makes no unsubscribe links: put your own in place of the variable")
         }
@@ -121,7 +145,7 @@ struct MailgunAPI: MailAPI {
             try fields.fill(&own) { text, _ throws(RequestError) in fields.replacing(text) }
             own.headers = own.headers.map { ($0.name, fields.replacing($0.value) ?? "") }
             for text in [own.subject, own.text, own.html] + own.headers.map(\.value)
-            where text?.contains("%recipient.") == true {
+            where text?.contains(bytes: "%recipient.") == true {
                 throw RequestError(
                     .malformed, "recipient-variables", "not every %recipient.…% has a value for \(address)")
             }

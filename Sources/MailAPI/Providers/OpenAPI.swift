@@ -103,7 +103,7 @@ package enum OpenAPI {
                 "type": "object", "additionalProperties": false, "required": ["messages"],
                 "properties": {
                   "messages": { "type": "array", "minItems": 1, "maxItems": 500, "items": { "$ref": "#/components/schemas/Message" } },
-                  "test": { "type": "boolean" }
+                  "test": { "type": "boolean", "description": "If true, every entry is a test" }
                 }
               },
               "Taken": {

@@ -5,6 +5,13 @@ struct PostmarkAPI: MailAPI {
     private static let maximumBatch = 500
 
     func read(_ request: MailAPIRequest) throws(RequestError) -> MailCall {
+        var call = try readMessages(request)
+        // Postmark's test token, which gets this far if the operator has added it as a key.
+        call.isTest = request.header("X-Postmark-Server-Token") == "POSTMARK_API_TEST"
+        return call
+    }
+
+    private func readMessages(_ request: MailAPIRequest) throws(RequestError) -> MailCall {
         let path = request.path.lowercased()
         if path.contains("withtemplate") {
             throw RequestError(.unknownTemplate, "TemplateId", "baton keeps no templates: send TextBody and HtmlBody")
@@ -44,8 +51,8 @@ struct PostmarkAPI: MailAPI {
                 name: try file.text("Name") ?? "", type: try file.text("ContentType") ?? "application/octet-stream",
                 file: BodyFile(text: content, isBase64: true))
             if let id = try file.text("ContentID"), !id.isEmpty {
-                attachment.contentID = id.hasPrefix("cid:") ? String(id.dropFirst(4)) : id
-                attachment.isInline = id.hasPrefix("cid:")
+                attachment.contentID = id.removing(prefix: "cid:") ?? id
+                attachment.isInline = id.hasPrefix(bytes: "cid:")
             }
             file.ignore("ContentLength")
             try file.end()

@@ -93,7 +93,10 @@ struct SendGridAPI: MailAPI {
     private func readSettings(_ fields: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) -> Bool {
         guard var settings = try fields.object("mail_settings") else { return false }
         var isTest = false
-        if var sandbox = try settings.object("sandbox_mode") { isTest = try sandbox.boolean("enable") ?? false }
+        if var sandbox = try settings.object("sandbox_mode") {
+            isTest = try sandbox.boolean("enable") ?? false
+            try sandbox.end()
+        }
         for name in [
             "footer", "bypass_list_management", "bypass_spam_management", "bypass_bounce_management",
             "bypass_unsubscribe_management",

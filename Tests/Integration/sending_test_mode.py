@@ -72,7 +72,7 @@ def honoured():
             ("/v3/mail/send", SENDGRID | {"mail_settings": {"sandbox_mode": {"enable": True}}}),
             (MAILGUN, FORM + "&o:testmode=True&o:testmode=no"),
             (MAILGUN, FORM + "&h:X-Mailgun-Drop-Message=yes"),
-            (MAILGUN + ".mime", MIME.format("X-Mailgun-Drop-Message: yes%0D%0A")),
+            (MAILGUN + ".mime", MIME.format("X-Mailgun-Drop-Message:%0D%0A yes%0D%0A")),
             ("/email", POSTMARK),
             ("/email/batch", [POSTMARK]),
         ]:

@@ -79,10 +79,10 @@ struct MailgunAPI: MailAPI {
 
     /// Mailgun's test mode is set by an option or by a header field. An unclear value must not send the message.
     private func readTestMode(_ form: inout FormReader, _ mail: MailRequest) throws(RequestError) -> Bool {
-        let headers = mail.headers + (mail.raw.map(headerFields) ?? [])
-        let flags =
-            try form.texts("o:testmode").map { (name: "o:testmode", value: $0) }
-            + headers.filter { $0.name.lowercased() == "x-mailgun-drop-message" }
+        let field = "X-Mailgun-Drop-Message"
+        var flags = try form.texts("o:testmode").map { (name: "o:testmode", value: $0) }
+        flags += mail.headers.filter { $0.name.lowercased() == field.lowercased() }
+        if let raw = mail.raw { flags += try RawHeader(raw).values(field).map { (name: field, value: $0) } }
         var isTest = false
         for (name, value) in flags where !TestFlag.isOff(value) && !value.isEmpty {
             guard isYes(value.trimmingBlanks) else {
@@ -91,16 +91,6 @@ struct MailgunAPI: MailAPI {
             isTest = true
         }
         return isTest
-    }
-
-    /// The first line of each header field of a raw message.
-    private func headerFields(of raw: BodyFile) -> [(name: String, value: String)] {
-        var reader = BodyFileReader(raw)
-        var content: [UInt8] = []
-        while content.count < 64 << 10, reader.read(into: &content) {}
-        return content.split(separator: 0x0a, omittingEmptySubsequences: false).prefix { $0.count > 1 }.compactMap {
-            String(decoding: $0, as: UTF8.self).split(atFirst: ":").map { ($0.before, $0.after) }
-        }
     }
 
     private func isYes(_ text: String?) -> Bool { ["yes", "true", "1"].contains(text?.lowercased() ?? "") }

@@ -161,8 +161,8 @@ package struct ReceivedReport: Hashable, Sendable {
 
     /// Behind `rfc822;`, `dns;`, `smtp;`; the whole without one.
     private static func untyped(_ value: String) -> Substring {
-        guard let semicolon = value.firstIndex(of: ";") else { return value[...] }
-        return value[value.index(after: semicolon)...].drop { $0 == " " || $0 == "\t" }
+        guard let semicolon = value.unicodeScalars.firstIndex(of: ";") else { return value[...] }
+        return Substring(value.unicodeScalars[semicolon...].dropFirst().drop { $0 == " " || $0 == "\t" })
     }
 
     /// An address without angle brackets and what is around them; empty when it is none.

@@ -9,6 +9,7 @@ import email
 import email.policy
 import http.client
 import json
+import os
 import re
 import smtplib
 import subprocess
@@ -134,6 +135,18 @@ def repairs():
             equal(relay.by_data(content, port=relay.strict), 550, "the strict listener")
 
 
+def full_disk():
+    """A large message that does not fit into the spool is deferred, and its retry arrives whole"""
+    content = FROM + b"\r\n" + b"a line\r\n" * 100_000
+    with Stage() as stage:
+        relay = Relay(stage)
+        # Baton unlinks the spool file after opening it, so only the first attempt fails.
+        os.symlink("/dev/full", f"{relay.node.data}/incoming")
+        equal(relay.by_data(content), 452, "the reply")
+        until(lambda: "spool-failed" in relay.node.log(), "the failure is logged")
+        check(relay.delivered(relay.by_data(content)).content.endswith(content), "the retry was changed")
+
+
 def smuggling():
     """Repair turns no line ending around a dot into the end of a message (CVE-2023-51764)"""
     with Stage() as stage:
@@ -249,4 +262,4 @@ def rejection_log():
 
 
 if __name__ == "__main__":
-    main(repairs, smuggling, foreign_authors, rejected_authors, international, rejection_log)
+    main(repairs, full_disk, smuggling, foreign_authors, rejected_authors, international, rejection_log)

@@ -19,12 +19,15 @@ package struct FeedbackRecord: Hashable, Sendable {
     /// `event` or `report`: by HTTP or by mail.
     package var source: String
 
+    /// Recorded as the recipient of an unattributed failure.
+    package static let unknownRecipient = Array("unknown-recipient".utf8)
+
     package init(
         message: MessageID, recipient: [UInt8], upstream: String, event: ReportedEvent, heard: WallTime, source: String
     ) {
         self.message = message
         kind = event.kind
-        self.recipient = recipient
+        self.recipient = event.isUnattributed ? Self.unknownRecipient : recipient
         self.upstream = upstream
         at = min(heard, max(event.at ?? heard, message.ulid.time))
         self.heard = heard

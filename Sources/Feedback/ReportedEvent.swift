@@ -27,6 +27,9 @@ package struct ReportedEvent: Hashable, Sendable {
     /// It is kept for whoever looks, and nothing follows from it: it may be true of somebody else, or mean something else.
     package var isOnlyRecorded = false
 
+    /// A failure in a transaction with several recipients that does not say which of them failed.
+    package var isUnattributed: Bool { kind == .bounced && recipient.isEmpty && tag != nil && tag?.recipient == nil }
+
     /// What is kept of the reply's text, in bytes.
     package static let textLimit = 1024
 

@@ -32,8 +32,9 @@ package enum SESEvents {
         case "Complaint":
             let complaint = event["complaint"]
             let recipients = complaint?["complainedRecipients"].elements ?? []
-            // It takes back what was complained of.
-            if complaint?["complaintFeedbackType"].text == "not-spam" { return .events([], others: 1) }
+            guard ReceivedReport.isComplaint(feedbackType: complaint?["complaintFeedbackType"].text ?? "") else {
+                return .events([], others: 1)
+            }
             for one in recipients {
                 var report = ReportedEvent(.complained, recipient: one["emailAddress"].text)
                 report.text = complaint?["complaintFeedbackType"].text ?? ""

@@ -109,8 +109,10 @@ package struct SentIndex: Sendable {
     }
 }
 
-/// Which events were taken before, for seven days; the oldest make room beyond the limit.
+/// The events that were already recorded. Beyond the limit, the oldest are dropped.
 package struct HeardEvents: Sendable {
+    /// A report can be repeated for as long as its tag is valid.
+    package static let lifetime = EnvelopeTags.lifetime
     package static let limit = 1_000_000
 
     private let limit: Int
@@ -126,7 +128,7 @@ package struct HeardEvents: Sendable {
 
     package mutating func add(_ record: FeedbackRecord) {
         for hash in HeardEvents.hashes(record) where heard.insert(hash).inserted { order.append((hash, record.heard)) }
-        while let oldest = order.first, order.count > limit || record.heard - oldest.at > SentIndex.lifetime {
+        while let oldest = order.first, order.count > limit || record.heard - oldest.at > Self.lifetime {
             _ = order.popFirst()
             heard.remove(oldest.hash)
         }

@@ -74,6 +74,7 @@ struct EventsTests {
                     #"{"eventType":"Complaint","complaint":{"complainedRecipients":[\#(listed)],"complaintFeedbackType":"\#(type)"}}"#
                 ))
         }
+        #expect(try complaint("auth-failure", 1).isEmpty)
         #expect(try complaint("abuse", 1).map(\.isOnlyRecorded) == [false])
         #expect(try complaint("abuse", 30).allSatisfy { $0.isOnlyRecorded && $0.kind == .complained })
         #expect(try complaint("not-spam", 1).isEmpty)

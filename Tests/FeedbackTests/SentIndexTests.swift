@@ -80,7 +80,9 @@ struct SentIndexTests {
         #expect(heard.knows(record(.complained, 2, "x@y.example", event: "e1")))
         #expect(!heard.knows(record(.complained, event: "e3")))
         #expect(!heard.knows(record(.bounced, 2)))
-        heard.add(record(.delivered, 9, heard: now + .days(8)))
+        heard.add(record(.delivered, 8, heard: now + .days(13)))
+        #expect(heard.knows(record(event: "e1")))
+        heard.add(record(.delivered, 9, heard: now + .days(15)))
         #expect(!heard.knows(record(event: "e1")))
     }
 

@@ -39,7 +39,7 @@ func fuzzAddress(_ bytes: [UInt8]) throws(Broken) {
 
 /// The input is a report, and the texts of one: an upstream's reply and the header that is returned.
 func fuzzReport(_ bytes: [UInt8]) throws(Broken) {
-    _ = ReceivedReport(message: bytes)
+    let received = ReceivedReport(message: bytes, hasNullSender: true)
     let parts = bytes.split(separator: 0, maxSplits: 2, omittingEmptySubsequences: false).map { Array($0) }
     let ann = Address(parsed: Array("ann@a.example".utf8))
     let named = (try? Address(path: parts[0])) ?? ann
@@ -56,10 +56,11 @@ func fuzzReport(_ bytes: [UInt8]) throws(Broken) {
         return !collector.isRefused
     }
     if !isWhole { original = [] }
-    let report = DeliveryReport(
+    var report = DeliveryReport(
         id: MessageID(.zero), date: WallTime(milliseconds: 0), from: ann, to: ann, reportingHost: "relay.example",
         originalID: MessageID(.zero), arrival: WallTime(milliseconds: 0), recipients: [recipient],
         original: bytes.count % 2 == 0 ? .header(original) : .whole(original))
+    report.quote = received?.plain?.quote ?? ""
     let content = report.content()
     try checkContent(content.bytes)
     try expect(ReceivedReport(message: content.bytes) != nil, "its own report is none")

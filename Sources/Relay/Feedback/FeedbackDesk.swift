@@ -172,14 +172,14 @@ package final class FeedbackDesk: Sendable {
         return names
     }
 
-    /// On a thread that may block, once: reads what was sent and heard in the last seven days.
+    /// On a thread that may block, once: reads the stored events and the deliveries of the last seven days.
     private func recall() {
         let since = Clock.wall() + (Duration.zero - SentIndex.lifetime)
         let (upstreams, isStopped) = (
             settings.withLock { $0.upstreams }, { [self] in state.withLock { $0.isStopped } }
         )
         var heard = HeardEvents()
-        store.forEach { if $0.heard > since { heard.add($0) } }
+        store.forEach { heard.add($0) }
         var index = SentIndex()
         history.deliveries(at: upstreams, since: since, isOver: isStopped) {
             sent, recipient, outcome, result, messageID in

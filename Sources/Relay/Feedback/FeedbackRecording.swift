@@ -11,15 +11,17 @@ extension FeedbackDesk {
     /// - Parameters:
     ///   - source: `event` or `report`: by HTTP or by mail.
     ///   - header: Of the message it is about, if it came back.
+    ///   - quote: The text of a plain bounce.
     package func record(
-        _ events: [ReportedEvent], upstream: String, source: String, header: [UInt8] = []
+        _ events: [ReportedEvent], upstream: String, source: String, header: [UInt8] = [], quote: String? = nil
     ) async -> Taken {
-        let batch = Batch(upstream: upstream, source: source, header: header)
+        let batch = Batch(upstream: upstream, source: source, header: header, quote: quote)
         let now = Clock.wall()
         var own: [(ReportedEvent, SentIndex.Sent?)] = []
         var others: [ReportedEvent] = []
         for event in events {
-            if let sent = find(event, batch.upstream, now), sent.isOwn {
+            // Another node may have notified the sender of a tagged bounce while this one was down.
+            if !event.isTaggedBounce, let sent = find(event, batch.upstream, now), sent.isOwn {
                 own.append((event, sent))
             } else {
                 others.append(event)
@@ -40,7 +42,12 @@ extension FeedbackDesk {
         var upstream: String
         var source: String
         var header: [UInt8]
+        var quote: String?
     }
+
+    /// Until a message is this old, its bounces are deferred while the node that sent it is down: only that node knows
+    /// whether the sender was notified. Later, a second notice is better than a bounce that expires at the upstream.
+    private static let ownerWait = Duration.days(1)
 
     private func find(_ event: ReportedEvent, _ upstream: String, _ now: WallTime) -> SentIndex.Sent? {
         let address = Array(event.recipient.utf8)
@@ -48,6 +55,8 @@ extension FeedbackDesk {
         if let tag = event.tag {
             if let index = tag.recipient { names.append(.index(tag.message, index)) }
             names.append(.message(tag.message))
+            // Any delivery of the message identifies its node and journal.
+            if event.isUnattributed { names += (0..<ReceivedReport.maximumRecipients).map { .index(tag.message, $0) } }
         }
         if let id = event.sentID { names.append(.message(id)) }
         if !event.remoteID.isEmpty { names.append(.remoteID(event.remoteID, upstream: upstream)) }
@@ -62,7 +71,7 @@ extension FeedbackDesk {
 
     // MARK: With the others
 
-    /// Events about messages that this node did not send, as far as it knows.
+    /// Asks all nodes whether they know the events, and has each new one recorded by the node that sent the message.
     private func takeWithPeers(_ events: [ReportedEvent], _ batch: Batch, _ now: WallTime) async -> Taken {
         let (peers, isRecalled) = state.withLock { ($0.peers, $0.early == nil) }
         var matches: [(node: String, matches: [PeerFeedback.Match])] = [(me, self.matches(events, batch, now))]
@@ -80,11 +89,19 @@ extension FeedbackDesk {
             }
         }
         var taken = Taken()
+        // The events of a mailed report are about one transaction, though some may name other addresses.
+        let hasReportOwner =
+            batch.source == "report" && matches.contains { $0.matches.contains { $0.knowledge == .own } }
         var groups: [String: [ReportedEvent]] = [:]
         for (index, event) in events.enumerated() {
             let known = matches.map { ($0.node, $0.matches[index]) }
+            let isOwnerPresent = hasReportOwner || known.contains { $0.1.knowledge == .own }
             if known.contains(where: \.1.isHeard) {
                 taken.known += 1
+            } else if mayKnow, !isOwnerPresent, event.isTaggedBounce, let tag = event.tag,
+                now - tag.message.ulid.time < Self.ownerWait
+            {
+                taken.tryAgain = "a node that may have sent it does not answer now"
             } else if let home = FeedbackDesk.home(known) {
                 groups[home, default: []].append(event)
             } else if event.tag != nil {
@@ -127,7 +144,7 @@ extension FeedbackDesk {
         return PeerFeedback.encode(
             PeerFeedback.Question(
                 verb: verb, upstream: batch.upstream, source: batch.source, events: events.map { WireEvent($0) },
-                header: header))
+                header: header, quote: verb == .record ? batch.quote : nil))
     }
 
     private func matches(_ events: [ReportedEvent], _ batch: Batch, _ now: WallTime) -> [PeerFeedback.Match] {
@@ -145,7 +162,9 @@ extension FeedbackDesk {
     /// Another node's question.
     package func answer(peer what: [UInt8]) async -> [UInt8]? {
         guard let question: PeerFeedback.Question = PeerFeedback.decode(what) else { return nil }
-        let batch = Batch(upstream: question.upstream, source: question.source, header: Array(question.header.utf8))
+        let batch = Batch(
+            upstream: question.upstream, source: question.source, header: Array(question.header.utf8),
+            quote: question.quote)
         let events = question.events.compactMap { $0.event(upstream: question.upstream) }
         guard events.count == question.events.count else { return nil }
         let now = Clock.wall()
@@ -175,12 +194,13 @@ extension FeedbackDesk {
         var taken = Taken()
         var records: [FeedbackRecord] = []
         var certain: [FeedbackEvent] = []
+        var envelopes: [MessageID: SentHistory.Envelope?] = [:]
         for (event, sent) in events {
             guard let message = sent?.message ?? event.tag?.message else {
                 taken.unmatched += 1
                 continue
             }
-            switch await claim(event, of: message, sent, batch) {
+            switch await claim(event, of: message, sent, batch, &envelopes) {
             case .known: taken.known += 1
             case .unmatched: taken.unmatched += 1
             case .notNow: taken.tryAgain = "this node takes nothing now"
@@ -221,7 +241,8 @@ extension FeedbackDesk {
     ///
     /// The sender is told before it is written down: a crash between the two has it told twice, never not at all.
     private func claim(
-        _ event: ReportedEvent, of message: MessageID, _ sent: SentIndex.Sent?, _ batch: Batch
+        _ event: ReportedEvent, of message: MessageID, _ sent: SentIndex.Sent?, _ batch: Batch,
+        _ envelopes: inout [MessageID: SentHistory.Envelope?]
     ) async -> Claim {
         let now = Clock.wall()
         var record = record(event, of: message, to: Array(event.recipient.utf8), batch, now)
@@ -230,14 +251,18 @@ extension FeedbackDesk {
         let tellsSender = settings.withLock { settings in
             event.kind == .bounced && settings.tagged.contains(batch.upstream) && settings.bounces.send
         }
-        var envelope: SentHistory.Envelope?
-        if tellsSender || sent == nil || event.tag?.recipient != nil || event.recipient.isEmpty {
+        let needsEnvelope = tellsSender || sent == nil || event.tag?.recipient != nil || event.recipient.isEmpty
+        // A failed search is repeated only when the journal is known.
+        if needsEnvelope, envelopes[message].map({ $0 == nil && sent != nil }) ?? true {
             let history = history
-            envelope = await reading.run { history.envelope(of: message, in: sent?.journal) }
+            envelopes[message] = .some(await reading.run { history.envelope(of: message, in: sent?.journal) })
         }
+        let envelope = envelopes[message] ?? nil
+        // An address in free text counts only if the message is known to have had that recipient.
+        if batch.quote != nil, sent == nil, envelope == nil { return .unmatched }
         // The message's own name for its recipient: reports may use the one that it was forwarded to.
         let index = sent?.recipient ?? event.tag?.recipient
-        if let envelope {
+        if let envelope, !event.isUnattributed {
             if let index, index < envelope.recipients.count {
                 record.recipient = envelope.recipients[index]
             } else if !envelope.has(record.recipient) {
@@ -252,17 +277,23 @@ extension FeedbackDesk {
         }
         guard isNew else { return .known }
         if tellsSender, let envelope, let sender = envelope.reversePath,
-            envelope.options(of: record.recipient).wants(.failure)
+            envelope.wantsFailureNotice(for: record.recipient)
         {
-            let notice = SenderNotice(record: record, envelope: envelope, sender: sender, header: batch.header)
+            let notice = SenderNotice(
+                record: record, envelope: envelope, sender: sender, header: batch.header, quote: batch.quote)
             let tell = state.withLock { $0.outlets?.tellSender }
             if let tell, await !tell(notice) {
                 state.withLock { $0.heard.remove(record) }
                 return .notNow
             }
         }
-        return .new(record, isCertain: !event.isOnlyRecorded && (sent != nil || envelope != nil))
+        return .new(
+            record, isCertain: !event.isOnlyRecorded && !event.isUnattributed && (sent != nil || envelope != nil))
     }
+}
+
+extension ReportedEvent {
+    fileprivate var isTaggedBounce: Bool { kind == .bounced && tag != nil }
 }
 
 extension FeedbackEvent {

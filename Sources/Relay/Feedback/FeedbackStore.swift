@@ -8,7 +8,7 @@ internal import Synchronization
 /// What was said after the 250, on this node's disk: files of records in `history/`, synced before anybody is answered.
 ///
 /// Each record is its length, its CRC-32C and its bytes; what does not fit that at the end of the newest file was torn by a
-/// crash and is cut off. Files end at a size; the oldest go after seven days, or beyond the bound of all. Confined to its
+/// crash and is cut off. Files end at a size; the oldest go after `HeardEvents.lifetime`, or beyond the bound of all. Confined to its
 /// thread, on which one sync serves all that came meanwhile.
 final class FeedbackStore: Sendable {
     static let fileLimit: UInt64 = 16 << 20
@@ -102,7 +102,7 @@ final class FeedbackStore: Sendable {
 
     /// Drops what is too old or too much, oldest first.
     private func bound() {
-        let oldest = Clock.wall() + (Duration.zero - SentIndex.lifetime)
+        let oldest = Clock.wall() + (Duration.zero - HeardEvents.lifetime)
         var left = FeedbackStore.limit
         for name in names().reversed() {
             let path = directory + "/" + name

@@ -14,6 +14,8 @@ enum PeerFeedback {
         var events: [WireEvent]
         /// The returned header of the message, for the bounce that its sender gets.
         var header: String
+        /// The text of a plain bounce, for the same purpose. Version 0.1.0 neither sends nor reads it.
+        var quote: String?
     }
 
     enum Knowledge: String, Codable {

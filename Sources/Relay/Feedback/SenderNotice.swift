@@ -11,10 +11,13 @@ struct SenderNotice: Sendable {
     var sender: Address
     /// The message's, as it came back; empty when it did not.
     var header: [UInt8]
+    /// The text of a plain bounce.
+    var quote: String?
 
     /// With the null sender.
     func report(_ id: MessageID, _ settings: FeedbackSettings, _ signer: Signer) -> IncomingMessage {
-        let reply = Reply(record.code ?? 550, record.enhanced, text: record.text)
+        let hasReply = record.code != nil || quote == nil
+        let reply = hasReply ? Reply(record.code ?? 550, record.enhanced, text: record.text) : nil
         var recipient = DeliveryReport.Recipient(
             Address(parsed: record.recipient), .refused, reply: reply,
             remote: record.remoteHost.isEmpty ? record.upstream : record.remoteHost, lastAttempt: record.at)
@@ -30,6 +33,7 @@ struct SenderNotice: Sendable {
             reportingHost: settings.hostname, originalID: record.message, arrival: envelope.accepted,
             recipients: [recipient], original: .header(header))
         notice.envelopeID = envelope.options.envelopeID
+        notice.quote = quote ?? ""
         notice.hold = envelope.options.hold
         let content = notice.content()
         var report = Envelope(

@@ -115,6 +115,12 @@ extension SentHistory.Envelope {
     /// In either case of its letters.
     func has(_ recipient: [UInt8]) -> Bool { index(of: recipient) != nil }
 
+    /// Whether the sender wants to hear of this recipient's failure; for an unknown recipient, of anyone's.
+    func wantsFailureNotice(for recipient: [UInt8]) -> Bool {
+        (index(of: recipient).map { [$0] } ?? Array(recipients.indices))
+            .contains { options.recipient($0).wants(.failure) }
+    }
+
     /// What its client asked for of this recipient.
     func options(of recipient: [UInt8]) -> RecipientOptions {
         index(of: recipient).map { options.recipient($0) } ?? RecipientOptions()

@@ -4,12 +4,23 @@ internal import Primitives
 internal import SMTP
 
 extension SMTPServer {
-    /// Takes a report on our own mail: no message for anybody, and never sent on.
-    func process(report: [UInt8], _ envelope: Envelope) async -> Reply {
+    /// Handles mail to a tagged sender. It is recorded as feedback and never relayed.
+    func process(report content: [UInt8], _ envelope: Envelope) async -> Reply {
         guard let address = envelope.recipients.first, let desk = host.feedback else { return .onlyReports }
-        // Its sender chooses how long that takes: not the loop's time.
-        let read = await host.reader.run { ReceivedReport(message: DotStuffing.unstuffed(report)) }
-        return await desk.record(read, to: address)
+        guard case .valid(let tag)? = desk.tags?.read(address, at: Clock.wall()) else { return .noSuchReportAddress }
+        // Parsed off the loop, because the client controls how long that takes.
+        let report = await host.reader.run {
+            ReceivedReport(message: DotStuffing.unstuffed(content), hasNullSender: envelope.reversePath == nil)
+        }
+        guard let report else { return .onlyReports }
+        if report.kind == .informational {
+            host.log.log(
+                "feedback-ignored", .info,
+                [.init("id", "\(tag.message)"), .init("upstream", tag.upstream), .init("type", report.feedbackType)])
+        } else if let reason = await desk.record(report, about: tag).tryAgain {
+            return Reply(451, 4, 3, 0, "The report cannot be taken now: \(reason)")
+        }
+        return Reply(250, 2, 0, 0, "Ok: the report is taken")
     }
 
     func reportAddressReply(for address: Address) -> Reply? {
@@ -22,47 +33,48 @@ extension FeedbackDesk {
     /// The domain to which reports come back; nil when none is configured.
     var reportDomain: String? { settings.withLock { $0.domain } }
 
-    /// At RCPT: nil when a report may come there.
+    /// The reply to RCPT; nil if the address accepts reports.
     func reportAddressReply(for address: Address) -> Reply? {
         if case .valid? = tags?.read(address, at: Clock.wall()) { return nil }
         return .noSuchReportAddress
     }
 
-    /// Takes what was mailed to a tagged sender, nil for no report, and says how the session answers.
-    func record(_ report: ReceivedReport?, to address: Address) async -> Reply {
-        guard case .valid(let tag)? = tags?.read(address, at: Clock.wall()) else { return .noSuchReportAddress }
-        guard let report else { return .onlyReports }
-        let taken = await record(
-            report.events(about: tag), upstream: tag.upstream, source: "report", header: report.originalHeader)
-        if let reason = taken.tryAgain { return Reply(451, 4, 3, 0, "The report cannot be taken now: \(reason)") }
-        return Reply(250, 2, 0, 0, "Ok: the report is taken")
+    fileprivate func record(_ report: ReceivedReport, about tag: EnvelopeTags.Tag) async -> Taken {
+        func record(_ recipients: [ReceivedReport.Recipient]) async -> Taken {
+            await self.record(
+                recipients.compactMap { report.event(for: $0, tag) }, upstream: tag.upstream, source: "report",
+                header: report.originalHeader, quote: report.plain?.quote)
+        }
+        guard tag.recipient == nil else { return await record(report.soleRecipient.map { [$0] } ?? []) }
+        let taken = await record((report.plain?.mentioned ?? report.recipients).filter { !$0.address.isEmpty })
+        guard let plain = report.plain, taken.new + taken.known == 0, taken.tryAgain == nil else { return taken }
+        // It names none of the recipients, but the sender must still hear of the failure.
+        return await record([plain.summary])
     }
 }
 
 extension ReceivedReport {
-    /// What it says of the transaction that a tag names. A tag of one recipient is about that one, whatever it is called
-    /// where it was forwarded to.
-    func events(about tag: EnvelopeTags.Tag) -> [ReportedEvent] {
-        var events: [ReportedEvent] = []
-        for recipient in recipients {
-            guard let kind = recipient.kind else { continue }
-            var event = ReportedEvent(kind, recipient: String(decoding: recipient.address, as: UTF8.self))
-            event.tag = tag
-            event.code = recipient.code
-            event.enhanced = recipient.status
-            event.text = String(decoding: recipient.text.prefix(ReportedEvent.textLimit), as: UTF8.self)
-            event.remoteHost = recipient.remoteHost
-            if kind == .complained { event.text = feedbackType }
-            events.append(event)
-        }
-        if events.isEmpty, kind == .complaint, feedbackType != "not-spam" {
-            var event = ReportedEvent(.complained, recipient: "")
-            event.tag = tag
-            event.text = feedbackType
-            events = [event]
-        }
-        // A complaint that names nobody, about a transaction of several, names nobody.
-        if tag.recipient == nil { events.removeAll { $0.recipient.isEmpty } }
-        return tag.recipient == nil ? events : Array(events.prefix(1))
+    /// The outcome of a transaction with one recipient, whom the report may name by a forwarding address or not at all.
+    fileprivate var soleRecipient: Recipient? {
+        if let plain { return plain.summary }
+        guard kind == .complaint, recipients.isEmpty else { return recipients.first { $0.kind != nil } }
+        var anonymous = Recipient()
+        anonymous.kind = .complained
+        return anonymous
+    }
+
+    fileprivate func event(for recipient: Recipient, _ tag: EnvelopeTags.Tag) -> ReportedEvent? {
+        guard let kind = recipient.kind else { return nil }
+        var event = ReportedEvent(kind, recipient: String(decoding: recipient.address, as: UTF8.self))
+        event.tag = tag
+        // Lets every node recognize a repeated report, whichever address it names.
+        if let index = tag.recipient { event.eventID = "\(tag.message)/\(index)/\(kind.rawValue)" }
+        event.code = recipient.code
+        event.enhanced = recipient.status
+        event.text = kind == .complained ? feedbackType : String(decoding: recipient.text, as: UTF8.self)
+        event.remoteHost = recipient.remoteHost
+        // Free text is too uncertain to suppress an address or to lower an upstream's reputation.
+        event.isOnlyRecorded = plain != nil && recipient.code == nil
+        return event
     }
 }

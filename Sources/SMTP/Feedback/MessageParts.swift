@@ -2,6 +2,7 @@
 struct MessageParts {
     struct Part {
         var type: String
+        var charset: String
         var content: [UInt8]
     }
 
@@ -21,11 +22,16 @@ struct MessageParts {
         collect(header.end..<bytes.count, header, type, depth: 0)
     }
 
+    var body: ArraySlice<UInt8> { bytes[header.end...] }
+
+    func has(_ type: String) -> Bool { parts.contains { $0.type == type } }
+
     private mutating func collect(_ range: Range<Int>, _ header: HeaderFields, _ type: ContentType, depth: Int) {
         guard parts.count < MessageParts.maximumParts else { return }
         guard type.type.hasPrefix("multipart/") else {
             let encoding = header.value("content-transfer-encoding")?.lowercased() ?? ""
-            parts.append(Part(type: type.type, content: TransferDecoding.decoded(bytes, in: range, encoding)))
+            let content = TransferDecoding.decoded(bytes, in: range, encoding)
+            parts.append(Part(type: type.type, charset: type.parameter("charset") ?? "", content: content))
             return
         }
         guard depth < MessageParts.maximumDepth, let boundary = type.parameter("boundary"), !boundary.isEmpty else {

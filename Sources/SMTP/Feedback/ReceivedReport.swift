@@ -1,9 +1,13 @@
-/// What another mail system reports of a message that it took from us: a delivery status (RFC 3464) or a complaint
-/// (RFC 5965), both in a `multipart/report` (RFC 6522).
+/// Another mail system's report on a message that it accepted from us: a delivery status (RFC 3464) or a complaint
+/// (RFC 5965) in a `multipart/report` (RFC 6522), or a bounce in plain text.
 ///
-/// Read from whatever anybody sends: lenient with form, bounded in everything, and believed in nothing but what it says.
+/// The input is untrusted, so parsing is lenient and every size is bounded.
 package struct ReceivedReport: Hashable, Sendable {
-    package enum Kind: Hashable, Sendable { case deliveryStatus, complaint }
+    package enum Kind: Hashable, Sendable {
+        case deliveryStatus, complaint
+        /// Says nothing against a recipient: an auto-reply, or feedback that is no complaint.
+        case informational
+    }
 
     /// What it says of one recipient.
     package struct Recipient: Hashable, Sendable {
@@ -27,8 +31,10 @@ package struct ReceivedReport: Hashable, Sendable {
         package var address: [UInt8] { original.isEmpty ? final : original }
     }
 
-    package var kind: Kind
-    /// Not empty in a delivery status; in a complaint those whom it names, if any.
+    package var kind = Kind.deliveryStatus
+    /// Set instead of `recipients` for a delivery status without a usable machine-readable part.
+    package var plain: PlainBounce?
+    /// Those that the machine-readable part names.
     package var recipients: [Recipient] = []
     /// Of the message it is about, with its angle brackets; empty when it does not say.
     package var originalMessageID: [UInt8] = []
@@ -37,31 +43,54 @@ package struct ReceivedReport: Hashable, Sendable {
     /// RFC 3461's ENVID; empty when it does not say.
     package var originalEnvelopeID = ""
     package var reportingHost = ""
-    /// `abuse`, `not-spam` …; empty for a delivery status.
+    /// `abuse`, `not-spam`, `auto-reply` …; empty for a delivery status.
     package var feedbackType = ""
     /// The header of the message it is about, as returned; at most `DeliveryReport.maximumHeader` bytes, unstuffed.
     package var originalHeader: [UInt8] = []
 
     package static let maximumRecipients = 1000
 
-    /// Reads a message without dot-stuffing; nil when it is no such report.
-    package init?(message: [UInt8]) {
+    /// Parses a message without dot-stuffing; nil for ordinary mail.
+    package init?(message: [UInt8], hasNullSender: Bool = false) {
         let message = MessageParts(message)
-        // Inside, `multipart/mixed` of a list or a gateway may stand around it; but it says what it is.
-        guard message.type.type.hasPrefix("multipart/") else { return nil }
-        if let status = message.parts.first(where: { ReceivedReport.statusTypes.contains($0.type) }) {
-            kind = .deliveryStatus
-            readStatus(status.content)
-            guard !recipients.isEmpty else { return nil }
-        } else if let report = message.parts.first(where: { $0.type == "message/feedback-report" }) {
-            kind = .complaint
-            guard readComplaint(report.content) else { return nil }
-        } else {
-            return nil
-        }
+        guard readStructured(message) || readPlain(message, hasNullSender: hasNullSender) else { return nil }
         if let original = message.parts.last(where: { ReceivedReport.originalTypes.contains($0.type) }) {
             readOriginal(original.content)
         }
+    }
+
+    /// Whether a `Feedback-Type` calls the message unwanted. `not-spam` withdraws a complaint (RFC 6430), and
+    /// `auth-failure` reports a failed SPF, DKIM or DMARC check (RFC 6591).
+    package static func isComplaint(feedbackType: String) -> Bool {
+        !FoldedText(feedbackType.utf8).starts(withAny: ["not-spam", "auth-failure"])
+    }
+
+    private mutating func readStructured(_ message: MessageParts) -> Bool {
+        // Any multipart type is accepted, because gateways wrap reports in `multipart/mixed`.
+        guard message.type.type.hasPrefix("multipart/") else { return false }
+        if let status = message.parts.first(where: { ReceivedReport.statusTypes.contains($0.type) }) {
+            readStatus(status.content)
+            return !recipients.isEmpty
+        }
+        guard let report = message.parts.first(where: { $0.type == "message/feedback-report" }) else { return false }
+        return readComplaint(report.content)
+    }
+
+    private mutating func readPlain(_ message: MessageParts, hasNullSender: Bool) -> Bool {
+        let text = BounceText(message)
+        let category = ReturnedMail(message, text, hasNullSender: hasNullSender)
+        switch category {
+        case .other: return false
+        case .autoReply: (kind, feedbackType) = (.informational, "auto-reply")
+        case .complaint: (kind, feedbackType) = (.complaint, "abuse")
+        case .failure, .delay:
+            plain = PlainBounce(
+                category == .delay ? .deferred : .bounced, text,
+                failedRecipients: message.header.values("x-failed-recipients"),
+                readsReplies: message.header.isFromMailSystem)
+            readOriginal(text.original)
+        }
+        return true
     }
 
     private static let statusTypes = ["message/delivery-status", "message/global-delivery-status"]
@@ -99,10 +128,11 @@ package struct ReceivedReport: Hashable, Sendable {
         case "failed": recipient.kind = .bounced
         case "delayed": recipient.kind = .deferred
         case "delivered": recipient.kind = .delivered
-        case nil:
-            // The field is required, and its meaning is in the status too.
+        case "relayed", "expanded", "deliverable": recipient.kind = nil
+        case "expired": recipient.kind = .bounced
+        default:
+            // The action is missing or not standard, so the status decides.
             recipient.kind = recipient.status.flatMap { [2: .delivered, 4: .deferred, 5: .bounced][$0.class] }
-        default: recipient.kind = nil
         }
         if let diagnostic = fields.value("diagnostic-code") { read(diagnostic, into: &recipient) }
         return recipient
@@ -126,14 +156,14 @@ package struct ReceivedReport: Hashable, Sendable {
         let fields = HeaderFields(bytes, in: 0..<bytes.count)
         guard let type = fields.value("feedback-type"), !type.isEmpty else { return false }
         feedbackType = String(type.lowercased().prefix(64))
+        kind = ReceivedReport.isComplaint(feedbackType: feedbackType) ? .complaint : .informational
         originalSender = ReceivedReport.mailbox(fields.value("original-mail-from") ?? "")
         originalEnvelopeID = fields.value("original-envelope-id") ?? ""
         reportingHost = ReceivedReport.host(ReceivedReport.untyped(fields.value("reporting-mta") ?? ""))
         for named in fields.values("original-rcpt-to").prefix(ReceivedReport.maximumRecipients) {
             var recipient = Recipient()
             recipient.original = ReceivedReport.mailbox(named)
-            // `not-spam` takes back what was complained of, and other types (fraud, virus) are complaints.
-            recipient.kind = feedbackType == "not-spam" ? nil : .complained
+            recipient.kind = kind == .complaint ? .complained : nil
             recipients.append(recipient)
         }
         return true

@@ -81,6 +81,9 @@ package struct DeliveryReport: Hashable, Sendable {
     /// What the client asked for (RFC 4865 §5.1.2).
     package var hold: EnvelopeOptions.Hold?
 
+    /// Another mail system's explanation, quoted in the human-readable part.
+    package var quote = ""
+
     /// What is returned of the original's header, in bytes; whole lines.
     package static let maximumHeader = 32 * 1024
     /// A longer message is never returned whole: an outcome's frame holds its report, and has 1 MiB.
@@ -108,7 +111,8 @@ package struct DeliveryReport: Hashable, Sendable {
         writeHeader(&text)
         text.line("This is a MIME-encoded message (RFC 3464).")
         text.line("")
-        let isPlain = !named.contains { $0.address.isInternationalized }
+        let explanation = self.explanation
+        let isPlain = explanation.bytes.allSatisfy { $0 < 0x80 }
         write(part: "text/plain; charset=\(isPlain ? "us-ascii" : "utf-8")", "Notification", explanation, &text)
         let status = self.status
         let isGlobalStatus = status.bytes.contains { $0 >= 0x80 }
@@ -191,6 +195,12 @@ extension DeliveryReport {
         if recipients.count > named.count {
             text.line("")
             text.line("and \(recipients.count - named.count) more recipients.")
+        }
+        if !quote.isEmpty {
+            text.line("")
+            text.line("The remote mail system reported:")
+            text.line("")
+            text.quote(quote)
         }
         text.line("")
         text.paragraph("The message arrived here on \(arrival.rfc5322) and had the queue id \(originalID).")

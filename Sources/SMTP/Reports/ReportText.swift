@@ -23,6 +23,18 @@ struct ReportText {
         broken(text, first: blanks, rest: blanks)
     }
 
+    /// Untrusted text. The prefix keeps its lines from being read as a MIME boundary or as our own words.
+    mutating func quote(_ text: String) {
+        for quoted in text.unicodeScalars.split(separator: "\n", omittingEmptySubsequences: false) {
+            var rest = quoted
+            repeat {
+                // At four bytes each, so many scalars fit into `line`.
+                line("> ", Array(String(rest.prefix(175)).utf8))
+                rest = rest.dropFirst(175)
+            } while !rest.isEmpty
+        }
+    }
+
     /// A header field of any origin, folded at blanks.
     mutating func field(_ name: String, _ value: String) {
         broken(value, first: Array("\(name): ".utf8), rest: Array("    ".utf8))

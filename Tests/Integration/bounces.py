@@ -1,0 +1,112 @@
+#!/usr/bin/env python3
+"""Bounces without a delivery-status part that come back to a signed envelope sender."""
+
+import smtplib
+
+from support import Stage, Upstream, check, equal, main, submit, until, write_file
+
+DAEMON = "From: MAILER-DAEMON@example.net\nSubject: failure notice\n\n"
+
+
+def start(stage, count=1):
+    upstream = Upstream(stage)
+    settings = {
+        "smtp": {"relayFrom": ["127.0.0.1/32"]},
+        "feedback": {"domain": "b.example.com", "secretFile": write_file(stage, "tag.secret", "0123456789" * 4)}}
+    ports = [upstream.port]
+    nodes = stage.cluster(ports, count, **settings).nodes if count > 1 else [stage.node(ports, **settings)]
+    for node in nodes:
+        node.configuration["upstreams"][0]["envelopeSender"] = "b+{id}@b.example.com"
+        node.write()
+        node.launch()
+    for node in nodes:
+        node.await_ready()
+    return upstream, *nodes
+
+
+def deliver(upstream, node, *names):
+    """Sends a message and returns its signed sender."""
+    subject = f"Subject: for {names[0]}\r\n".encode()
+    submit(node, subject + b"\r\nHello\r\n", to=[f"{name}@example.net" for name in names])
+    tag = upstream.find(subject).sender
+    node.await_empty()
+    return tag
+
+
+def reply_to(node, tag, text):
+    with smtplib.SMTP("127.0.0.1", node.port, "mx.example.net", 30, ("127.0.0.3", 0)) as client:
+        client.ehlo()
+        client.mail("")
+        client.rcpt(tag)
+        return client.data(text.replace("\n", "\r\n").encode())[0]
+
+
+def bounce(node, tag, text):
+    until(lambda: reply_to(node, tag, text) == 250, "the bounce is accepted")
+
+
+def notified(upstream, *nodes):
+    """The recipients that the sender has been told about."""
+    for node in nodes:
+        node.await_empty()
+    notices = [mail.parsed() for mail in upstream.mail if mail.recipients == ["app@example.com"]]
+    return sorted(notice.get_payload(1).get_payload(1)["Final-Recipient"].split()[1] for notice in notices)
+
+
+def quoted():
+    """A large plain bounce is quoted, truncated, and suppresses only on an SMTP reply"""
+    with Stage() as stage:
+        upstream, node = start(stage)
+        tag = deliver(upstream, node, "ann", "bob", "cat")
+        text = "<bob@example.net>:\nEmpfänger unbekannt\n.\n\n<ann@example.net>:\n550 5.1.1 user unknown\n\n"
+        bounce(node, tag, DAEMON + text + "Write to help@example.net\n" + ("x" * 900 + "\n") * 400)
+        notice = upstream.find(b"rfc822; bob@", bounce=True)
+        explanation = notice.parsed().get_payload(0).get_content()
+        check("> Empfänger unbekannt" in explanation and "> [truncated]" in explanation, explanation)
+        check(len(notice.content) < 8000, f"the notice has {len(notice.content)} bytes")
+        for name in "eve", "mallory":
+            bounce(node, tag, DAEMON + f"<{name}@example.org>: 550 5.1.1 user unknown\n")
+        upstream.find(b"eve@example.org", bounce=True)
+        equal(notified(upstream, node), ["ann@example.net", "bob@example.net", "unknown-recipient"], "notices")
+        listed = node.get("/api/v1/suppressions")[1]
+        equal([name for name in (b"ann@", b"bob@", b"cat@", b"eve@") if name in listed], [b"ann@"], "suppressed")
+
+
+def harmless():
+    """Auto-replies, delay warnings and auth-failure reports notify and suppress nobody"""
+    with Stage() as stage:
+        upstream, node = start(stage)
+        tag = deliver(upstream, node, "ann")
+        bounce(node, tag, "From: ann@example.net\nAuto-Submitted: auto-replied\n\n550 5.1.1 user unknown\n")
+        bounce(node, tag, "From: postmaster@example.net\n\nThis is a warning only.\n450 4.1.1 user unknown\n")
+        bounce(node, tag, "Content-Type: multipart/report; boundary=x\n\n--x\nContent-Type: message/feedback-report\n\n"
+                          "Feedback-Type: auth-failure\nOriginal-Rcpt-To: ann@example.net\n\n--x--\n")
+        bounce(node, tag, DAEMON + "The mailbox is locked.\n")
+        upstream.find(b"> The mailbox is locked.", bounce=True)
+        equal(notified(upstream, node), ["ann@example.net"], "notices")
+        check(b"ann@" not in node.get("/api/v1/suppressions")[1], "ann is suppressed")
+
+
+def once():
+    """The sender is notified once, on any node, while the sending node is down and after its restart"""
+    with Stage() as stage:
+        upstream, a, b, c = start(stage, 3)
+        tags = [deliver(upstream, a, "ann"), deliver(upstream, a, "bob", "cat")]
+
+        def bounce_everywhere():
+            for node in b, c, a:
+                for tag in tags:
+                    bounce(node, tag, DAEMON + f"<forwarded-{node.name}@example.org>: no such mailbox\n")
+            until(lambda: len(upstream.mail) >= 4, "both notices arrive")
+            equal(notified(upstream, a, b, c), ["ann@example.net", "unknown-recipient"], "notices")
+
+        bounce_everywhere()
+        upstream.find(b"> <forwarded-b@", bounce=True)
+        a.stop()
+        equal(reply_to(b, tags[0], DAEMON + "Again\n"), 451, "the reply while the sending node is down")
+        a.start()
+        bounce_everywhere()
+
+
+if __name__ == "__main__":
+    main(quoted, harmless, once)

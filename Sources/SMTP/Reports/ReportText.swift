@@ -84,11 +84,11 @@ struct ReportText {
     }
 }
 
-/// Text in wire form as `quoted-printable` (RFC 2045 §6.7), in wire form again: no line of it begins with a dot.
+/// Text in wire form as `quoted-printable` (RFC 2045 §6.7), in wire form again.
 func quotedPrintable(wire text: [UInt8]) -> [UInt8] {
     var encoded: [UInt8] = []
     var lines = QuotedPrintableLines()
     DotStuffing.unstuffed(text).withUnsafeBytes { lines.append($0, to: &encoded) }
     lines.finish(&encoded)
-    return encoded
+    return DotStuffing.stuffed(encoded)
 }

@@ -81,6 +81,17 @@ struct PlainBounceTests {
         #expect(try report(header + "<style>p{}</style><b>=CE=C5=D4</b><br>&lt;x&gt;").plain?.quote == "нет\n<x>")
     }
 
+    @Test("a dot after a soft line break does not end the notice")
+    func dotAfterSoftBreak() {
+        let lines = (50...80).map { "X: ä" + String(repeating: "x", count: $0) + "." }
+        let (id, time, ann) = (MessageID(.zero), WallTime(milliseconds: 0), Address(parsed: Array("ann@x".utf8)))
+        var notice = DeliveryReport(
+            id: id, date: time, from: ann, to: ann, reportingHost: "x", originalID: id, arrival: time,
+            recipients: [.init(ann, .refused)], original: .header(Array(lines.joined(separator: "\r\n").utf8)))
+        notice.quote = lines.joined(separator: "\n")
+        #expect(notice.content().bytes.firstRange(of: Array("\r\n.\r\n".utf8)) == nil)
+    }
+
     @Test("damaged bounces stay within the bounds", arguments: 0..<10)
     func damaged(seed: UInt64) {
         var random = SeededRandom(seed: seed)

@@ -1,8 +1,12 @@
 internal import Primitives
+internal import SMTP
 
 /// The options of `sendmail` that programs use, as getopt reads them: `-fann@example.com`, `-f ann@example.com`, `-ti`.
 struct SendmailOptions: Equatable {
-    enum Task: Equatable { case send, flush, list, nothing }
+    enum Task: Equatable {
+        case send, serve, flush, list, verify, checkAliases
+        case resend(String)
+    }
 
     var task = Task.send
     /// Nil: the user who calls; empty: the null reverse-path.
@@ -33,7 +37,13 @@ struct SendmailOptions: Equatable {
             if word == "--" { break }
             var letters = word.dropFirst()
             while let letter = letters.popFirst() {
-                if letter == "q" {
+                if letter == "q", letters.first == "I" {
+                    guard let name = letters.count > 1 ? String(letters.dropFirst()) : rest.popFirst() else {
+                        throw UsageError("-qI needs the name of a message; sendmail -bp lists them")
+                    }
+                    task = .resend(name)
+                    letters = ""
+                } else if letter == "q" {
                     // `-q30m` too: the queue is run by a timer.
                     task = .flush
                     letters = ""
@@ -48,7 +58,7 @@ struct SendmailOptions: Equatable {
                 }
             }
         }
-        recipients += rest
+        recipients = (recipients + rest).flatMap { SendmailMessage.addresses(in: $0.utf8) }
     }
 
     private mutating func apply(_ letter: Character) throws(UsageError) {
@@ -61,7 +71,7 @@ struct SendmailOptions: Equatable {
 
     private mutating func apply(_ letter: Character, _ value: String) throws(UsageError) {
         switch letter {
-        case "f", "r": sender = value == "<>" ? "" : value
+        case "f", "r": setSender(value)
         case "F": fullName = value
         case "C": settingsFile = value
         case "V": envelopeID = value
@@ -73,12 +83,21 @@ struct SendmailOptions: Equatable {
             }
             returned = what
         case "b":
-            guard let task = ["m": Task.send, "p": .list, "i": .nothing][value] else {
-                throw UsageError("-b\(value) is not offered: programs that speak SMTP connect to port 2525")
+            guard let task = ["m": Task.send, "s": .serve, "p": .list, "v": .verify, "i": .checkAliases][value] else {
+                throw UsageError("-b\(value) is not supported; use -bm, -bs, -bp, -bv or -bi")
             }
             self.task = task
         default: break
         }
+    }
+
+    /// Accepts `a@b`, `<a@b>`, `Name <a@b>` and `<>`. The name is the default for `-F`.
+    private mutating func setSender(_ value: String) {
+        let bytes = Array(value.utf8)
+        let bracket = bytes.lastIndex(of: UInt8(ascii: "<")) ?? 0
+        sender = MailboxList.addresses(in: bytes[bracket...]).first ?? ""
+        let name = bytes[..<bracket].split(whereSeparator: " \"".utf8.contains).joined(separator: [0x20])
+        if fullName == nil, !Array(name).isEmpty { fullName = String(decoding: Array(name), as: UTF8.self) }
     }
 
     private static func notify(_ value: String) throws(UsageError) -> RecipientOptions.Notify {

@@ -3,12 +3,17 @@ internal import Primitives
 internal import Relay
 internal import SMTP
 
-/// Hands one message to one server, in the clear: it is on this machine or in its network.
+/// Submits one message over one connection, without TLS: the server is on this machine or its network.
 enum SendmailSession {
-    /// What came of each recipient; thrown is why the server could not even be asked.
+    /// Every server accepts so many recipients in a transaction (RFC 5321 §4.5.3.1.8).
+    private static let defaultBatch = 100
+    /// Pipelined commands are written before any reply is read, so the replies must fit into the socket's buffers.
+    private static let maximumBatch = 1000
+
+    /// Returns the outcomes of the recipients that were tried; throws if the session could not be opened.
     static func send(
-        _ content: [UInt8], _ request: TransactionRequest, to server: HostPort, helo: String
-    ) throws(UpstreamFailure) -> [RecipientResult] {
+        _ letter: SendmailLetter, to recipients: [String], at server: HostPort, helo: String
+    ) throws(UpstreamFailure) -> [String: RecipientResult.Outcome] {
         let timeouts = ClientTimeouts()
         let descriptor: Int32
         do throws(BlockingConnection.Refusal) {
@@ -21,7 +26,14 @@ enum SendmailSession {
         var actions: [ClientSession.Action] = []
         session.start(&actions)
         var buffer = [UInt8](repeating: 0, count: 16 << 10)
-        var results: [RecipientResult] = []
+        var results: [String: RecipientResult.Outcome] = [:]
+        var (batch, untried, limit) = ([String](), recipients[...], defaultBatch)
+        func nextTransaction() -> [ClientSession.Event] {
+            batch = Array(untried.prefix(limit))
+            untried = untried.dropFirst(limit)
+            let id = UInt64(untried.startIndex)
+            return batch.isEmpty ? [.quit] : [.begin(letter.request(id: id, to: batch)), .permitFinalDot(id)]
+        }
         while true {
             // An action may lead to others, which come behind it.
             var position = 0
@@ -29,18 +41,21 @@ enum SendmailSession {
                 var isWritten = true
                 switch actions[position] {
                 case .write(let bytes): isWritten = BlockingConnection.send(bytes, on: descriptor)
-                case .ready:
-                    session.handle(.begin(request), &actions)
-                    session.handle(.permitFinalDot(request.id), &actions)
+                case .ready(let offers):
+                    limit = min(offers.recipientLimit ?? defaultBatch, maximumBatch)
+                    for event in nextTransaction() { session.handle(event, &actions) }
                 case .sendContent(let id):
-                    isWritten = BlockingConnection.send(content, on: descriptor)
+                    isWritten = BlockingConnection.send(letter.content, on: descriptor)
                     if isWritten { session.handle(.contentSent(id), &actions) }
                 case .writeDot: isWritten = BlockingConnection.send(session.endOfContent, on: descriptor)
                 case .wait(let deadline):
                     if let limit = timeouts.limit(deadline) { BlockingConnection.wait(limit, on: descriptor) }
                 case .finished(let result):
-                    results = result.recipients
-                    session.handle(.quit, &actions)
+                    for (address, result) in zip(batch, result.recipients) { results[address] = result.outcome }
+                    guard result.connectionUsable else { return results }
+                    let excess = result.recipients.count { $0.outcome == .notSent(.tooManyRecipients, $0.reply) }
+                    if excess > 0 { limit = batch.count - excess }
+                    for event in nextTransaction() { session.handle(event, &actions) }
                 case .failed(let failure): throw failure
                 case .close: return results
                 // Neither is asked for.

@@ -1,71 +1,36 @@
 internal import CLinux
 internal import EventLoop
-internal import FoundationEssentials
 internal import Glibc
 internal import Primitives
 internal import Relay
-internal import SMTP
 
-/// A message with its envelope, on its way to a server or in the spool.
-struct SendmailLetter: Codable, Equatable {
-    /// Empty is the null reverse-path.
-    var sender: String
-    var recipients: [String]
-    var notify: UInt8?
-    var returned: UInt8?
-    var envelopeID: String?
-    /// In wire form without the final dot; in a file it follows the envelope's line.
-    var content: [UInt8] = []
-
-    private enum CodingKeys: CodingKey { case sender, recipients, notify, returned, envelopeID }
-
-    init(sender: String, recipients: [String], content: [UInt8]) {
-        self.sender = sender
-        self.recipients = recipients
-        self.content = content
-    }
-
-    /// Nil for what `file` did not write.
-    init?(file: [UInt8]) {
-        guard let end = file.firstIndex(of: 0x0a),
-            var letter = try? JSONDecoder().decode(SendmailLetter.self, from: Data(file[..<end]))
-        else { return nil }
-        letter.content = Array(file[(end + 1)...])
-        self = letter
-    }
-
-    var file: [UInt8] {
-        get throws { Array(try JSONEncoder().encode(self)) + [0x0a] + content }
-    }
-
-    /// Addresses were checked before.
-    var request: TransactionRequest {
-        var options = EnvelopeOptions()
-        options.returned = returned.flatMap(EnvelopeOptions.Returned.init)
-        options.envelopeID = XText.encode((envelopeID ?? "").utf8)
-        if let notify {
-            for index in recipients.indices {
-                options.set(RecipientOptions(notify: .init(rawValue: notify)), of: index)
-            }
-        }
-        let to = recipients.map { Address(parsed: Array($0.utf8)) }
-        let from = sender.isEmpty ? nil : Address(parsed: Array(sender.utf8))
-        return TransactionRequest(
-            id: 1, reversePath: from, recipients: to, size: UInt64(content.count),
-            body: content.contains { $0 >= 0x80 } ? .eightBit : .sevenBit,
-            smtputf8: (to + [from].compactMap(\.self)).contains(where: \.isInternationalized), options: options)
-    }
-}
-
-/// Where mail waits while no server takes it. Any user may leave a message there, and only root and its owner read it.
+/// Stores messages that no server has accepted. Any user may add one; only root and its owner can read it.
 struct SendmailSpool {
+    /// A spool file, locked until the caller closes its descriptor.
+    struct Entry {
+        let name: String
+        let descriptor: Int32
+        let letter: SendmailLetter
+        let envelopeLength: Int
+
+        var arrival: WallTime {
+            let written = Int64(name.prefix { $0 != "-" }).map { WallTime(milliseconds: $0) }
+            return min(written ?? Clock.wall(), Clock.wall())
+        }
+    }
+
+    /// Marks held messages, so that a queue run skips them without reading them.
+    static let heldSuffix = ".held"
+
     var directory: String
 
-    /// A file appears whole, and is on the disk when this returns.
-    func keep(_ letter: SendmailLetter) throws {
-        let name = "\(Clock.wall().milliseconds)-\(String(randomBits(), radix: 16))"
+    /// Writes a file atomically and durably, and returns its name.
+    func add(_ letter: SendmailLetter) throws(CommandFailure) -> String {
+        let suffix = letter.holdReason == nil ? "" : Self.heldSuffix
+        let name = "\(Clock.wall().milliseconds)-\(String(randomBits(), radix: 16))\(suffix)"
+        let file = try letter.envelopeLine() + [0x0a] + letter.content
         let (path, temporary) = ("\(directory)/\(name)", "\(directory)/.\(name)")
-        guard try FileContent.create(letter.file, at: temporary), rename(temporary, path) == 0 else {
+        guard FileContent.create(file, at: temporary), rename(temporary, path) == 0 else {
             let failure = failure(path)
             unlink(temporary)
             throw failure
@@ -73,6 +38,19 @@ struct SendmailSpool {
         let folder = Glibc.open(directory, O_RDONLY | O_CLOEXEC)
         defer { close(folder) }
         guard folder >= 0, fsync(folder) == 0 else { throw failure(directory) }
+        return name
+    }
+
+    /// Overwrites the recipients in place. That is not atomic, but needs no free space.
+    func narrow(_ entry: Entry, to recipients: [String]) throws(CommandFailure) {
+        var letter = entry.letter
+        letter.recipients = recipients
+        var line = try letter.envelopeLine()
+        guard line.count <= entry.envelopeLength, recipients != entry.letter.recipients else { return }
+        line += repeatElement(0x20, count: entry.envelopeLength - line.count)
+        guard pwrite(entry.descriptor, line, line.count, 0) == line.count, fsync(entry.descriptor) == 0 else {
+            throw failure("\(directory)/\(entry.name)")
+        }
     }
 
     private func failure(_ path: String) -> CommandFailure {
@@ -87,9 +65,9 @@ struct SendmailSpool {
     /// No node takes more (`smtp.maximumMessageSize`).
     private static let maximumSize = 1 << 30
 
-    /// Opens and locks a message; nil when another process has it or it is gone. Links are no messages: anybody may make some.
-    func open(_ name: String) -> (descriptor: Int32, letter: SendmailLetter)? {
-        let descriptor = Glibc.open("\(directory)/\(name)", O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK)
+    /// Opens and locks a message; nil when another process has it or it is gone. Links are refused: any user can create one.
+    func open(_ name: String) -> Entry? {
+        let descriptor = Glibc.open("\(directory)/\(name)", O_RDWR | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK)
         guard descriptor >= 0 else { return nil }
         var status = stat()
         if flock(descriptor, LOCK_EX | LOCK_NB) == 0, fstat(descriptor, &status) == 0, status.st_nlink == 1,
@@ -97,13 +75,15 @@ struct SendmailSpool {
             let bytes = FileContent.read(descriptor),
             let letter = SendmailLetter(file: bytes)
         {
-            return (descriptor, letter)
+            return Entry(
+                name: name, descriptor: descriptor, letter: letter,
+                envelopeLength: bytes.count - letter.content.count - 1)
         }
         close(descriptor)
         return nil
     }
 
-    func remove(_ name: String) throws {
+    func remove(_ name: String) throws(CommandFailure) {
         guard unlink("\(directory)/\(name)") == 0 else { throw failure("\(directory)/\(name)") }
     }
 }

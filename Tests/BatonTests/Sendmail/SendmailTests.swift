@@ -1,3 +1,4 @@
+import Primitives
 import Testing
 
 @testable import baton
@@ -11,7 +12,7 @@ struct SendmailTests {
         wanted.readsHeader = true
         wanted.ignoresDots = true
         for words in [
-            ["-ti", "-fann@example.com"], ["-t", "-oi", "-r", "ann@example.com"],
+            ["-ti", "-fann@example.com"], ["-tif", "<ann@example.com>"], ["-t", "-oi", "-r", "ann@example.com"],
             ["-tifann@example.com", "-oem", "-G"],
         ] {
             #expect(try SendmailOptions(words) == wanted)
@@ -20,23 +21,53 @@ struct SendmailTests {
         #expect(try SendmailOptions(["-q30m"]).task == .flush)
         #expect(try SendmailOptions(["-N", "success,delay"]).notify == [.success, .delay])
         #expect(try SendmailOptions(["-N", "never"]).notify == [])
-        for words in [["-f"], ["-z"], ["-bs"], ["-N", "often"], ["-R", "all"]] {
+        for words in [["-f"], ["-z"], ["-bd"], ["-qI"], ["-N", "often"], ["-R", "all"]] {
             #expect(throws: UsageError.self, "\(words)") { try SendmailOptions(words) }
         }
     }
 
-    @Test("aliases lead on, also round in a circle; files and programs get nothing")
-    func aliases() {
-        let aliases = SendmailAliases(
-            "# local\nroot: ann@example.com,\n\tBob\nbob: \"|/bin/program\", bob@example.org\nx: y\ny: x\nweb: web, root\nnull: /dev/null\n"
-        )
-        func resolved(_ address: String) -> [String] { aliases.resolved(address, domain: "host.example.com") }
-        #expect(resolved("root") == ["ann@example.com", "bob@example.org"])
-        #expect(resolved("Root@localhost") == resolved("root") && resolved("root@HOST.example.com") == resolved("root"))
-        #expect(resolved("web") == ["web@host.example.com", "ann@example.com", "bob@example.org"])
-        #expect(resolved("x") == ["x@host.example.com"])
-        #expect(resolved("null") == ["null@host.example.com"] && resolved("carl") == ["carl@host.example.com"])
-        #expect(resolved("root@example.net") == ["root@example.net"])
+    private func expand(_ address: String, _ text: String) -> SendmailAliases.Expansion {
+        SendmailAliases(text, domain: "host").expand(address) { path throws(CommandFailure) in
+            guard path == "/list" else { throw CommandFailure("\(path): missing") }
+            return "# members\na@x\nb@x, :include:/list\n"
+        }
+    }
+
+    @Test(
+        "the forms of aliases(5)",
+        arguments: [
+            "root: a@x,\r\n  # old: c@x\r\n\r\n\tb@x", "\"Root\" : \"a@x\", b@x # not c@x, d@x", "root:a@x\tb@x",
+            "root: \"Doe, #1\" <a@x>, b@x (Bob, at: home)", "root: a@x, \\\nb@x", "root:\n  :include: /list",
+            "root: \":include:/list\", /dev/null", "root: a@x, Bob\n bob: b@x, root", "root@localhost: a@x, b@x, a@x",
+        ])
+    func aliases(text: String) {
+        for name in ["root", "Root@localhost", "root@HOST"] {
+            #expect(expand(name, text) == .init(addresses: ["a@x", "b@x"]))
+        }
+        #expect(expand("root@x", text).addresses == ["root@x"])
+    }
+
+    @Test("local users, programs, files and loops each have an outcome")
+    func aliasOutcomes() {
+        #expect(expand("a", "a: a, \\b, c, d#e@x\nb: b@x").addresses == ["a@host", "b@host", "c@host", "d#e@x"])
+        #expect(expand("a", "a: /dev/null") == .init())
+        let mixed = expand("a", "a: \"|/bin/tool -x 1,2\", b@x")
+        #expect(mixed.addresses == ["b@x"] && mixed.failure == nil && mixed.warnings.count == 1)
+        for (text, reason) in [("a: b\nb: a", "loop"), ("a: /var/a", "/var/a"), ("a: b@x, :include:/no", "/no")] {
+            #expect(expand("a", text).failure?.contains(reason) == true)
+        }
+        #expect(SendmailAliases("\nroot a@x").warnings.first?.hasPrefix("line 2 ") == true)
+    }
+
+    @Test("any aliases file gives an address or a failure", arguments: 0..<10)
+    func randomAliases(seed: UInt64) {
+        var random = SeededRandom(seed: seed)
+        let pieces = ["\na:", "\nb:", ":include:", "/list", "@x"] + "ab ,\"\\#|(<\n".map(String.init) + ["\u{301}"]
+        for _ in 0..<100 {
+            let text = (0..<20).map { _ in pieces[Int(random.next() % UInt64(pieces.count))] }.joined()
+            let result = expand("a", text)
+            #expect(!result.addresses.isEmpty || result.failure != nil, "\(text)")
+        }
     }
 
     @Test("a letter comes out of its file as it went in")
@@ -44,7 +75,7 @@ struct SendmailTests {
         var letter = SendmailLetter(
             sender: "", recipients: ["ä@example.com", "\"a\nb\"@x"], content: [0, 10, 13, 255])
         letter.notify = 0
-        #expect(SendmailLetter(file: try letter.file) == letter)
+        #expect(SendmailLetter(file: try letter.envelopeLine() + [0x0a] + letter.content) == letter)
         #expect(SendmailLetter(file: Array("rubbish\n".utf8)) == nil)
     }
 }

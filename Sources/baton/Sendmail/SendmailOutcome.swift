@@ -1,0 +1,88 @@
+internal import CLinux
+internal import Relay
+internal import SMTP
+
+/// The delivery status of one message's recipients.
+struct SendmailOutcome {
+    struct Rejection {
+        var address: String
+        var reply: Reply
+
+        var description: String { "\(address) is refused: \(reply)" }
+    }
+
+    private(set) var accepted = 0
+    private(set) var rejected: [Rejection] = []
+    var waiting: [String] = []
+    /// Why they are waiting.
+    var reason = ""
+    /// The waiting recipients are in a new spool file.
+    var isSpooled = false
+    /// No server answered.
+    var isUnreachable = false
+    /// Lines for standard error.
+    var notes: [String] = []
+    private var hasMalformedAddress = false
+
+    /// The recipients that were neither accepted nor spooled.
+    var unsettled: [String] { (isSpooled ? [] : waiting) + rejected.map(\.address) }
+
+    /// Zero if any recipient gets the message, because a caller that retries would send duplicates.
+    var exitStatus: Int32 {
+        guard accepted == 0, waiting.isEmpty, !rejected.isEmpty else { return 0 }
+        return hasMalformedAddress ? EX_DATAERR : EX_UNAVAILABLE
+    }
+
+    mutating func reject(_ address: String, _ reply: Reply) {
+        let rejection = Rejection(address: address, reply: reply)
+        rejected.append(rejection)
+        notes.append(rejection.description)
+    }
+
+    /// Drops duplicates and rejects malformed recipients, or all of them if the sender is malformed.
+    mutating func validate(sender: String) {
+        let recipients = waiting
+        var seen: Set<String> = []
+        waiting = []
+        for recipient in recipients where seen.insert(recipient).inserted {
+            let senderError = sender.isEmpty ? nil : Self.syntaxError(in: sender)
+            if let reply = senderError.map({ Reply(553, 5, 1, 7, "malformed sender \(sender): \($0)") })
+                ?? Self.syntaxError(in: recipient).map({ Reply(553, 5, 1, 3, "malformed address: \($0)") })
+            {
+                hasMalformedAddress = true
+                reject(recipient, reply)
+            } else {
+                waiting.append(recipient)
+            }
+        }
+    }
+
+    private static func syntaxError(in address: String) -> String? {
+        do {
+            _ = try Address(path: address.utf8, isLenient: true)
+            return nil
+        } catch {
+            return error.text
+        }
+    }
+
+    /// Applies the results of a session. Recipients without a result keep waiting.
+    mutating func record(_ results: [String: RecipientResult.Outcome], from server: HostPort) {
+        let recipients = waiting
+        waiting = recipients.filter { address in
+            switch results[address] {
+            case .delivered:
+                accepted += 1
+                return false
+            case .failed(let reply):
+                reject(address, reply)
+                return false
+            case .deferred(let reply): reason = "\(server) says \(reply)"
+            case .notSent(let why, let reply): reason = "\(server): \(reply?.description ?? why.description)"
+            case .unanswered(let text): reason = "\(server): \(text)"
+            case nil: break
+            }
+            return true
+        }
+    }
+}

@@ -54,12 +54,12 @@ def notified(upstream, *nodes):
 
 
 def quoted():
-    """A large plain bounce is quoted, truncated, and suppresses only on an SMTP reply"""
+    """A large, malformed plain bounce is quoted, truncated, and suppresses only on an SMTP reply"""
     with Stage() as stage:
         upstream, node = start(stage)
         tag = deliver(upstream, node, "ann", "bob", "cat")
         text = "<bob@example.net>:\nEmpfänger unbekannt\n.\n\n<ann@example.net>:\n550 5.1.1 user unknown\n\n"
-        bounce(node, tag, DAEMON + text + "Write to help@example.net\n" + ("x" * 900 + "\n") * 400)
+        bounce(node, tag, DAEMON + text + "Write to help@example.net\n" + ("x" * 2000 + "\0\n") * 200)
         notice = upstream.find(b"rfc822; bob@", bounce=True)
         explanation = notice.parsed().get_payload(0).get_content()
         check("> Empfänger unbekannt" in explanation and "> [truncated]" in explanation, explanation)

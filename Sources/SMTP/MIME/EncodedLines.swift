@@ -64,7 +64,7 @@ struct Base64Lines: Hashable, Sendable {
     }
 }
 
-/// Quoted-printable (RFC 2045 §6.7) of text, whose line ends stay. No line begins with a dot: it is its own wire form.
+/// Quoted-printable (RFC 2045 §6.7) of text, whose line ends stay. The output is not dot-stuffed.
 package struct QuotedPrintableLines: Hashable, Sendable {
     private static let maximumLine = 76
     /// What SMTP takes, without the line's end.

@@ -99,6 +99,23 @@ def held():
         server.find(b"smtp; 552", bounce=True)
 
 
+def relay_denied():
+    """A server that denies relaying until it hangs up is not asked for every recipient"""
+    tried = []
+
+    def deny(_, step, argument):
+        if step != "RCPT":
+            return None
+        tried.append(argument)
+        return "550 5.7.1 relaying denied" if len(tried) % 20 else "421 4.7.0 too many errors"
+
+    with Stage() as stage:
+        sendmail = Sendmail(stage, Upstream(stage, deny, offers=()).port)
+        sendmail("-f<>", *(f"user{number}@example.net" for number in range(300)), status=69)
+        equal((len(tried), len(sendmail.files()), sendmail("-bp").count("@example.net")), (20, 1, 300),
+              "recipients tried, files and recipients held")
+
+
 def full_spool():
     """With a full spool, mail is sent or fails with 75, and a file of 0.1.0 is neither lost nor sent twice"""
     def limit_files():
@@ -137,4 +154,4 @@ def smtp_mode():
 
 
 if __name__ == "__main__":
-    main(repair, many_recipients, held, full_spool, smtp_mode)
+    main(repair, many_recipients, held, relay_denied, full_spool, smtp_mode)

@@ -66,11 +66,21 @@ struct SendmailOutcome {
         }
     }
 
+    /// The rejection for all recipients, if the server gave one policy reply (X.7.X, such as relaying denied) to every
+    /// RCPT until it hung up. Servers delay such replies, so trying each of a long list would take hours.
+    private static func denial(in outcomes: [RecipientResult.Outcome]) -> RecipientResult.Outcome? {
+        guard case .failed(let reply)? = outcomes.first, reply.enhanced?.subject == 7 else { return nil }
+        let rest = outcomes.drop { $0 == .failed(reply) }
+        guard case .notSent(.closing, _)? = rest.first, rest.startIndex > 1 else { return nil }
+        return rest.allSatisfy { $0 == rest.first } ? .failed(reply) : nil
+    }
+
     /// Applies the results of a session. Recipients without a result keep waiting.
     mutating func record(_ results: [String: RecipientResult.Outcome], from server: HostPort) {
         let recipients = waiting
+        let denial = accepted == 0 ? Self.denial(in: recipients.compactMap { results[$0] }) : nil
         waiting = recipients.filter { address in
-            switch results[address] {
+            switch denial ?? results[address] {
             case .delivered:
                 accepted += 1
                 return false

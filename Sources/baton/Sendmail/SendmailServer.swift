@@ -58,6 +58,6 @@ struct SendmailServer {
     private func write(_ reply: Reply) {
         var bytes: [UInt8] = []
         reply.append(to: &bytes)
-        Output.write(bytes)
+        Output.export(bytes)
     }
 }

@@ -105,7 +105,9 @@ extension Configuration {
 
     func readTLS(_ section: ConfigurationSection, into upstream: inout Upstream, _ directory: String) {
         upstream.tls = section.choice("tls", of: Upstream.TLSMode.allCases) ?? upstream.tls
-        upstream.implicitTLS = section.boolean("implicitTls") ?? false
+        // Port 465 starts with the TLS handshake (RFC 8314 §3.3).
+        let isPort465 = !upstream.addresses.isEmpty && upstream.addresses.allSatisfy { $0.hasSuffix(":465") }
+        upstream.implicitTLS = section.boolean("implicitTls") ?? (isPort465 && upstream.tls != .off)
         if upstream.implicitTLS, upstream.tls == .off {
             section.error("implicitTls", "contradicts tls: \"off\"; use tls: \"required\" or \"verify\"")
         }

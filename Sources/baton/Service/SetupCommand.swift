@@ -10,125 +10,53 @@ let setupCommands = [
             OptionSpec("upstream", "HOST:PORT", "where mail goes; may be left out and written later"),
             OptionSpec("user", "NAME", "the login there"),
             OptionSpec("password-file", "FILE", "with its password, readable by Baton's user only, on every host"),
-            OptionSpec("relay-from", "NETWORK", "who may send, beside this machine: 10.0.0.0/8"),
-            OptionSpec("balancer", "ADDRESS", "of HAProxy or its like in front: it tells who the clients are"),
+            OptionSpec(
+                "relay-from", "NETWORK", "clients that may relay without a login; never a balancer or NAT address"),
+            OptionSpec("balancer", "ADDRESS", "a balancer that passes client addresses by the PROXY protocol"),
             OptionSpec("node", "HOST", "which of the hosts this is; found by its addresses if not given"),
             OptionSpec("directory", "DIR", "where the files go (default /etc/baton)"),
             OptionSpec("data", "DIR", "the data directory (default /var/lib/baton)"),
+            OptionSpec("replace", nil, "discards the existing configuration and writes a new one"),
         ],
         examples: [
             "baton setup --upstream smtp.example.com:587 --user me --password-file /etc/baton/password",
             "baton setup --hosts 10.0.0.1,10.0.0.2,10.0.0.3 --upstream smtp.example.com:587",
         ],
         details: """
-            On a terminal it asks for what is not given. It writes baton.json5 and cluster.secret; what was there is kept as
-            baton.json5.before, and a secret that is there is the cluster's. The invitation that it prints holds the cluster's secret: run it on the other hosts, and keep it
-            to yourself. Exit 1: a file can't be written, or this machine is none of the hosts.
+            Writes baton.json5 and cluster.secret. For a new configuration it asks on a terminal for what is not given. In a
+            file that it wrote before, it changes only the given options; it refuses a file with other settings or comments.
+            The previous file is kept as baton.json5.before. Port 465 implies implicitTls. The invitation contains the
+            cluster's secret: run it on the other hosts and keep it private. Exit 1: the configuration was not changed.
             """,
         run: setUp)
 ]
 
-/// What all nodes of a cluster have alike; in base64 it is the invitation.
-struct ClusterPlan: Codable, Equatable {
-    static let port = 7400
-
-    var hosts: [String] = []
-    var secret = ""
-    var upstream = ""
-    var user = ""
-    var passwordFile = ""
-    var relayFrom: [String] = []
-    var balancer = ""
-
-    var invitation: String {
-        // Texts and lists of them can always be written.
-        ((try? JSONEncoder().encode(self)) ?? Data()).base64EncodedString()
-    }
-
-    init() {}
-
-    init(invitation: String) throws(UsageError) {
-        guard let data = Data(base64Encoded: invitation),
-            let plan = try? JSONDecoder().decode(ClusterPlan.self, from: data), plan.hosts.count > 1,
-            !plan.secret.isEmpty
-        else {
-            throw UsageError("\(invitation.prefix(20))… is no invitation: copy the whole line that baton setup printed")
-        }
-        self = plan
-    }
-
-    /// The configuration of one host. What a user wrote is text there, whatever it holds.
-    func configuration(of host: String?, hostname: String, directory: String, data: String) -> String {
-        func quoted(_ text: String) -> String {
-            String(decoding: (try? JSONEncoder().encode(text)) ?? Data("\"\"".utf8), as: UTF8.self)
-                .replacing("\\/", with: "/")
-        }
-        var lines = [
-            "// Written by baton setup. All settings: baton config example",
-            "{",
-            "  node: { name: \(quoted(host.map(ClusterPlan.name) ?? "baton")), dataDirectory: \(quoted(data)) },",
-        ]
-        if let host {
-            let peers = hosts.map { quoted(ClusterPlan.address($0)) }.joined(separator: ", ")
-            lines += [
-                "  cluster: {",
-                "    listen: \"0.0.0.0:\(ClusterPlan.port)\", advertise: \(quoted(ClusterPlan.address(host))),",
-                "    peers: [\(peers)],",
-                "    secretFiles: [\(quoted(directory + "/cluster.secret"))],",
-                "  },",
-            ]
-        }
-        let networks = (["127.0.0.0/8", "::1"] + relayFrom).map(quoted).joined(separator: ", ")
-        let place = relayFrom.isEmpty && balancer.isEmpty ? "127.0.0.1" : "0.0.0.0"
-        let proxy = balancer.isEmpty ? "" : ", proxyProtocol: [\(quoted(balancer))]"
-        lines += [
-            "  smtp: {",
-            "    hostname: \(quoted(hostname)),",
-            "    listeners: [{ address: \"\(place):2525\", tls: \"off\"\(proxy) }],",
-            "    relayFrom: [\(networks)],",
-            "  },",
-        ]
-        if upstream.isEmpty {
-            lines.append("  upstreams: [],  // until there is one, each message is refused with 451")
-        } else {
-            let login = user.isEmpty ? "" : ", user: \(quoted(user)), passwordFile: \(quoted(passwordFile))"
-            lines.append("  upstreams: [{ name: \"first\", address: [\(quoted(upstream))]\(login) }],")
-        }
-        if !balancer.isEmpty { lines.append("  health: { listen: \"0.0.0.0:7481\" },  // what the balancer asks") }
-        return (lines + ["}"]).joined(separator: "\n") + "\n"
-    }
-
-    static func address(_ host: String) -> String { "\(host.contains(":") ? "[\(host)]" : host):\(port)" }
-
-    /// A name's first label; of an address all of it.
-    static func name(_ host: String) -> String {
-        let isAddress = host.contains(":") || host.allSatisfy { $0.isNumber || $0 == "." }
-        return isAddress
-            ? "node-" + host.map { $0.isLetter || $0.isNumber ? String($0) : "-" }.joined()
-            : String(host.prefix { $0 != "." })
-    }
-}
-
 private func setUp(_ arguments: Arguments) async throws -> Int32 {
     let invitation = try arguments.plain(0...1, "the invitation that baton setup printed on the first host").first
     let directory = arguments.text("directory") ?? "/etc/baton"
-    let data = arguments.text("data") ?? "/var/lib/baton"
-    var plan = try invitation.map { text throws(UsageError) in try ClusterPlan(invitation: text) } ?? newPlan(arguments)
-    if invitation == nil, !plan.hosts.isEmpty, let known = firstLine(directory + "/cluster.secret") {
-        plan.secret = known
-    }
-    let host = plan.hosts.isEmpty ? nil : try thisHost(of: plan.hosts, arguments.text("node"))
     let path = directory + "/baton.json5"
+    let existing = arguments.has("replace") ? nil : try existingConfiguration(at: path, in: directory)
+    let data = arguments.text("data") ?? existing?.data ?? "/var/lib/baton"
+    let invited = try invitation.map { text throws(UsageError) in try ClusterPlan(invitation: text) }
+    var plan = try applyOptions(arguments, to: invited ?? existing?.plan)
+    let knownSecret = firstLine(directory + "/cluster.secret")
+    plan.secret = invited?.secret ?? knownSecret ?? newSecret()
+    let node = arguments.text("node") ?? existing?.host
+    let host = plan.hosts.isEmpty ? nil : try thisHost(of: plan.hosts, node)
+    if let member = existing?.host, host != member || plan.secret != knownSecret {
+        throw CommandFailure(
+            "\(path) was not changed: \(member) would leave its cluster, or get another name or secret. "
+                + "If that is intended, add --replace")
+    }
     let text = plan.configuration(
-        of: host, hostname: ownHostName(), directory: directory, data: data)
-    if host != nil { try write(Array((plan.secret + "\n").utf8), to: directory + "/cluster.secret") }
-    guard rename(path, path + ".before") == 0 || errno == ENOENT else { throw failure(path) }
-    try write(Array(text.utf8), to: path)
-    let reading = Configuration.load(path: path)
-    for error in reading.errors { Output.error("\(path): \(error)") }
-    for warning in reading.warnings { Output.error("\(path): warning: \(warning)") }
-    guard reading.errors.isEmpty else { return 1 }
+        of: host, hostname: existing?.hostname ?? ownHostName(), directory: directory, data: data)
+    try install(text, secret: host == nil || plan.secret == knownSecret ? nil : plan.secret, in: directory)
     Output.line("wrote \(path)")
+    if !plan.relayFrom.isEmpty, plan.balancer.isEmpty {
+        Output.error(
+            "warning: a balancer or NAT gateway within \(plan.relayFrom.joined(separator: ", ")) would make this an "
+                + "open relay; name a balancer with --balancer")
+    }
     if let host, let former = formerNode(data), former != ClusterPlan.name(host) {
         // The package started a node alone, with a name and a queue of its own.
         Output.line("start it, with an empty queue; that of node \(former) stays in \(data).before:")
@@ -136,10 +64,12 @@ private func setUp(_ arguments: Arguments) async throws -> Int32 {
     } else {
         Output.line("start it: systemctl restart baton")
     }
-    if invitation == nil, !plan.hosts.isEmpty {
+    if invitation == nil, !plan.hosts.isEmpty, plan.hosts != existing?.plan.hosts || arguments.has("hosts") {
         let others = plan.hosts.filter { $0 != host }.joined(separator: ", ")
         Output.line("then on \(others) (it holds the cluster's secret):\n\n    baton setup \(plan.invitation)\n")
         Output.line("mail is taken once \(min(3, plan.hosts.count)) of them have met: baton wait")
+    } else if invitation == nil, !plan.hosts.isEmpty {
+        Output.line("only this host was changed: run the same command on the others")
     }
     return 0
 }
@@ -155,32 +85,78 @@ private func formerNode(_ data: String) -> String? {
         .node
 }
 
-private func newPlan(_ arguments: Arguments) throws -> ClusterPlan {
-    var plan = ClusterPlan()
-    let isAsking = isatty(STDIN_FILENO) == 1
-    func answer(_ option: String, _ question: String) -> String {
+/// Nil if there is nothing to preserve.
+private func existingConfiguration(at path: String, in directory: String) throws -> ExistingConfiguration? {
+    guard let bytes = FileContent.read(path) else {
+        if errno == ENOENT { return nil }
+        throw failure(path)
+    }
+    let text = String(decoding: bytes, as: UTF8.self)
+    if ExistingConfiguration.isPlaceholder(text) { return nil }
+    guard let existing = ExistingConfiguration(text, directory: directory) else {
+        throw CommandFailure(
+            "\(path) was not changed: it has edits that baton setup would lose. Make the change in that file "
+                + "(see baton config example) and run baton reload, or discard the file with --replace")
+    }
+    return existing
+}
+
+/// Without a plan to start from, it asks on a terminal for the missing options.
+private func applyOptions(_ arguments: Arguments, to base: ClusterPlan?) throws -> ClusterPlan {
+    var plan = base ?? ClusterPlan()
+    let isAsking = base == nil && isatty(STDIN_FILENO) == 1
+    func answer(_ option: String, _ question: String, if isRelevant: Bool = true) -> String? {
         if let given = arguments.text(option) { return given }
-        guard isAsking else { return "" }
+        guard isAsking, isRelevant else { return nil }
         Output.write(Array("\(question): ".utf8), to: STDERR_FILENO)
-        return readLine() ?? ""
+        return readLine()
     }
     func list(_ text: String) -> [String] { text.split { $0 == "," || $0 == " " }.map(String.init) }
-    plan.hosts = list(answer("hosts", "All hosts of the cluster, this one too, with commas (empty: only this one)"))
+    plan.hosts = answer("hosts", "All hosts of the cluster, with commas (empty: only this one)").map(list) ?? plan.hosts
     guard plan.hosts.count != 1, Set(plan.hosts).count == plan.hosts.count else {
         throw UsageError("--hosts names every host of the cluster once, three or more; for one node leave it out")
     }
-    plan.upstream = answer("upstream", "Where mail goes, such as smtp.example.com:587 (empty: later)")
-    if !plan.upstream.isEmpty {
-        plan.user = answer("user", "The login there (empty: none)")
-        if !plan.user.isEmpty { plan.passwordFile = answer("password-file", "The file with its password") }
+    if let upstream = answer("upstream", "Where mail goes, such as smtp.example.com:587 (empty: later)") {
+        let former = ClusterPlan.host(of: plan.upstream)
+        if !plan.user.isEmpty, !arguments.has("user"), ClusterPlan.host(of: upstream) != former {
+            throw UsageError(
+                "--upstream: \(upstream) would receive the password for \(former); "
+                    + "give --user and --password-file, or --user '' for no login")
+        }
+        plan.upstream = upstream
     }
-    plan.relayFrom = list(answer("relay-from", "Who may send beside this machine, such as 10.0.0.0/8 (empty: nobody)"))
-    plan.balancer = answer("balancer", "The balancer's address, if there is one in front (empty: none)")
-    if !plan.hosts.isEmpty {
-        plan.secret = Data((0..<4).flatMap { _ in withUnsafeBytes(of: randomBits()) { Array($0) } })
-            .base64EncodedString()
-    }
+    plan.user = answer("user", "The login there (empty: none)", if: !plan.upstream.isEmpty) ?? plan.user
+    plan.passwordFile = answer("password-file", "Its password file", if: !plan.user.isEmpty) ?? plan.passwordFile
+    if !plan.user.isEmpty, plan.upstream.isEmpty { throw UsageError("--user: expected --upstream with it") }
+    plan.relayFrom =
+        answer("relay-from", "Other hosts that may relay, such as 10.0.0.20 (empty: none)").map(list) ?? plan.relayFrom
+    plan.balancer = answer("balancer", "The address of the balancer in front (empty: none)") ?? plan.balancer
     return plan
+}
+
+private func newSecret() -> String {
+    // The system generator is cryptographically secure.
+    Data((0..<32).map { _ in UInt8.random(in: 0 ... .max) }).base64EncodedString()
+}
+
+/// Replaces the configuration, and the secret if one is given, provided that the result is valid.
+private func install(_ text: String, secret: String?, in directory: String) throws {
+    let (path, secretPath) = (directory + "/baton.json5", directory + "/cluster.secret")
+    let draft = path + ".new"
+    try write(Array(text.utf8), to: draft)
+    defer { unlink(draft) }
+    // The check reads the secret, so that is written first.
+    let formerSecret = FileContent.read(secretPath)
+    if let secret { try write(Array((secret + "\n").utf8), to: secretPath) }
+    let reading = Configuration.load(path: draft)
+    for error in reading.errors { Output.error("\(path): \(error)") }
+    for warning in reading.warnings { Output.error("\(path): warning: \(warning)") }
+    if secret != nil, let formerSecret {
+        try write(formerSecret, to: reading.errors.isEmpty ? secretPath + ".before" : secretPath)
+    }
+    guard reading.errors.isEmpty else { throw CommandFailure("\(path) was not changed: the result would be invalid") }
+    if let former = FileContent.read(path) { try write(former, to: path + ".before") }
+    guard rename(draft, path) == 0 else { throw failure(path) }
 }
 
 /// Which of the hosts this machine is, by its own addresses and names.

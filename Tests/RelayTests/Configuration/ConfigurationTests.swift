@@ -36,6 +36,17 @@ struct ConfigurationTests {
         #expect(configuration.cluster.name == "mail")
     }
 
+    @Test(
+        "port 465 implies implicit TLS unless the file says otherwise",
+        arguments: [
+            (#":465"]"#, true), (#":4650"]"#, false), (#":465"], implicitTls: false"#, false),
+            (#":465"], tls: "off""#, false),
+        ])
+    func implicitTLS(_ settings: String, _ expected: Bool) {
+        let text = file().replacing(#":25"]"#, with: settings)
+        #expect(Configuration.read(Array(text.utf8)).configuration?.upstreams.first?.implicitTLS == expected)
+    }
+
     @Test("a minimal file gets the defaults, and one route over all upstreams")
     func minimal() throws {
         let configuration = try #require(Configuration.read(Array(file().utf8)).configuration)

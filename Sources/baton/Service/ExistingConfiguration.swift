@@ -1,0 +1,56 @@
+internal import FoundationEssentials
+
+/// The inputs from which `baton setup` wrote a configuration file.
+struct ExistingConfiguration: Equatable {
+    var plan = ClusterPlan()
+    var host: String?
+    var hostname: String
+    var data: String
+
+    /// Nil unless writing the file again reproduces it, which proves that a rewrite loses no setting or comment.
+    init?(_ text: String, directory: String) {
+        let decoder = JSONDecoder()
+        decoder.allowsJSON5 = true
+        guard let file = try? decoder.decode(File.self, from: Data(text.utf8)) else { return nil }
+        hostname = file.smtp.hostname
+        data = file.node.dataDirectory
+        host = file.cluster.map { ClusterPlan.host(of: $0.advertise) }
+        plan.hosts = file.cluster?.peers.map(ClusterPlan.host) ?? []
+        plan.upstream = file.upstreams.first?.address.first ?? ""
+        plan.user = file.upstreams.first?.user ?? ""
+        plan.passwordFile = file.upstreams.first?.passwordFile ?? ""
+        plan.relayFrom = Array(file.smtp.relayFrom.dropFirst(ClusterPlan.loopback.count))
+        plan.balancer = file.smtp.listeners.first?.proxyProtocol?.first ?? ""
+        let rewritten = plan.configuration(of: host, hostname: hostname, directory: directory, data: data)
+        // Version 0.1.0 did not write `implicitTls`.
+        guard text == rewritten || text == rewritten.replacing(ClusterPlan.implicitTLS, with: "") else { return nil }
+    }
+
+    /// Whether the file has no settings, or only those that the package installs (ops/packaging/baton.json5).
+    static func isPlaceholder(_ text: String) -> Bool {
+        var settings = ""
+        for line: Substring in text.split(whereSeparator: \.isNewline) {
+            let comment: Range<String.Index>? = line.firstRange(of: "//")
+            let code: Substring = line.prefix(upTo: comment?.lowerBound ?? line.endIndex)
+            for character in code where !character.isWhitespace { settings.append(character) }
+        }
+        let packaged = """
+            {node:{name:"baton",dataDirectory:"/var/lib/baton"},smtp:{hostname:"localhost.localdomain",\
+            listeners:[{address:"127.0.0.1:2525",tls:"off"}],relayFrom:["127.0.0.0/8"],},upstreams:[],}
+            """
+        return settings.isEmpty || settings == packaged
+    }
+
+    private struct File: Decodable {
+        struct Node: Decodable { var dataDirectory: String }
+        struct Cluster: Decodable { var advertise: String, peers: [String] }
+        struct Listener: Decodable { var proxyProtocol: [String]? }
+        struct SMTP: Decodable { var hostname: String, listeners: [Listener], relayFrom: [String] }
+        struct Upstream: Decodable { var address: [String], user: String?, passwordFile: String? }
+
+        var node: Node
+        var cluster: Cluster?
+        var smtp: SMTP
+        var upstreams: [Upstream]
+    }
+}

@@ -6,7 +6,10 @@
 #   (umask 077; head -c 32 /dev/urandom | base64 > cluster.secret); sudo chown 2525 cluster.secret
 #   docker compose up --detach
 #   docker compose exec a baton status
-#   swaks --server 127.0.0.1:2525 --from a@example.com --to b@example.net
+#   docker compose run --rm client
+#
+# No port is published: Docker can hide the clients of a published port behind the network's gateway, so trusting that address
+# would make an open relay. Clients outside this network need logins (smtp.usersFile).
 
 name: baton
 
@@ -45,8 +48,12 @@ services:
     image: haproxy:2.6
     restart: always
     networks: { mail: { ipv4_address: 10.0.0.9 } }
-    ports: ["127.0.0.1:2525:2525"]
     volumes: ["./haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro"]
+  client:                              # your application: the only address in relayFrom
+    image: baton
+    profiles: [client]
+    networks: { mail: { ipv4_address: 10.0.0.20 } }
+    command: [send, --server, "10.0.0.9:2525", --from, a@example.com, --to, b@example.net]
 
 networks:
   mail:

@@ -57,7 +57,8 @@ extension Configuration {
             // "ann": { password: "SCRAM-SHA-256$…", senders: ["ann@example.com", "example.org"],   // or ["*"]
             //          messagesPerHour: 100, recipientsPerHour: 1000, maximumMessageSize: "10MiB" },
             // usersFile: "users.json5",        // readable by this user only; SIGHUP reads it again
-            relayFrom: ["127.0.0.0/8", "::1", "10.0.0.0/8"],  // who may send without a login; all others get 550 5.7.1
+            // Never include a balancer or NAT gateway that hides client addresses: that makes an open relay.
+            relayFrom: ["127.0.0.0/8", "::1"],  // who may send without a login; all others get 550 5.7.1
             maximumMessageSize: "50MiB",
             maximumRecipients: 1000,            // of one message
             maximumConnections: 10000,
@@ -94,7 +95,7 @@ extension Configuration {
               name: "main",
               address: ["smtp.example.com:587"],              // several: tried in order
               tls: "verify",                    // off, opportunistic (default), required, verify (checks the certificate)
-              implicitTls: false,               // TLS from the first byte, for port 465
+              // implicitTls: true,             // TLS from the first byte; the default for port 465
               // serverName: "smtp.example.com",  // the name in its certificate, if not the address's
               // caFile: "ca.pem",              // instead of the system's authorities
               // publicKeyPins: ["5f…"],        // SHA-256 of its public key, one of several; for "required" and "verify"

@@ -19,8 +19,10 @@ data:
 
       smtp: {
         hostname: "relay.example.net",
-        listeners: [{ address: "0.0.0.0:2525" }],
-        relayFrom: ["10.0.0.0/8"],                    // the pods' network
+        // Every client logs in. Do not add relayFrom: balancers, NodePorts and service meshes give outside clients an address
+        // of the cluster, which would make an open relay. This listener has no TLS; README.md adds one for outside clients.
+        listeners: [{ address: "0.0.0.0:2525", authentication: "required", authenticationWithoutTls: true }],
+        usersFile: "/etc/baton-secret/users.json5",
       },
 
       upstreams: [{ name: "own", address: ["smtp.example.com:25"] }],

@@ -53,14 +53,11 @@ package struct AdminAPI: Sendable {
     package func answer(_ request: AdminRequest) async -> AdminResponse {
         var request = request
         if case .remote(let users) = scope { request.person = request.bearer.flatMap(users.user)?.name }
-        let response: AdminResponse
         do throws(BadRequest) {
-            response = try await route(request)
+            return try await route(request)
         } catch {
             return .error(error.status, error.text)
         }
-        await audit(request, response)
-        return response
     }
 
     private func whoAsks(_ request: AdminRequest) -> UserAnswer {
@@ -143,10 +140,28 @@ package struct AdminAPI: Sendable {
     }
 
     private func post(_ parts: [String], _ request: AdminRequest) async throws(BadRequest) -> AdminResponse {
+        // Replication between nodes; these routes do not exist for clients.
+        switch parts {
+        case ["audit"]: return try await keepAudit(request)
+        case ["requests"]: return try await keepRequests(request)
+        case ["feedback"]: return try await answerFeedback(request)
+        default: break
+        }
+        let isDryRun = try request.isDryRun()
+        // Only routes that honour `dryRun` belong here. All others are in `change`, which a dry run never reaches.
+        switch parts {
+        case ["queue", "actions"], ["queue", "exact-actions"]: return .json(try await act(request))
+        case ["suppressions"]: return .json(try await addSuppressions(request))
+        case ["suppressions", "remove"]: return .json(try await removeSuppressions(request))
+        case _ where isDryRun:
+            throw BadRequest("dryRun: \(request.path) has no dry run, so nothing was done; omit it to make the change")
+        default: return try await change(parts, request)
+        }
+    }
+
+    private func change(_ parts: [String], _ request: AdminRequest) async throws(BadRequest) -> AdminResponse {
         switch (parts.first, parts.count) {
-        case ("queue", 2) where parts[1] == "actions": return .json(try await act(request))
         case ("queue", 2) where parts[1] == "import": return .json(try await importMessage(request))
-        case ("audit", 1): return try await keepAudit(request)
         case ("mail", 2) where parts[1] == "erase": return .json(try await eraseMail(request))
         case ("salvage", 1): return .json(try await salvage(request))
         case ("rules", 1): return .json(try await setRule(request))
@@ -154,9 +169,6 @@ package struct AdminAPI: Sendable {
         case ("bans", 2) where parts[1] == "lift": return .json(try await liftBans(request))
         case ("keys", 1): return .json(try await addKey(request))
         case ("keys", 2) where parts[1] == "remove": return .json(try await removeKey(request))
-        case ("requests", 1): return try await keepRequests(request)
-        case ("suppressions", 1): return .json(try await addSuppressions(request))
-        case ("suppressions", 2) where parts[1] == "remove": return .json(try await removeSuppressions(request))
         case ("upstreams", 3) where parts[2] == "enable" || parts[2] == "disable":
             return .json(try await switchUpstream(parts[1], isOn: parts[2] == "enable", request))
         case ("upstreams", 2) where parts[1] == "reset": return .json(try await resetTrust(nil, request))
@@ -164,8 +176,7 @@ package struct AdminAPI: Sendable {
         case ("nodes", 3) where parts[2] == "drain": return .json(try await drain(parts[1], request))
         case ("nodes", 3) where parts[2] == "resume": return .json(try await resume(parts[1], request))
         case ("nodes", 3) where parts[2] == "forget": return .json(try await forget(parts[1], request))
-        case ("reload", 1): return .json(try await reload())
-        case ("feedback", 1): return try await answerFeedback(request)
+        case ("reload", 1): return .json(try await reload(request))
         case ("cluster", 2) where parts[1] == "finalize": return .json(try await finalize(request))
         default: throw BadRequest("nothing to post to at \(request.path)", status: 404)
         }

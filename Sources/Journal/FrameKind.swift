@@ -90,6 +90,8 @@ enum ResultTag {
 /// Tags of what may follow the fixed fields of a command's frame.
 enum CommandTag {
     static let removal: UInt64 = 1
+    /// Replaces `removal` when other recipients remain: version 0.1.0 applies `removal` to the whole message.
+    static let partialRemoval: UInt64 = 2
 }
 
 /// Tags of what may follow the fixed fields of an `outcome` frame.

@@ -247,8 +247,10 @@ package struct CommandRecord: Hashable, Sendable {
     package var time: WallTime
     package var by: String
     package var reason: String
-    /// Of a hold: it was cancelled, and is removed for good then. Versions before this one hold it until somebody releases it.
+    /// In a hold: the recipients were cancelled and can be restored until this time. Older readers see a plain hold.
     package var removal: WallTime?
+    /// With `removal`: the message has other unfinished recipients.
+    package var isPartial = false
 
     package init(message: MessageID, recipients: [UInt32] = [], time: WallTime, by: String, reason: String = "") {
         self.message = message

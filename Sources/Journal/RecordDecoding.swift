@@ -263,7 +263,8 @@ private struct RecordReader {
         while !fields.isAtEnd {
             let tag = try fields.readVariable()
             let range = try fields.readStringRange()
-            guard tag == CommandTag.removal else { continue }
+            guard tag == CommandTag.removal || tag == CommandTag.partialRemoval else { continue }
+            record.isPartial = tag == CommandTag.partialRemoval
             var value = ByteReader(fields.bytes, in: range)
             record.removal = WallTime(milliseconds: Int64(bitPattern: try value.read(UInt64.self)))
         }

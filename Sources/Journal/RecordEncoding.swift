@@ -186,7 +186,7 @@ extension CommandRecord {
         sink.string(by)
         sink.string(reason)
         if let removal {
-            sink.variable(CommandTag.removal)
+            sink.variable(isPartial ? CommandTag.partialRemoval : CommandTag.removal)
             sink.variable(8)
             sink.time(removal)
         }

@@ -190,6 +190,8 @@ package struct Command: Sendable {
     package var upstream = ""
     /// Of `cancel`: it can be restored for so long; nil: it is removed at once.
     package var keptFor: Duration?
+    /// The envelope positions of the recipients to act on; nil means all.
+    package var recipients: Set<Int>?
 
     package init(_ verb: Verb, _ message: MessageID, by: String, reason: String = "", upstream: String = "") {
         self.upstream = upstream
@@ -212,6 +214,8 @@ package enum CommandAnswer: String, Hashable, Sendable {
     case notFound
     /// It is already so, or can't be: `release` of what is not held, `retry` of what is held.
     case nothingToDo
+    /// Nothing was done: a scheduled message has one send time, so it cannot go early to only some recipients.
+    case scheduled
     /// Nothing was done: the node drains, or its journal has no owner now.
     case tryAgain
     /// It was written, and its journal changed hands before the frame was committed: the next owner may find it, and

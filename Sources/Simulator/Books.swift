@@ -41,6 +41,8 @@ struct BookedMessage {
         /// From committed frames.
         var final: Final?
         var isHeld = false
+        var cancelAsked = false
+        var bounceAsked = false
         var tries: UInt32 = 0
     }
 
@@ -72,8 +74,6 @@ struct BookedMessage {
     /// A person released it: what was uncertain may be sent again.
     var wasReleased = false
     /// A person asked for it, committed or not.
-    var cancelAsked = false
-    var bounceAsked = false
     var retryAsked = false
 
     init(

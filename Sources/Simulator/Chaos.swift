@@ -125,7 +125,12 @@ extension Simulation {
         let recent = books.order.suffix(6)
         let id = random.chance(0.8) ? random.pick(Array(recent)) : random.pick(books.order)
         let verbs: [Command.Verb] = [.hold, .hold, .release, .release, .retry, .retry, .retry, .cancel, .bounce]
-        give(Command(random.pick(verbs), id, by: "somebody"))
+        var command = Command(random.pick(verbs), id, by: "somebody")
+        // Every other command selects one recipient. Positions change when a damaged journal is salvaged.
+        if let message = books.messages[id], !message.isDamaged, message.journals.count == 1, totals.commands % 2 == 1 {
+            command.recipients = [totals.commands / 2 % message.recipients.count]
+        }
+        give(command)
     }
 
     private func toggleUpstream() {

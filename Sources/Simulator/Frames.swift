@@ -74,7 +74,7 @@ extension Simulation {
     private func mayFail(
         _ message: BookedMessage, _ recipient: BookedMessage.Recipient, _ machine: Machine
     ) -> Bool {
-        if message.bounceAsked || message.isDamaged { return true }
+        if recipient.bounceAsked || message.isDamaged { return true }
         let lacks = upstreams.contains { $0.everLacked(message) }
         let domain = text(recipient.address).split(separator: "@").last.map(String.init) ?? ""
         let isRefused = recipient.isRefused || upstreams.contains { $0.everUnknown.contains(domain) }

@@ -20,13 +20,19 @@ extension Simulation {
         command.reason = "command \(ticket.number)"
         machine.commands[ticket] = command
         switch command.verb {
-        case .cancel: books.messages[command.message]?.cancelAsked = true
-        case .bounce: books.messages[command.message]?.bounceAsked = true
+        case .cancel:
+            for index in targets(of: command) { books.messages[command.message]?.recipients[index].cancelAsked = true }
+        case .bounce:
+            for index in targets(of: command) { books.messages[command.message]?.recipients[index].bounceAsked = true }
         case .release, .restore: books.messages[command.message]?.wasReleased = true
         case .retry: books.messages[command.message]?.retryAsked = true
         case .hold, .redirect: break
         }
         feed(machine, .command(ticket, command))
+    }
+
+    private func targets(of command: Command) -> [Int] {
+        command.recipients?.sorted() ?? Array(books.messages[command.message]?.recipients.indices ?? 0..<0)
     }
 
     func commandAnswered(_ ticket: Ticket, _ answer: CommandAnswer, _ machine: Machine) {
@@ -35,17 +41,18 @@ extension Simulation {
         }
         totals.commands += 1
         // Of the others something may have been written, or done.
-        if [.tryAgain, .nothingToDo, .notFound].contains(answer) { books.refused.insert(command.reason) }
+        if [.tryAgain, .nothingToDo, .scheduled, .notFound].contains(answer) { books.refused.insert(command.reason) }
         guard let message = books.messages[command.message] else { return }
+        let isFinished = targets(of: command).allSatisfy { message.recipients[$0].final != nil }
         switch (command.verb, answer) {
         case (.cancel, .done) where command.keptFor == nil:
-            if !message.isFinished { fail("'cancel' of \(message.id) is done, and it is not finished on the disks") }
+            if !isFinished { fail("'cancel' of \(message.id) is done, and it is not finished on the disks") }
         case (.hold, .done):
-            if !message.isHeld, !message.isFinished, !message.wasReleased {
+            if !message.isHeld, !isFinished, !message.wasReleased {
                 fail("'hold' of \(message.id) is done, and no frame says so")
             }
         case (.bounce, .done):
-            if !message.isFinished { fail("'bounce' of \(message.id) is done, and it is not finished on the disks") }
+            if !isFinished { fail("'bounce' of \(message.id) is done, and it is not finished on the disks") }
         case (_, .notFound):
             // What finishes it may be on its way to the disk; another node may own it.
             if message.answer == .queued, !message.isFinished, !message.isDamaged, message.isNewestCommitted,

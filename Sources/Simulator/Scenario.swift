@@ -67,9 +67,10 @@ extension Simulation {
         step(machines[node])
     }
 
-    package func ask(_ verb: Command.Verb, _ id: MessageID, keptFor: Duration? = nil) {
+    package func ask(_ verb: Command.Verb, _ id: MessageID, recipients: Set<Int>? = nil, keptFor: Duration? = nil) {
         var command = Command(verb, id, by: "test")
         command.keptFor = keptFor
+        command.recipients = recipients
         give(command)
         for machine in machines { step(machine) }
     }

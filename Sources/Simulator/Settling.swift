@@ -147,7 +147,7 @@ extension Simulation {
                 switch recipient.final {
                 case .delivered where recipient.deliveries.isEmpty:
                     fail("I5: \(name) is lost: 'delivered', and nobody has it")
-                case .cancelled where !message.cancelAsked: fail("\(name) was cancelled, and nobody asked for it")
+                case .cancelled where !recipient.cancelAsked: fail("\(name) was cancelled, and nobody asked for it")
                 case nil: fail("I5: \(name) is neither finished nor queued")
                 default: break
                 }

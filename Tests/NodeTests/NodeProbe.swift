@@ -157,10 +157,13 @@ final class NodeProbe {
 
     func beginStream() -> StreamID? { node.beginStream(at: now) }
 
-    func command(_ verb: Command.Verb, _ id: MessageID, reason: String = "", keptFor: Duration? = nil) {
+    func command(
+        _ verb: Command.Verb, _ id: MessageID, only: Set<Int>? = nil, reason: String = "", keptFor: Duration? = nil
+    ) {
         nextTicket += 1
         var command = Command(verb, id, by: "me", reason: reason)
         command.keptFor = keptFor
+        command.recipients = only
         feed(.command(Ticket(nextTicket), command))
     }
 

@@ -310,6 +310,30 @@ struct BrokenLeaseTests {
         return simulation.totals
     }
 
+    @Test("commands on single recipients survive a takeover and spare the others")
+    func recipientCommands() throws {
+        let simulation = FailoverTests.simulation()
+        simulation.set("up1", [.refuseConnect: 1])
+        let id = try #require(simulation.send(to: (0..<5).map { "r\($0)@example.net" }, at: 0))
+        for (position, verb) in [Command.Verb.bounce, .hold, .cancel, .cancel].enumerated() {
+            simulation.run(for: .seconds(2))
+            simulation.ask(verb, id, recipients: [position], keptFor: .minutes(5))
+        }
+        simulation.run(for: .seconds(2))
+        simulation.kill(0)
+        simulation.set("up1", [:])
+        simulation.run(for: .minutes(2))
+        #expect(simulation.deliveries(of: id) == 1)
+        simulation.ask(.restore, id, recipients: [2])
+        simulation.run(for: .minutes(6))
+        let states = simulation.message(id)?.recipients.map(\.state)
+        #expect(states == ["failed", "held", "delivered", "cancelled", "delivered"])
+        simulation.ask(.release, id)
+        simulation.run(for: .minutes(1))
+        #expect(simulation.deliveries(of: id) == 3 && simulation.isFinished(id))
+        #expect(simulation.violation == nil)
+    }
+
     @Test("what was cancelled is restored by whoever owns it then")
     func restoredElsewhere() {
         let simulation = FailoverTests.simulation()

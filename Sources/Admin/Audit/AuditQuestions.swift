@@ -31,20 +31,20 @@ extension AdminAPI {
     private static let page = 5000
 
     /// Records a command after it was carried out.
-    func audit(_ request: AdminRequest, _ response: AdminResponse) async {
+    func audit(_ change: AuditedChange, _ request: AdminRequest) async {
         let from: String
         switch scope {
         case .local: from = "socket"
         case .remote: from = request.client
         case .health, .peer: return
         }
-        guard let words = AuditWords(request, response) else { return }
+        let (by, reason) = request.attribution
         let now = await source.time()
         let id = ULID(
             high: UInt64(max(0, now.milliseconds)) << 16 | .random(in: 0..<1 << 16), low: .random(in: 0 ... .max))
         let entry = AuditEntry(
-            id: id, by: request.person(words.by), from: from, node: await source.facts().name, action: words.action,
-            subject: words.subject, count: words.count, reason: words.reason)
+            id: id, by: by, from: from, node: await source.facts().name, action: change.action,
+            subject: change.subject, count: change.count, reason: reason)
         _ = await source.keep([entry])
         var question = AdminRequest(method: "POST", path: "/api/v1/audit")
         question.body = Array((try? JSONEncoder().encode([entry])) ?? Data())

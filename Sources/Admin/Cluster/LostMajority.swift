@@ -57,7 +57,9 @@ extension AdminAPI {
         let disks = asked.lost.compactMap { lost in
             ULID(text: lost.disk).map { ReplicaID(node: lost.node, disk: DiskID($0)) }
         }
-        try AdminAPI.check(await source.giveUp(disks))
+        try await confirm(
+            source.giveUp(disks),
+            as: .init("journal salvage", "without the disks of \(plan.lostNodes.joined(separator: ", "))"), request)
         return DoneAnswer(
             done: true, text: "\(plan.messages) messages go on without \(plan.lostNodes.joined(separator: " and "))",
             silent: plan.silent)

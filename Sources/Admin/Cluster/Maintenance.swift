@@ -21,7 +21,7 @@ extension AdminAPI {
         guard !status.drainedNodes.contains(node) else {
             return DoneAnswer(done: true, text: "\(node) is \(found.state), as asked before", silent: [])
         }
-        try await record("drain/\(node)", value(request, status))
+        try await confirm(source.record("drain/\(node)", value(request, status)), as: .init("drain", node), request)
         return DoneAnswer(done: true, text: "\(node) hands over its work", silent: [])
     }
 
@@ -32,7 +32,7 @@ extension AdminAPI {
             guard status.nodes.contains(where: { $0.name == node }) else { throw AdminAPI.unknown(node, status) }
             return DoneAnswer(done: true, text: "\(node) is not drained", silent: [])
         }
-        try await record("drain/\(node)", nil)
+        try await confirm(source.record("drain/\(node)", nil), as: .init("resume", node), request)
         return DoneAnswer(done: true, text: "\(node) takes part again", silent: [])
     }
 
@@ -48,7 +48,7 @@ extension AdminAPI {
         let only = status.journals.filter { journal in
             journal.unfinished > 0 && journal.copies.allSatisfy { $0.node == node || $0.lost }
         }
-        try AdminAPI.check(await source.forget(node))
+        try await confirm(source.forget(node), as: .init("node forget", node), request)
         let lost = only.isEmpty ? "" : "; \(only.count) journals were on its disk alone"
         return DoneAnswer(done: true, text: "\(node) is forgotten\(lost)", silent: status.silent.filter { $0 != node })
     }
@@ -56,10 +56,13 @@ extension AdminAPI {
     // MARK: The configuration
 
     /// This node's own file: others have theirs.
-    func reload() async throws(BadRequest) -> ReloadAnswer {
+    func reload(_ request: AdminRequest) async throws(BadRequest) -> ReloadAnswer {
         if case .peer = scope { throw BadRequest("only people ask that of a node", status: 403) }
         switch await source.reload() {
-        case .success(let outcome): return ReloadAnswer(changed: outcome.changed, restart: outcome.restart)
+        case .success(let outcome):
+            let keys = outcome.changed.joined(separator: ", ")
+            await audit(.init("reload", keys.isEmpty ? "nothing had changed" : keys), request)
+            return ReloadAnswer(changed: outcome.changed, restart: outcome.restart)
         case .failure(let refusal):
             throw BadRequest("the old configuration stays in force: \(refusal.text)", status: 409)
         }
@@ -70,10 +73,13 @@ extension AdminAPI {
     /// From now on frames, records and messages of this version may be written. There is no way back for older binaries, so
     /// every member must have announced it.
     func finalize(_ request: AdminRequest) async throws(BadRequest) -> DoneAnswer {
-        guard let version = body(request).version.flatMap({ UInt32(exactly: $0) }), version > 0 else {
+        let body = try? JSONDecoder().decode(CommandBody.self, from: Data(request.body))
+        guard let version = body?.version.flatMap({ UInt32(exactly: $0) }), version > 0 else {
             throw BadRequest("expected {\"version\": NUMBER}")
         }
-        try AdminAPI.check(await source.finalize(version, reason: value(request, await status(request))))
+        try await confirm(
+            source.finalize(version, reason: value(request, await status(request))),
+            as: .init("cluster finalize", "version \(version)"), request)
         return DoneAnswer(done: true, text: "the cluster writes version \(version) from now on", silent: [])
     }
 
@@ -86,36 +92,33 @@ extension AdminAPI {
         else {
             throw BadRequest("no upstream is named \(name)", status: 404)
         }
-        try await record("upstream/\(name)/off", isOn ? nil : value(request, status))
+        let outcome = await source.record("upstream/\(name)/off", isOn ? nil : value(request, status))
+        try await confirm(outcome, as: .init(isOn ? "upstreams enable" : "upstreams disable", name), request)
         return await upstreams(request)
     }
 
     // MARK: Records
 
-    private func record(_ key: String, _ value: [UInt8]?) async throws(BadRequest) {
-        try AdminAPI.check(await source.record(key, value))
-    }
-
-    static func check(_ outcome: RecordOutcome) throws(BadRequest) {
+    /// Audits a write to the cluster's records, and throws unless a majority has stored it.
+    func confirm(_ outcome: RecordOutcome, as change: AuditedChange, _ request: AdminRequest) async throws(BadRequest) {
         switch outcome {
-        case .done: break
+        case .done: await audit(change, request)
         case .refused(let reason): throw BadRequest(reason, status: 409)
         case .unanswered:
+            // The request fails, but the record was written and will spread.
+            var pending = change
+            pending.subject += ", not yet confirmed by a majority"
+            await audit(pending, request)
             throw BadRequest(
                 "a majority of the nodes must know it, and too few answered; it comes into force when they do (baton status)",
                 status: 503)
         }
     }
 
-    private func body(_ request: AdminRequest) -> CommandBody {
-        // Nothing in it is needed: an empty body is a command without a reason.
-        (try? JSONDecoder().decode(CommandBody.self, from: Data(request.body))) ?? CommandBody()
-    }
-
     /// Who did it, when and why, for whoever finds it in force.
     private func value(_ request: AdminRequest, _ status: StatusAnswer) -> [UInt8] {
-        let body = body(request)
-        let words = ["by": request.person(body.by), "at": status.time, "reason": body.reason ?? ""]
+        let (by, reason) = request.attribution
+        let words = ["by": by, "at": status.time, "reason": reason]
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
         return Array((try? encoder.encode(words)) ?? Data("{}".utf8))

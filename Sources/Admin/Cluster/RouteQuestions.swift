@@ -168,6 +168,7 @@ extension AdminAPI {
         await source.resetTrust(of: upstream, at: provider)
         // The trust is told to all by gossip; each node's own last results are not.
         if !isLocal(request) { _ = await askPeers(request, timeout: PeerTimeout.command) }
+        await audit(.init("upstreams reset", (upstream ?? "all") + (provider.map { " at \($0)" } ?? "")), request)
         var answers: [TrustAnswer] = []
         for name in names { answers.append(try await trust(name, request)) }
         return answers

@@ -140,11 +140,17 @@ extension AdminAPI {
         case .success(let count): answer.removed = count
         case .failure(let error): throw BadRequest("the history can't be changed: \(error)", status: 500)
         }
-        guard !isLocal(request) else { return answer }
-        var peers = await askPeers(request, timeout: PeerTimeout.command)
-        for (_, other) in peers.decoded(as: EraseAnswer.self) { answer.removed = max(answer.removed, other.removed) }
-        answer.silent = peers.silent
-        answer.remains = await remains(of: address)
+        if !isLocal(request) {
+            var peers = await askPeers(request, timeout: PeerTimeout.command)
+            for (_, other) in peers.decoded(as: EraseAnswer.self) {
+                answer.removed = max(answer.removed, other.removed)
+            }
+            answer.silent = peers.silent
+            answer.remains = await remains(of: address)
+        }
+        // The audit log must not keep the erased address.
+        let domain = address.utf8.split(separator: UInt8(ascii: "@")).last.map { String(decoding: $0, as: UTF8.self) }
+        await audit(.init("erase", "an address @\(domain ?? "")", count: answer.removed), request)
         return answer
     }
 

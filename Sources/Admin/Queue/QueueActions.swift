@@ -27,6 +27,11 @@ extension AdminAPI {
         guard !ids.isEmpty || !(asked.filter ?? .init()).isEmpty || asked.all == true else {
             throw BadRequest("expected ids, a filter, or \"all\": true")
         }
+        if let empty = asked.filter?.query.first(where: {
+            $0.value.isEmpty && ["to", "from", "messageId"].contains($0.name)
+        }) {
+            throw BadRequest("\(empty.name): an empty filter matches every message; give a value, or select all")
+        }
         if verb == .restore {
             asked.filter = asked.filter ?? .init()
             asked.filter?.state = MessageStatus.State.cancelled.rawValue
@@ -38,8 +43,14 @@ extension AdminAPI {
                     "upstream: expected one of \(names.joined(separator: ", ")), got \(asked.upstream ?? "nothing")")
             }
         }
-        if isLocal(request) { return try await actHere(asked, verb) }
-        return ids.isEmpty ? try await actEverywhere(request, asked, verb) : try await actOn(ids, asked, verb)
+        let answer: ActionAnswer
+        if isLocal(request) {
+            answer = try await actHere(asked, verb)
+        } else {
+            answer = ids.isEmpty ? try await actEverywhere(asked, verb) : try await actOn(ids, asked, verb)
+        }
+        if let change = AuditedChange(asked, answer) { await audit(change, request) }
+        return answer
     }
 
     // MARK: All that match
@@ -50,36 +61,62 @@ extension AdminAPI {
         // Releasing everything after an outage must not send mail early that its sender scheduled.
         filter.withoutScheduled =
             (verb == .retry || verb == .release) && filter.ids.isEmpty && filter.state == nil
+        filter.unfinishedOnly = filter.ids.isEmpty
         let (messages, matched) = await find(
             filter, isOnlyIDs: (asked.filter ?? .init()).isEmpty, limit: AdminAPI.maximumActed)
         let status = await source.status()
         let me = await source.facts().name
         let owners = Owners(status, me: me)
         let counted = messages.filter(owners.countsHere)
+        let samples = counted.prefix(3).map { message in
+            var sample = MessageAnswer(message, at: status.time, owner: owners.owner(of: message))
+            sample.matchedRecipients = message.selected?.map { message.recipients[$0].address }
+            return sample
+        }
         var answer = ActionAnswer(
             verb: verb.rawValue, dryRun: asked.dryRun ?? false,
             matched: matched - (messages.count - counted.count),
-            samples: counted.prefix(3).map { MessageAnswer($0, at: status.time, owner: owners.owner(of: $0)) },
+            samples: samples,
             outcomes: [:], messages: [], remaining: matched - messages.count, silent: [])
         guard !answer.dryRun else { return answer }
         for message in counted where owners.owner(of: message) == nil {
             answer.count(.tryAgain, message.id.description)
         }
         let mine = counted.filter { owners.owner(of: $0) == me }
-        for (id, outcome) in await perform(verb, mine.map(\.id), asked) { answer.count(outcome, id.description) }
+        for (id, outcome) in await perform(verb, mine, asked) { answer.count(outcome, id.description) }
         return answer
     }
 
-    private func actEverywhere(
-        _ request: AdminRequest, _ asked: ActionRequest, _ verb: Command.Verb
-    ) async throws(BadRequest) -> ActionAnswer {
-        // Both at once: a bulk action takes as long as the slowest node.
-        async let peersSaid = askPeers(request, timeout: PeerTimeout.command)
+    private func actEverywhere(_ asked: ActionRequest, _ verb: Command.Verb) async throws(BadRequest) -> ActionAnswer {
+        // An invalid filter must fail before any node acts.
+        _ = try asked.filter?.queueFilter(ids: [])
+        // All nodes at once: a bulk action takes as long as the slowest.
+        async let peers = actOnPeers(asked)
         var answer = try await actHere(asked, verb)
-        var peers = await peersSaid
-        for (_, other) in peers.decoded(as: ActionAnswer.self) { answer.add(other) }
-        answer.silent = peers.silent
+        for (node, other) in await peers {
+            if let other { answer.add(other) } else { answer.silent.append(node) }
+        }
         return answer
+    }
+
+    private func actOnPeers(_ asked: ActionRequest) async -> [(String, ActionAnswer?)] {
+        let nodes = Membership(await source.status(), me: await source.facts().name).others.map(\.name)
+        return await withTaskGroup(of: (String, ActionAnswer?).self) { group in
+            for node in nodes { group.addTask { (node, await act(asked, at: node)) } }
+            var answers: [(String, ActionAnswer?)] = []
+            for await answer in group { answers.append(answer) }
+            return answers.sorted { $0.0 < $1.0 }
+        }
+    }
+
+    /// Has one node act on the messages that it owns; nil when it does not respond.
+    private func act(_ asked: ActionRequest, at node: String) async -> ActionAnswer? {
+        let isExact = asked.filter?.needsExactMatching == true
+        var request = AdminRequest(method: "POST", path: isExact ? ActionRequest.exactPath : "/api/v1/queue/actions")
+        request.body = Array((try? JSONEncoder().encode(asked)) ?? Data())
+        guard let response = await ask(node, request, timeout: PeerTimeout.command) else { return nil }
+        if isExact, response.status == 404 { return await act(asked, atOlder: node) }
+        return response.status == 200 ? response.decode() : nil
     }
 
     // MARK: Single messages
@@ -90,9 +127,9 @@ extension AdminAPI {
         let found = try await resolve(ids, asked.filter ?? .init())
         var answer = ActionAnswer(
             verb: verb.rawValue, dryRun: asked.dryRun ?? false, matched: found.messages.count,
-            samples: Array(found.messages.prefix(3)), outcomes: [:], messages: [], remaining: 0, silent: found.silent)
+            samples: found.messages.prefix(3).map((asked.filter ?? .init()).sample), outcomes: [:], messages: [],
+            remaining: 0, silent: found.silent)
         guard !answer.dryRun else { return answer }
-        let me = await source.facts().name
         var byOwner: [String: [String]] = [:]
         for message in found.messages {
             guard let owner = message.owner else {
@@ -102,27 +139,16 @@ extension AdminAPI {
             byOwner[owner, default: []].append(message.id)
         }
         for (owner, ids) in byOwner.sorted(by: { $0.key < $1.key }) {
-            if owner == me {
-                let mine = ids.compactMap { ULID(text: $0).map(MessageID.init) }
-                for (id, outcome) in await perform(verb, mine, asked) { answer.count(outcome, id.description) }
-            } else {
-                for part in AdminAPI.parts(ids) { await forward(owner, part, asked, into: &answer) }
-            }
+            for part in AdminAPI.parts(ids) { await forward(owner, part, asked, into: &answer) }
         }
         return answer
     }
 
-    /// Another node's messages. What it does not know any more has moved: to be tried again.
-    private func forward(_ owner: String, _ ids: [String], _ asked: ActionRequest, into answer: inout ActionAnswer)
-        async
-    {
-        var question = AdminRequest(method: "POST", path: "/api/v1/queue/actions")
+    /// Sends an action to the owner of these messages. Those that it no longer has count as `tryAgain`.
+    func forward(_ owner: String, _ ids: [String], _ asked: ActionRequest, into answer: inout ActionAnswer) async {
         var theirs = asked
         theirs.ids = ids
-        theirs.filter = nil
-        question.body = Array((try? JSONEncoder().encode(theirs)) ?? Data())
-        let response = await ask(owner, question, timeout: PeerTimeout.command)
-        guard response?.status == 200, let told: ActionAnswer = response?.decode() else {
+        guard let told = await act(theirs, at: owner) else {
             for id in ids { answer.count("noAnswer", id) }
             if !answer.silent.contains(owner) { answer.silent.append(owner) }
             return
@@ -167,7 +193,7 @@ extension AdminAPI {
         return both
     }
 
-    private static func question(_ ids: [String], _ filter: ActionRequest.Filter) -> AdminRequest {
+    static func question(_ ids: [String], _ filter: ActionRequest.Filter) -> AdminRequest {
         var question = AdminRequest(method: "GET", path: "/api/v1/queue")
         question.query = ids.map { (name: "id", value: $0) } + filter.query
         question.query.append((name: "limit", value: "\(AdminAPI.maximumListed)"))
@@ -175,19 +201,20 @@ extension AdminAPI {
     }
 
     /// A question to another node is at most 256 KiB.
-    private static func parts(_ ids: [String]) -> [[String]] {
+    static func parts(_ ids: [String]) -> [[String]] {
         stride(from: 0, to: ids.count, by: 4000).map { Array(ids[$0..<min(ids.count, $0 + 4000)]) }
     }
 
     /// In the order of the messages, some at a time.
     private func perform(
-        _ verb: Command.Verb, _ ids: [MessageID], _ asked: ActionRequest
+        _ verb: Command.Verb, _ messages: [MessageStatus], _ asked: ActionRequest
     ) async -> [(MessageID, CommandAnswer)] {
         let source = source
-        let commands = ids.map { id in
+        let commands = messages.map { message in
             var command = Command(
-                verb, id, by: asked.by ?? "admin", reason: asked.reason ?? "", upstream: asked.upstream ?? "")
+                verb, message.id, by: asked.by ?? "admin", reason: asked.reason ?? "", upstream: asked.upstream ?? "")
             if verb == .cancel, asked.now != true { command.keptFor = AdminAPI.restorable }
+            command.recipients = message.selected.map { Set($0) }
             return command
         }
         return await withTaskGroup(of: (Int, CommandAnswer).self) { group in
@@ -215,7 +242,7 @@ extension ActionAnswer {
 
     fileprivate mutating func count(_ outcome: CommandAnswer, _ id: String) { count(outcome.rawValue, id) }
 
-    fileprivate mutating func count(_ outcome: String, _ id: String) {
+    mutating func count(_ outcome: String, _ id: String) {
         outcomes[outcome, default: 0] += 1
         if messages.count < ActionAnswer.maximumTold { messages.append(.init(id: id, outcome: outcome)) }
     }
@@ -224,6 +251,7 @@ extension ActionAnswer {
     fileprivate mutating func add(_ other: ActionAnswer) {
         matched += other.matched
         remaining += other.remaining
+        silent += other.silent
         samples = Array((samples + other.samples).sorted { $0.id < $1.id }.prefix(3))
         for (outcome, count) in other.outcomes { outcomes[outcome, default: 0] += count }
         messages += other.messages.prefix(max(0, ActionAnswer.maximumTold - messages.count))

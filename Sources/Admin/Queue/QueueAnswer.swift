@@ -31,6 +31,8 @@ package struct MessageAnswer: Codable, Hashable, Sendable {
     package var dueInSeconds: Double?
     /// The node that owns its journal; nil when none does now.
     package var owner: String?
+    /// In the samples of an action: the recipients that it applies to.
+    package var matchedRecipients: [String]?
 
     package init(_ message: MessageStatus, at now: WallTime, owner: String?) {
         self.owner = owner
@@ -101,7 +103,13 @@ package struct ActionRequest: Codable, Hashable, Sendable {
         package init() {}
 
         package var isEmpty: Bool { self == Filter() }
+
+        /// Version 0.1.0 would apply an action with this filter to mail that the filter does not select.
+        package var needsExactMatching: Bool { [to, from, client, provider, upstream, state].contains { $0 != nil } }
     }
+
+    /// The same route under a name that version 0.1.0 answers with 404, instead of acting on too much.
+    package static let exactPath = "/api/v1/queue/exact-actions"
 
     package var verb: String
     /// Whole ids or unambiguous beginnings.
@@ -131,7 +139,7 @@ package struct ActionAnswer: Codable, Hashable, Sendable {
     package var matched: Int
     package var samples: [MessageAnswer]
     /// How many ended how: `done`, `sent`, `unanswered`, `notFound`, `nothingToDo`, `tryAgain`, `undecided`
-    /// (it may still be carried out), and `noAnswer` from the node that was told.
+    /// (it may still be carried out), `scheduled`, `olderOwner`, and `noAnswer` if the owner did not respond.
     package var outcomes: [String: Int]
     /// The first thousand.
     package var messages: [Outcome]

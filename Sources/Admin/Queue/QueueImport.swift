@@ -37,7 +37,9 @@ extension AdminAPI {
             id: asked.id, sender: asked.sender, recipients: asked.recipients, user: asked.user ?? "",
             content: Array(asked.content), holdReason: asked.hold)
         switch await source.submit(message) {
-        case .queued(let id): return ImportAnswer(id: id.description)
+        case .queued(let id):
+            await audit(.init("journal import", id.description, count: 1), request)
+            return ImportAnswer(id: id.description)
         case .refused(let reply):
             throw BadRequest("the node refuses it: \(reply)", status: reply.isTransient ? 503 : 409)
         }

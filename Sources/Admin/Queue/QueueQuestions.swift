@@ -68,7 +68,12 @@ extension AdminAPI {
         guard !isLocal(request) else { return own }
         let me = await source.facts().name
         var peers = await askPeers(request, timeout: PeerTimeout.listing)
-        let others = peers.decoded(as: QueueListAnswer.self)
+        let filter = try ActionRequest.Filter(query: request.query)
+        let others = peers.decoded(as: QueueListAnswer.self).map { node, listed in
+            let exact = listed.messages.filter(filter.matchesAddresses)
+            let matched = listed.matched - (listed.messages.count - exact.count)
+            return (node: node, answer: QueueListAnswer(matched: matched, messages: exact, silent: []))
+        }
         var merged: [String: MessageAnswer] = [:]
         for (node, answer) in [(node: me, answer: own)] + others {
             for message in answer.messages where merged[message.id] == nil || message.owner == node {

@@ -51,8 +51,10 @@ extension AdminAPI {
         if let other = asked.addresses.first(where: { !known.contains($0) }) {
             throw BadRequest("\(other) is not banned", status: 404)
         }
-        let writes = Set(asked.addresses).sorted().map { RecordWrite(key: Ban.prefix + $0, value: nil) }
-        try AdminAPI.check(await source.write(writes, by: request.person(asked.by)))
+        let addresses = Set(asked.addresses).sorted()
+        let writes = addresses.map { RecordWrite(key: Ban.prefix + $0, value: nil) }
+        try await confirm(
+            source.write(writes, by: request.person(asked.by)), as: .init("bans lift", listing: addresses), request)
         return DoneAnswer(
             done: true, text: "logins are taken again from \(asked.addresses.joined(separator: ", "))", silent: [])
     }

@@ -101,7 +101,7 @@ extension AdminAPI {
         if let other = known.first(where: { $0.hash == key.hash || (id != nil && $0.accessKeyID == id) }) {
             throw BadRequest("\(other.name) has this key already", status: 409)
         }
-        try AdminAPI.check(await source.write([key.write], by: key.by))
+        try await confirm(source.write([key.write], by: key.by), as: .init("key add", key.name), request)
         // Whoever reads the answer may use the key at once, on any node.
         try? await Task.sleep(for: SendingKeys.delay)
         return KeyAnswer(name: key.name, key: secret, accessKeyId: id)
@@ -115,7 +115,8 @@ extension AdminAPI {
             throw BadRequest("no key is named \(asked.name)", status: 404)
         }
         let write = RecordWrite(key: SendingKey.prefix + asked.name, value: nil)
-        try AdminAPI.check(await source.write([write], by: request.person(asked.by)))
+        try await confirm(
+            source.write([write], by: request.person(asked.by)), as: .init("key remove", asked.name), request)
         return DoneAnswer(done: true, text: "the key \(asked.name) ends within a second, on every node", silent: [])
     }
 

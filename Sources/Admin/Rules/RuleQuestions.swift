@@ -39,7 +39,11 @@ extension AdminAPI {
         guard !isNew || status.rules.count < MailRule.maximumCount else {
             throw BadRequest("there are \(MailRule.maximumCount) rules already, the most there may be", status: 409)
         }
-        try AdminAPI.check(await source.write([rule.write], by: rule.by))
+        var change = AuditedChange(
+            asked.action == "redirect" ? "queue redirect" : "queue suspend", "\(asked.auditSubject) \(asked.action)")
+        if case .redirect(let upstream) = action { change.subject += " by \(upstream)" }
+        if let until { change.subject += " until \(until.rfc3339)" }
+        try await confirm(source.write([rule.write], by: rule.by), as: change, request)
         return DoneAnswer(done: true, text: AdminAPI.words(rule), silent: [])
     }
 
@@ -52,7 +56,9 @@ extension AdminAPI {
         guard await source.status().rules.contains(where: { $0.key == key }) else {
             throw BadRequest("\(what) is not \(isRedirect ? "redirected" : "suspended or held")", status: 404)
         }
-        try AdminAPI.check(await source.write([RecordWrite(key: key, value: nil)], by: request.person(asked.by)))
+        try await confirm(
+            source.write([RecordWrite(key: key, value: nil)], by: request.person(asked.by)),
+            as: .init("queue resume", asked.auditSubject), request)
         return DoneAnswer(
             done: true, text: isRedirect ? "\(what) takes its route again" : "\(what) is taken again", silent: [])
     }
@@ -122,4 +128,8 @@ extension AdminAPI {
         }
         return end
     }
+}
+
+extension RuleRequest {
+    fileprivate var auditSubject: String { "\(mail) \(value)" + (provider.map { " at \($0)" } ?? "") }
 }

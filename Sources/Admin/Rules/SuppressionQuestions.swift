@@ -20,8 +20,8 @@ extension AdminAPI {
         for (name, value) in request.query {
             switch name {
             case "match":
-                let part = value.lowercased()
-                wanted.removeAll { !$0.address.lowercased().contains(part) }
+                let pattern = SearchPattern(address: value)
+                wanted.removeAll { !pattern.matches($0.address) }
             case "cause":
                 let cause = try AdminAPI.cause(value)
                 wanted.removeAll { $0.cause != cause }
@@ -75,7 +75,9 @@ extension AdminAPI {
         change.added = writes.count - change.changed
         guard !change.dryRun, !writes.isEmpty else { return change }
         let sorted = writes.values.sorted { $0.key < $1.key }
-        try AdminAPI.check(await source.write(sorted, by: request.person(asked.by)))
+        try await confirm(
+            source.write(sorted, by: request.person(asked.by)),
+            as: .init("suppressions add", listing: AdminAPI.addresses(of: sorted)), request)
         return change
     }
 
@@ -95,8 +97,14 @@ extension AdminAPI {
         change.removed = keys.count
         guard !change.dryRun, !keys.isEmpty else { return change }
         let writes = keys.sorted().map { RecordWrite(key: $0, value: nil) }
-        try AdminAPI.check(await source.write(writes, by: request.person(asked.by)))
+        try await confirm(
+            source.write(writes, by: request.person(asked.by)),
+            as: .init("suppressions remove", listing: AdminAPI.addresses(of: writes)), request)
         return change
+    }
+
+    private static func addresses(of writes: [RecordWrite]) -> [String] {
+        writes.map { String(decoding: $0.key.utf8.dropFirst(Suppression.prefix.utf8.count), as: UTF8.self) }
     }
 
     private static func list(_ request: AdminRequest) throws(BadRequest) -> SuppressionsRequest {

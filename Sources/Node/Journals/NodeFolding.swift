@@ -119,21 +119,15 @@ extension Node {
         _ command: CommandRecord, _ verb: Command.Verb, in id: JournalID, upstream: String = ""
     ) {
         guard let key = queue.key(of: command.message), queue[key].journal == id else { return }
-        if verb == .hold, let removal = command.removal {
-            // A wall clock that has stepped makes it no longer than a person may have meant.
-            let left = min(max(.zero, removal - present.wall), removal - command.time)
-            let held = queue[key].recipients.indices.filter { queue[key].recipients[$0].state == .held }
-            queue[key].removal = Removal(at: present.instant + left, held: held)
-            queue.cancelled.append(key)
-        } else if verb == .release || verb == .hold {
-            queue[key].removal = nil
-        }
+        // A step of the wall clock must not extend the grace period.
+        let removal = command.removal.map { present.instant + min(max(.zero, $0 - present.wall), $0 - command.time) }
+        if removal != nil { queue.cancelled.append(key) }
         let named =
             command.recipients.isEmpty ? Array(queue[key].recipients.indices) : known(command.recipients, of: key)
         for recipient in named where !queue[key].recipients[recipient].isFinished {
             switch verb {
             case .hold:
-                queue[key].recipients[recipient].state = .held
+                queue[key].hold(recipient, removingAt: removal)
                 // The decision about it was made.
                 queue[key].recipients[recipient].openAttempt = 0
             case .cancel: queue[key].finish(recipient, .cancelled)

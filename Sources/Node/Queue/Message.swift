@@ -224,6 +224,7 @@ struct Message: ~Copyable, Sendable {
         let wasHeld = recipients[recipient].state == .held
         recipients[recipient].state = .waiting(until: now.instant)
         recipients[recipient].released = time
+        exception?.removals[recipient] = nil
         guard isScheduled else { return }
         if wasHeld {
             scheduleStart(now)
@@ -248,9 +249,14 @@ struct Message: ~Copyable, Sendable {
         return nil
     }
 
-    /// When its next recipient is due, or when it is removed; nil while none waits.
+    /// When the next recipient is due or a cancelled one is removed, whichever comes first.
     var nextDue: Instant? {
-        if let removal { return removal.at }
+        guard hasRemovals else { return nextTry }
+        return (restorable.map { removal(of: $0)?.at } + [nextTry]).compactMap { $0 }.min()
+    }
+
+    /// When the next recipient is due; nil while none waits.
+    var nextTry: Instant? {
         var earliest: Instant?
         for index in recipients.indices {
             if case .waiting(let due) = recipients.state(index), earliest.map({ due < $0 }) ?? true { earliest = due }
@@ -268,7 +274,7 @@ extension Message {
         var options = EnvelopeOptions()
         var start: WallTime?
         var pendingCommand: PendingCommand?
-        var removal: Removal?
+        var removals: [Int: Removal] = [:]
     }
 
     private mutating func except() -> Exception {
@@ -295,10 +301,26 @@ extension Message {
         set { if newValue != nil || exception != nil { except().pendingCommand = newValue } }
     }
 
-    /// It was cancelled, and can be restored for a while.
-    var removal: Removal? {
-        get { exception?.removal }
-        set { if newValue != nil || exception != nil { except().removal = newValue } }
+    var hasRemovals: Bool { exception?.removals.isEmpty == false }
+
+    /// Non-nil for a recipient that was cancelled with a grace period, also after that period has ended.
+    func removal(of recipient: Int) -> Removal? { exception?.removals[recipient] }
+
+    /// The cancelled recipients that can still be restored.
+    var restorable: [Int] { (exception?.removals.keys.sorted() ?? []).filter { !recipients.state($0).isFinished } }
+
+    /// Every unfinished recipient is cancelled.
+    var isCancelled: Bool { hasRemovals && restorable.count == Int(unfinished) }
+
+    /// Holds a recipient. With a time, the recipient counts as cancelled and is removed then.
+    mutating func hold(_ recipient: Int, removingAt time: Instant?) {
+        if let time {
+            let removal = Removal(at: time, wasHeld: recipients.state(recipient) == .held)
+            except().removals[recipient] = removal
+        } else {
+            exception?.removals[recipient] = nil
+        }
+        recipients[recipient].state = .held
     }
 }
 
@@ -310,6 +332,8 @@ extension Address {
 struct PendingCommand: Sendable {
     let ticket: Ticket
     let command: Command
+    /// The recipients that the command applies to.
+    let targets: [Int]
     /// A final dot that was out before it never got a reply.
     var wasUnanswered = false
 }
@@ -379,10 +403,9 @@ struct FirstOpinion: Sendable {
     let isSpam: Bool
 }
 
-/// Of a cancelled message.
+/// The pending removal of a cancelled recipient.
 struct Removal: Sendable {
-    /// When it goes for good.
     var at: Instant
-    /// Recipients that waited for a person before, as they will again once it is restored.
-    var held: [Int]
+    /// The recipient was held before, and is held again when restored.
+    var wasHeld: Bool
 }

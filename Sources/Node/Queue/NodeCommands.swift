@@ -3,7 +3,7 @@ internal import Primitives
 internal import Routing
 internal import SMTP
 
-/// What people ask of messages and upstreams (`queue.md`, 'Commands').
+/// Operator commands on messages and upstreams (`queue.md`, 'Commands').
 extension Node {
     mutating func command(_ ticket: Ticket, _ command: Command, _ now: Now, _ effects: inout [NodeEffect]) {
         guard let key = queue.key(of: command.message), queue[key].isCommitted else {
@@ -24,38 +24,46 @@ extension Node {
             effects.append(.commandAnswer(ticket, .tryAgain))
             return
         }
-        // One that was cancelled is restored, or removed for good by who says so; cancelled again, it stays as it is.
-        let isEnd = command.verb == .cancel && command.keptFor == nil
-        guard queue[key].removal == nil ? command.verb != .restore : command.verb == .restore || isEnd else {
+        let targets = targets(of: command, in: key)
+        guard !targets.isEmpty else {
             effects.append(.commandAnswer(ticket, .nothingToDo))
             return
         }
+        let pending = PendingCommand(ticket: ticket, command: command, targets: targets)
         switch command.verb {
-        // That it shall go now is to outlive this node.
-        case .retry where queue[key].isScheduled: release(key, command, ticket, now, &effects)
-        case .retry: effects.append(.commandAnswer(ticket, retryNow(key, now, &effects)))
-        case .release: release(key, command, ticket, now, &effects)
-        case .restore: restore(key, command, ticket, now, &effects)
+        // Sending early must survive a restart, so it needs a frame.
+        case .retry where queue[key].isScheduled: release(key, pending, now, &effects)
+        case .retry: effects.append(.commandAnswer(ticket, retry(targets, of: key, now, &effects)))
+        case .release: release(key, pending, now, &effects)
+        case .restore: restore(key, pending, now, &effects)
         case .redirect where router.upstream(named: command.upstream) == nil:
             effects.append(.commandAnswer(ticket, .nothingToDo))
         case .hold, .cancel, .bounce, .redirect:
-            queue[key].pendingCommand = PendingCommand(ticket: ticket, command: command)
+            queue[key].pendingCommand = pending
             stopJobs(of: key, now, &effects)
             if queue[key].jobs == 0 { carryOutPending(key, now, &effects) }
         }
     }
 
-    private mutating func retryNow(_ key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]) -> CommandAnswer {
-        unpark(key, now)
-        var isWaiting = queue[key].jobs > 0
-        for position in queue[key].recipients.indices {
-            guard case .waiting = queue[key].recipients[position].state else { continue }
-            queue[key].recipients[position].state = .waiting(until: now.instant)
-            isWaiting = true
+    /// The selected, unfinished recipients. Cancelled ones can only be restored or removed permanently.
+    private func targets(of command: Command, in key: MessageKey) -> [Int] {
+        let isPermanent = command.verb == .cancel && command.keptFor == nil
+        return queue[key].recipients.indices.filter { position in
+            if queue[key].recipients[position].isFinished || command.recipients?.contains(position) == false {
+                return false
+            }
+            let isCancelled = queue[key].removal(of: position) != nil
+            return isPermanent || isCancelled == (command.verb == .restore)
         }
-        guard isWaiting else { return .nothingToDo }
-        // What is parked goes as a probe.
-        beginTry(key, isAsked: true, now, &effects)
+    }
+
+    private mutating func retry(
+        _ targets: [Int], of key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]
+    ) -> CommandAnswer {
+        guard targets.contains(where: { queue[key].recipients.state($0) != .held }) else { return .nothingToDo }
+        makeDue(targets, of: key, now)
+        // A parked recipient goes as a probe.
+        beginTry(key, forcing: targets, now, &effects)
         for lane in outbound.lanes.indices where waits.stalled.count(for: lane) > 0 {
             router.health[lane].probeNow(at: now.instant)
             probe(lane, now, &effects)
@@ -63,35 +71,58 @@ extension Node {
         return .done
     }
 
+    private mutating func makeDue(_ targets: [Int], of key: MessageKey, _ now: Now) {
+        for position in targets {
+            leaveParked(position, of: key, now)
+            guard case .waiting = queue[key].recipients[position].state else { continue }
+            queue[key].recipients[position].state = .waiting(until: now.instant)
+        }
+    }
+
     private mutating func release(
-        _ key: MessageKey, _ command: Command, _ ticket: Ticket, _ now: Now, _ effects: inout [NodeEffect]
+        _ key: MessageKey, _ pending: PendingCommand, _ now: Now, _ effects: inout [NodeEffect]
     ) {
-        var held = queue[key].recipients.indices.filter { queue[key].recipients[$0].state == .held }
-        if held.isEmpty || command.verb == .retry, queue[key].isScheduled {
-            held = queue[key].recipients.indices.filter {
+        var released = pending.targets.filter { queue[key].recipients[$0].state == .held }
+        if released.isEmpty || pending.command.verb == .retry, queue[key].isScheduled {
+            let waiting = queue[key].recipients.indices.filter {
                 if case .waiting = queue[key].recipients[$0].state { true } else { false }
             }
+            released = Set(waiting).intersection(pending.targets).sorted()
+            guard released.isEmpty || released == waiting else {
+                effects.append(.commandAnswer(pending.ticket, .scheduled))
+                return
+            }
         }
-        guard !held.isEmpty else {
-            effects.append(.commandAnswer(ticket, .nothingToDo))
+        guard !released.isEmpty else {
+            effects.append(.commandAnswer(pending.ticket, .nothingToDo))
             return
         }
-        append(.release, command, to: held, of: key, Asker(ticket: ticket, answer: .done), now, &effects)
+        let asker = Asker(ticket: pending.ticket, answer: .done)
+        append(.release, pending.command, to: released, of: key, asker, now, &effects)
         beginTry(key, now, &effects)
     }
 
-    /// A cancelled message is again as it was: who waited for a person still does.
+    /// Undoes a cancellation. Recipients that were held before it are held again.
     private mutating func restore(
-        _ key: MessageKey, _ command: Command, _ ticket: Ticket, _ now: Now, _ effects: inout [NodeEffect]
+        _ key: MessageKey, _ pending: PendingCommand, _ now: Now, _ effects: inout [NodeEffect]
     ) {
-        let left = queue[key].recipients.indices.filter { !queue[key].recipients[$0].isFinished }
-        let before = queue[key].removal?.held ?? []
-        let (held, free) = (left.filter { before.contains($0) }, left.filter { !before.contains($0) })
-        let asker = Asker(ticket: ticket, answer: .done)
+        let held = pending.targets.filter { queue[key].removal(of: $0)?.wasHeld == true }
+        let free = pending.targets.filter { queue[key].removal(of: $0)?.wasHeld == false }
+        let (command, asker) = (pending.command, Asker(ticket: pending.ticket, answer: .done))
         if !held.isEmpty { append(.hold, command, to: held, of: key, free.isEmpty ? asker : nil, now, &effects) }
         guard !free.isEmpty else { return }
         append(.release, command, to: free, of: key, asker, now, &effects)
         beginTry(key, now, &effects)
+    }
+
+    /// Removes the cancelled recipients whose grace period is over, or all of them when the disk is low.
+    mutating func removeUnrestored(of key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]) {
+        let expired = queue[key].restorable.filter { position in
+            storage.disk.isLow || queue[key].removal(of: position).map { $0.at <= now.instant } == true
+        }
+        guard !expired.isEmpty else { return }
+        let command = Command(.cancel, queue[key].id, by: "queue", reason: "nobody restored it")
+        append(.cancel, command, to: expired, of: key, nil, now, &effects)
     }
 
     /// Before the dot a transaction is stopped, after it its outcome is awaited.
@@ -114,15 +145,18 @@ extension Node {
         }
     }
 
-    /// All transactions have ended: what was asked is done to what is left.
+    /// Applies the pending command to its remaining targets, once all transactions have ended.
     mutating func carryOutPending(_ key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]) {
         guard queue.contains(key), let pending = queue[key].pendingCommand else { return }
         let command = pending.command
         let asker = Asker(ticket: pending.ticket, answer: pending.wasUnanswered ? .unanswered : .done)
         queue[key].pendingCommand = nil
-        let left = queue[key].recipients.indices.filter { !queue[key].recipients[$0].isFinished }
+        // `stopJobs` also stopped the recipients that the command does not apply to.
+        defer { if queue.contains(key) { queue.schedule(key) } }
+        let left = pending.targets.filter { !queue[key].recipients[$0].isFinished }
         guard !left.isEmpty else {
-            effects.append(.commandAnswer(asker.ticket, queue[key].isSent ? .sent : .nothingToDo))
+            let isSent = pending.targets.contains { queue[key].recipients.state($0) == .finished(.delivered) }
+            effects.append(.commandAnswer(asker.ticket, isSent ? .sent : .nothingToDo))
             return
         }
         switch command.verb {
@@ -133,9 +167,7 @@ extension Node {
                 return
             }
             append(.hold, command, to: free, of: key, asker, now, &effects)
-        case .cancel:
-            append(.cancel, command, to: left, of: key, asker, now, &effects)
-            queue.schedule(key)
+        case .cancel: append(.cancel, command, to: left, of: key, asker, now, &effects)
         case .redirect: append(.redirect, command, to: left, of: key, asker, now, &effects)
         case .bounce:
             // It stays pending until the outcome is written: the header may have to be read first, and no try may begin.
@@ -157,19 +189,16 @@ extension Node {
         var record = CommandRecord(
             message: queue[key].id, recipients: recipients.map { UInt32($0) }, time: now.wall, by: command.by,
             reason: command.reason)
-        let isKept = verb == .cancel && command.keptFor != nil && queue[key].removal == nil
+        let isKept = verb == .cancel && command.keptFor != nil
         if isKept, let keptFor = command.keptFor {
             record.removal = now.wall + keptFor
-            let held = recipients.filter { queue[key].recipients[$0].state == .held }
-            queue[key].removal = Removal(at: now.instant + keptFor, held: held)
+            record.isPartial = recipients.count < Int(queue[key].unfinished)
             queue.cancelled.append(key)
-        } else if verb == .release || verb == .hold {
-            queue[key].removal = nil
         }
         for recipient in recipients {
             switch verb {
-            case .hold: queue[key].recipients[recipient].state = .held
-            case .cancel where isKept: queue[key].recipients[recipient].state = .held
+            case .hold: queue[key].hold(recipient, removingAt: nil)
+            case .cancel where isKept: queue[key].hold(recipient, removingAt: command.keptFor.map { now.instant + $0 })
             case .cancel: queue[key].finish(recipient, .cancelled)
             case .redirect: queue[key].recipients[recipient].redirect = command.upstream
             case .release, .restore, .retry, .bounce: queue[key].release(recipient, record.time, now)
@@ -221,24 +250,20 @@ extension Node {
         _ effects: inout [NodeEffect]
     ) {
         queue[key].uncommitted -= 1
+        let targets = record.recipients.map { Int($0) }
         switch verb {
         case .release: break
-        case .redirect:
-            // Why it was redirected is why it should go now, and not wait for its destination either.
-            unpark(key, now)
-            for recipient in record.recipients where !queue[key].isScheduled {
-                guard case .waiting = queue[key].recipients[Int(recipient)].state else { continue }
-                queue[key].recipients[Int(recipient)].state = .waiting(until: now.instant)
-            }
-        // That it was cancelled was said when somebody did it.
-        case .cancel where queue[key].removal != nil && record.removal == nil: break
+        // The wait for the former upstream no longer applies.
+        case .redirect: if !queue[key].isScheduled { makeDue(targets, of: key, now) }
         default:
-            for recipient in record.recipients {
-                effects.append(.note(.result(commandNote(key, Int(recipient), verb, record, now))))
+            // A restorable cancellation is logged when it is made, and not again at the removal.
+            let isRemoval = verb == .cancel && record.removal == nil
+            for recipient in targets where !isRemoval || queue[key].removal(of: recipient) == nil {
+                effects.append(.note(.result(commandNote(key, recipient, verb, record, now))))
             }
         }
         if let asker { effects.append(.commandAnswer(asker.ticket, asker.answer)) }
-        if verb == .redirect, state == .serving { beginTry(key, isAsked: true, now, &effects) }
+        if verb == .redirect, state == .serving { beginTry(key, forcing: targets, now, &effects) }
         removeIfFinished(key, now, &effects)
     }
 

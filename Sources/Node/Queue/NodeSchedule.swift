@@ -18,23 +18,28 @@ extension Node {
         }
     }
 
-    /// Makes jobs of the due recipients; who is due for a backed-off destination is parked, unless a person asks.
-    mutating func beginTry(_ key: MessageKey, isAsked: Bool = false, _ now: Now, _ effects: inout [NodeEffect]) {
+    /// Makes jobs of the due recipients; those in `forced` ignore delivery windows and the back-off of destinations.
+    mutating func beginTry(_ key: MessageKey, forcing forced: [Int] = [], _ now: Now, _ effects: inout [NodeEffect]) {
         guard queue[key].isCommitted, queue[key].pendingCommand == nil,
             isActive(queue[key].journal)
         else { return }
-        if let removal = queue[key].removal {
-            guard removal.at <= now.instant || storage.disk.isLow else { return queue.schedule(key) }
-            return appendCancel(key, by: "queue", reason: "nobody restored it", now, &effects)
+        if queue[key].hasRemovals {
+            removeUnrestored(of: key, now, &effects)
+            if queue[key].isCancelled { return queue.schedule(key) }
         }
         if queue[key].isScheduled, queue.isHeldBack(key, now) { return queue.schedule(key) }
         decideWhatIsOpen(key, now, &effects)
         applyRules(to: key, now, &effects)
         var due = queue[key].recipients.due(at: now.instant)
-        if router.hasWindows, !isAsked { waitForOpening(&due, of: key, now) }
+        var urgent: [Int] = []
+        if !forced.isEmpty {
+            (urgent, due) = (Set(due).intersection(forced).sorted(), Set(due).subtracting(forced).sorted())
+        }
+        if router.hasWindows { waitForOpening(&due, of: key, now) }
         // It may have been looked at before its time.
-        if !due.isEmpty { queue[key].awaited = 0 }
-        if !waits.destinations.isEmpty, !isAsked { park(&due, of: key, now) }
+        if !due.isEmpty || !urgent.isEmpty { queue[key].awaited = 0 }
+        if !waits.destinations.isEmpty { park(&due, of: key, now) }
+        if !urgent.isEmpty { due += urgent }
         makeJobs(of: due, key, now, &effects)
         if queue.contains(key) { queue.schedule(key) }
     }
@@ -43,7 +48,7 @@ extension Node {
     mutating func removeCancelled(_ now: Now, _ effects: inout [NodeEffect]) {
         for _ in 0..<Node.triesPerTurn {
             guard let key = queue.cancelled.popFirst() else { return }
-            if queue.contains(key), queue[key].removal != nil { beginTry(key, now, &effects) }
+            if queue.contains(key), queue[key].hasRemovals { beginTry(key, now, &effects) }
         }
     }
 

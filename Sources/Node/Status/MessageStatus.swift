@@ -32,6 +32,8 @@ package struct MessageStatus: Sendable {
     package var isUncertain: Bool
     package var due: WallTime?
     package var content: ContentReference
+    /// The positions of the unfinished recipients that match the filter; nil when no filter was applied.
+    package var selected: [Int]?
 }
 
 extension Node {
@@ -43,19 +45,20 @@ extension Node {
         MessageStatus(
             id: message.id, journal: message.journal, state: state(of: message, at: now), accepted: message.accepted,
             sender: message.reversePath?.description ?? "<>", user: message.userName,
-            recipients: message.recipients.map { recipient in
+            recipients: message.recipients.enumerated().map { position, recipient in
                 MessageStatus.RecipientStatus(
-                    address: recipient.address.description, state: word(for: recipient, of: message, at: now),
+                    address: recipient.address.description, state: word(for: position, of: message, at: now),
                     tries: Int(recipient.tries), due: due(of: recipient, at: now), lastReply: recipient.lastReply,
                     upstream: recipient.upstream)
             }, size: ByteCount(bytes: message.size),
             messageIDField: String(decoding: message.messageIDField, as: UTF8.self), attempts: Int(message.attempts),
-            isUncertain: message.isUncertain, due: message.nextDue.map { now.wall + ($0 - now.instant) },
+            isUncertain: message.isUncertain,
+            due: (message.nextTry ?? message.nextDue).map { now.wall + ($0 - now.instant) },
             content: content(of: message))
     }
 
     func state(of message: borrowing Message, at now: Now) -> MessageStatus.State {
-        if message.removal != nil { return .cancelled }
+        if message.isCancelled { return .cancelled }
         var state = MessageStatus.State.held
         for recipient in message.recipients {
             switch recipient.state {
@@ -71,15 +74,21 @@ extension Node {
         return state
     }
 
-    private func word(for recipient: Recipient, of message: borrowing Message, at now: Now) -> String {
-        switch recipient.state {
-        case .waiting(let at): at <= now.instant ? "due" : message.isScheduled ? "scheduled" : "retrying"
-        case .parked: "due"
-        case .busy: "sending"
-        case .stalled: "waiting for upstream"
-        case .held: message.removal == nil ? "held" : "cancelled"
-        case .finished(let finish): finish.rawValue
+    /// Nil for a finished recipient.
+    func state(of recipient: Int, in message: borrowing Message, at now: Now) -> MessageStatus.State? {
+        switch message.recipients.state(recipient) {
+        case .waiting(let at): at <= now.instant ? .due : message.isScheduled ? .scheduled : .retrying
+        case .parked: .due
+        case .busy: .sending
+        case .stalled: .waitingForUpstream
+        case .held: message.removal(of: recipient) == nil ? .held : .cancelled
+        case .finished: nil
         }
+    }
+
+    private func word(for recipient: Int, of message: borrowing Message, at now: Now) -> String {
+        if case .finished(let finish) = message.recipients.state(recipient) { return finish.rawValue }
+        return state(of: recipient, in: message, at: now)?.rawValue ?? ""
     }
 
     private func due(of recipient: Recipient, at now: Now) -> WallTime? {

@@ -81,7 +81,7 @@ extension Node {
         var oldest: (id: MessageID, key: MessageKey)?
         queue.forEach(in: count.next..<end) { key, message in
             guard message.unfinished > 0, message.isCommitted, listed.contains(message.journal) else { return }
-            guard message.removal == nil else {
+            guard !message.isCancelled else {
                 cancelled += 1
                 return
             }

@@ -1,9 +1,9 @@
 package import Primitives
 internal import SMTP
 
-/// Which messages of a queue are meant. Every given part must match.
+/// Selects queued mail. Every condition must match: `to`, `provider`, `upstream` and `state` on the same recipient.
 package struct QueueFilter: Sendable {
-    /// Substrings, in lower case; `@example.net` matches a domain.
+    /// Address patterns (`SearchPattern`).
     package var to: String?
     package var from: String?
     /// Who authenticated, exactly.
@@ -19,6 +19,8 @@ package struct QueueFilter: Sendable {
     package var uncertainOnly = false
     /// Not those that wait for the time that their sender chose.
     package var withoutScheduled = false
+    /// Finished recipients do not make a message match.
+    package var unfinishedOnly = false
     package var ids: [ClosedRange<ULID>] = []
 
     package init() {}
@@ -27,9 +29,9 @@ package struct QueueFilter: Sendable {
 /// One look through the whole queue, in as many turns as it takes.
 package struct QueueWalk: Sendable {
     let filter: QueueFilter
-    let from: Part?
-    let to: Part?
-    let messageID: Part?
+    let from: SearchPattern?
+    let to: SearchPattern?
+    let messageID: SearchPattern?
     private let limit: Int
     /// The next place to look at.
     var next = 0
@@ -39,9 +41,9 @@ package struct QueueWalk: Sendable {
     package init(_ filter: QueueFilter, limit: Int) {
         self.filter = filter
         self.limit = limit
-        from = filter.from.map(Part.init)
-        to = filter.to.map(Part.init)
-        messageID = filter.messageID.map(Part.init)
+        from = filter.from.map(SearchPattern.init(address:))
+        to = filter.to.map(SearchPattern.init(address:))
+        messageID = filter.messageID.map(SearchPattern.init(substring:))
     }
 
     /// No more is kept than is asked for, about.
@@ -54,24 +56,6 @@ package struct QueueWalk: Sendable {
     }
 
     var oldest: [MessageKey] { keys.sorted { $0.id < $1.id }.prefix(limit).map(\.key) }
-
-    /// A part of an address or of another text, whatever the case of its ASCII letters.
-    struct Part: Sendable {
-        private let bytes: [UInt8]
-
-        init(_ text: String) { bytes = text.utf8.map(Part.lower) }
-
-        func isIn(_ text: [UInt8]) -> Bool {
-            guard let first = bytes.first else { return true }
-            guard text.count >= bytes.count else { return false }
-            for start in 0...text.count - bytes.count where Part.lower(text[start]) == first {
-                if bytes.indices.allSatisfy({ Part.lower(text[start + $0]) == bytes[$0] }) { return true }
-            }
-            return false
-        }
-
-        private static func lower(_ byte: UInt8) -> UInt8 { byte >= 0x41 && byte <= 0x5a ? byte | 0x20 : byte }
-    }
 }
 
 extension Node {
@@ -97,30 +81,42 @@ extension Node {
 
     /// What a walk through the queue found, and is there still.
     package func found(_ walk: QueueWalk, at now: Now) -> (messages: [MessageStatus], matched: Int) {
-        (walk.oldest.filter { queue.contains($0) }.map { describe(queue[$0], at: now) }, walk.matched)
+        let messages = walk.oldest.filter { queue.contains($0) }.map { key in
+            var status = describe(queue[key], at: now)
+            status.selected = status.recipients.indices.filter {
+                !queue[key].recipients.state($0).isFinished && matches($0, of: queue[key], walk, at: now)
+            }
+            return status
+        }
+        return (messages, walk.matched)
     }
 
     private func matches(_ message: borrowing Message, _ walk: QueueWalk, at now: Now) -> Bool {
         let filter = walk.filter
         if filter.uncertainOnly, !message.isUncertain { return false }
-        // They are there for who asks for them.
-        if message.removal != nil, filter.state != .cancelled, filter.ids.isEmpty { return false }
+        if message.isCancelled, filter.state != .cancelled, filter.ids.isEmpty { return false }
         if !filter.ids.isEmpty, !filter.ids.contains(where: { $0.contains(message.id.ulid) }) { return false }
-        if let from = walk.from, !from.isIn(message.reversePath?.bytes ?? Array("<>".utf8)) { return false }
-        if let to = walk.to, !message.recipients.contains(where: { to.isIn($0.address.bytes) }) { return false }
+        if let from = walk.from, !from.matches(message.reversePath?.bytes ?? Array("<>".utf8)) { return false }
         if let user = filter.user, message.userName != user { return false }
         if let client = filter.client, message.clientName != client { return false }
-        if let provider = filter.provider, !message.recipients.contains(where: { isAt(provider, $0.address) }) {
-            return false
-        }
-        if let wanted = walk.messageID, !wanted.isIn(message.messageIDField) { return false }
-        if let upstream = filter.upstream, !message.recipients.contains(where: { $0.upstream == upstream }) {
-            return false
-        }
+        if let wanted = walk.messageID, !wanted.matches(message.messageIDField) { return false }
         if let older = filter.olderThan, now.wall - message.accepted < older { return false }
-        if let wanted = filter.state, state(of: message, at: now) != wanted { return false }
-        if filter.withoutScheduled, state(of: message, at: now) == .scheduled { return false }
-        return true
+        for position in message.recipients.indices where matches(position, of: message, walk, at: now) { return true }
+        return false
+    }
+
+    private func matches(_ position: Int, of message: borrowing Message, _ walk: QueueWalk, at now: Now) -> Bool {
+        let state = state(of: position, in: message, at: now)
+        if let wanted = walk.filter.state, state != wanted { return false }
+        // Cancelled mail appears only on request.
+        if state == .cancelled, walk.filter.state == nil, walk.filter.ids.isEmpty { return false }
+        if state == .scheduled, walk.filter.withoutScheduled { return false }
+        if state == nil, walk.filter.unfinishedOnly { return false }
+        return message.recipients.read(position) { recipient in
+            if let to = walk.to, !to.matches(recipient.address.bytes) { return false }
+            if let provider = walk.filter.provider, !isAt(provider, recipient.address) { return false }
+            return walk.filter.upstream.map { $0 == recipient.upstream } ?? true
+        }
     }
 
     private func isAt(_ place: String, _ address: Address) -> Bool {

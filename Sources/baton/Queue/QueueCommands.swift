@@ -3,8 +3,8 @@ internal import FoundationEssentials
 internal import Glibc
 
 private let filters = [
-    OptionSpec("to", "TEXT", "a recipient contains it; @example.net for a domain"),
-    OptionSpec("from", "TEXT", "the sender contains it"),
+    OptionSpec("to", "TEXT", "a recipient: an exact address, an exact @domain, or a substring"),
+    OptionSpec("from", "TEXT", "the sender, likewise; '<>' for bounces"),
     OptionSpec("user", "NAME", "submitted by this user"),
     OptionSpec("client", "ADDRESS", "from this address, where nobody authenticated"),
     OptionSpec("at", "PROVIDER", "a recipient is at this provider (google, microsoft …), or at this domain"),
@@ -86,6 +86,7 @@ private func action(_ verb: String, _ summary: String, example: String? = nil) -
         ],
         details: """
             \(destination)With filters or --all it prints the count and three samples, and asks. Answers once it is on the disk.
+            --to, --at, --state\(isRedirect ? "" : ", --upstream"): only the matching recipients of a message are affected.
             Exit 1 when nothing matched or a message could not be \(verb == "retry" ? "retried" : "changed").
             JSON: verb, dryRun, matched, samples[], outcomes{}, messages[{id, outcome}], remaining.
             """,
@@ -165,7 +166,7 @@ private func act(_ verb: String, _ arguments: Arguments) async throws -> Int32 {
     }
     if arguments.has("dry-run") || mustAsk {
         request.dryRun = true
-        let answer: ActionAnswer = try client.post("/api/v1/queue/actions", request)
+        let answer = try client.perform(request)
         if arguments.has("dry-run") { return try report(answer, arguments, QueueText.selection(answer)) }
         Output.error(QueueText.selection(answer) + "")
         guard answer.matched > 0 else { return 1 }
@@ -175,8 +176,24 @@ private func act(_ verb: String, _ arguments: Arguments) async throws -> Int32 {
         }
         request.dryRun = false
     }
-    let answer: ActionAnswer = try client.post("/api/v1/queue/actions", request)
+    let answer = try client.perform(request)
     return try report(answer, arguments, QueueText.outcomes(answer))
+}
+
+extension AdminClient {
+    func perform(_ action: ActionRequest) throws -> ActionAnswer {
+        // Retrying too much does no harm, so any version may do it.
+        guard action.filter?.needsExactMatching == true, action.verb != "retry" else {
+            return try post("/api/v1/queue/actions", action)
+        }
+        do {
+            return try post(ActionRequest.exactPath, action)
+        } catch let failure as CommandFailure where failure.text.contains(ActionRequest.exactPath) {
+            throw CommandFailure(
+                "no message was changed: this node runs version 0.1.0, which would also \(action.verb) mail that the "
+                    + "filter does not select. Use an upgraded node, or give message IDs without filters")
+        }
+    }
 }
 
 private func report(_ answer: ActionAnswer, _ arguments: Arguments, _ text: String) throws -> Int32 {

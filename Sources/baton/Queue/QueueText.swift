@@ -83,8 +83,9 @@ enum QueueText {
     static func selection(_ answer: ActionAnswer) -> String {
         var text = "\(answer.verb): \(counted(answer.matched, "message"))\(answer.matched > 0 ? ", such as" : "")\n"
         for sample in answer.samples {
-            let to = sample.recipients.first.map { $0.address } ?? ""
-            let more = sample.recipients.count > 1 ? " +\(sample.recipients.count - 1)" : ""
+            let recipients = sample.matchedRecipients ?? sample.recipients.map(\.address)
+            let to = recipients.first ?? "nobody"
+            let more = recipients.count > 1 ? " +\(recipients.count - 1)" : ""
             let line =
                 "  \(sample.id)  \(span(sample.ageSeconds)) old, \(short(sample.state)), \(sender(sample)) to \(to)\(more)"
             text += cut(printable(line), TextTable.width) + "\n"
@@ -97,6 +98,8 @@ enum QueueText {
             "done": "done", "sent": "too late, already sent",
             "unanswered": "done, but may have arrived: the upstream did not answer",
             "notFound": "no longer there", "nothingToDo": "nothing to do", "tryAgain": "no owner now, try again",
+            "scheduled": "unchanged: scheduled mail can only be sent early to all of its recipients",
+            "olderOwner": "unchanged: the owner runs 0.1.0 and cannot act on single recipients; upgrade or drain it",
             "undecided": "its journal changed hands meanwhile: baton trace ID says what became of it",
             "noAnswer": "told to a node that did not answer: baton trace ID says what became of it",
         ]

@@ -122,7 +122,9 @@ private func resume(_ arguments: Arguments) async throws -> Int32 {
 /// `queue release --user shop --at google`, where their mail is held: removes the rule and releases what it held. Nil: no such
 /// rule.
 func releaseSender(_ arguments: Arguments) throws -> Int32? {
-    guard arguments.plain.isEmpty, let provider = arguments.text("at"),
+    // With a further filter the command selects messages, and the rule stays.
+    let filters = ["to", "from", "message-id", "upstream", "older-than", "uncertain"]
+    guard arguments.plain.isEmpty, !filters.contains(where: arguments.has), let provider = arguments.text("at"),
         let (mail, value) = ["user", "client"].compactMap({ mail in arguments.text(mail).map { (mail, $0) } }).first
     else { return nil }
     let client = try AdminClient(arguments)
@@ -143,7 +145,8 @@ func actOnDestination(_ verb: String, _ arguments: Arguments) throws -> Int32? {
         if arguments.has("off") { throw UsageError("--off: expected --to-domain with it") }
         return nil
     }
-    let others = ["to", "from", "user", "message-id", "state", "older-than", "uncertain", "all"]
+    var others = ["to", "from", "user", "client", "at", "message-id", "state", "older-than", "uncertain", "all"]
+    if verb != "redirect" { others.append("upstream") }
     if let other = others.first(where: { arguments.has($0) }) ?? arguments.plain.first {
         throw UsageError("--to-domain stands alone, without \(other)")
     }
@@ -175,11 +178,15 @@ private func release(_ rule: RuleRequest, _ client: AdminClient, _ arguments: Ar
     guard try mayGoOn("release", action, client, arguments, note: "are released") else {
         return arguments.has("dry-run") ? 0 : 1
     }
+    // A node that cannot carry out the release must refuse before the rule is removed.
+    var preview = action
+    preview.dryRun = true
+    _ = try client.perform(preview)
     // A message that is released while the rule stands would not be held again; one that comes in between would.
     var removal = rule
     removal.by = invoker
     let removed: DoneAnswer = try client.post("/api/v1/rules/remove", removal)
-    let answer: ActionAnswer = try client.post("/api/v1/queue/actions", action)
+    let answer = try client.perform(action)
     if arguments.has("json") {
         Output.write(try JSONText.bytes(answer))
     } else {
@@ -204,6 +211,12 @@ private func set(
 }
 
 private func remove(_ rule: RuleRequest, _ client: AdminClient, _ arguments: Arguments) throws -> Int32 {
+    if arguments.has("dry-run") {
+        var queued = ActionRequest(verb: "retry")
+        queued.filter = filter(rule)
+        _ = try mayGoOn("remove", queued, client, arguments, note: "would use their route again")
+        return 0
+    }
     var rule = rule
     rule.by = invoker
     let bytes = try client.ask("POST", "/api/v1/rules/remove", body: try JSONText.bytes(rule))
@@ -222,7 +235,7 @@ private func mayGoOn(
     }
     var question = queued
     question.dryRun = true
-    let answer: ActionAnswer = try client.post("/api/v1/queue/actions", question)
+    let answer = try client.perform(question)
     if arguments.has("dry-run"), arguments.has("json") {
         Output.write(try JSONText.bytes(answer))
         return false

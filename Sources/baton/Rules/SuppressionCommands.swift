@@ -3,7 +3,7 @@ internal import FoundationEssentials
 internal import Glibc
 
 private let filters = [
-    OptionSpec("match", "TEXT", "the address contains it; @example.net for a domain"),
+    OptionSpec("match", "TEXT", "an exact address, an exact @domain, or a substring"),
     OptionSpec("cause", "CAUSE", "hand, bounce or complaint"),
     OptionSpec("older-than", "60d", "on the list for longer"),
 ]
@@ -168,8 +168,8 @@ private func remove(_ arguments: Arguments) async throws -> Int32 {
     guard addresses.isEmpty != query.isEmpty else {
         throw UsageError("expected addresses, or filters such as --match @example.net")
     }
-    if !query.isEmpty {
-        addresses = try all(client, query).map(\.address)
+    if !query.isEmpty { addresses = try all(client, query).map(\.address) }
+    if !query.isEmpty || arguments.has("dry-run") {
         guard try mayGoOn("remove", addresses, arguments) else { return arguments.has("dry-run") ? 0 : 1 }
     }
     return try inBatches(addresses.map { .init(address: $0) }, "/api/v1/suppressions/remove", client, arguments)

@@ -41,8 +41,8 @@ struct QueueWalkTests {
         "parts are found whatever the case",
         arguments: [("@Example.NET", true), ("ann@", true), ("annn", false), ("", true)])
     func parts(_ part: String, _ isThere: Bool) {
-        #expect(QueueWalk.Part(part).isIn(Array("Ann@EXAMPLE.net".utf8)) == isThere)
-        #expect(!QueueWalk.Part("longer than the text").isIn(Array("text".utf8)))
+        #expect(SearchPattern(substring: part).matches(Array("Ann@EXAMPLE.net".utf8)) == isThere)
+        #expect(!SearchPattern(substring: "longer than the text").matches(Array("text".utf8)))
     }
 
     @Test("piece by piece finds the same as at once")

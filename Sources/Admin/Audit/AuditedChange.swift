@@ -1,0 +1,57 @@
+internal import FoundationEssentials
+
+/// A change for the audit log, described by the code that made it.
+struct AuditedChange {
+    /// The name of the command.
+    let action: String
+    var subject: String
+    var count: Int?
+
+    init(_ action: String, _ subject: String, count: Int? = nil) {
+        self.action = action
+        self.subject = subject
+        self.count = count
+    }
+
+    init(_ action: String, listing names: [String]) { self.init(action, AuditedChange.list(names), count: names.count) }
+
+    /// A queue action; nil if it certainly changed nothing.
+    init?(_ asked: ActionRequest, _ answer: ActionAnswer) {
+        let (done, unknown) = (["done", "unanswered"], ["undecided", "noAnswer"])
+        func sum(_ names: [String]) -> Int { names.reduce(0) { $0 + answer.outcomes[$1, default: 0] } }
+        let isBulk = (asked.ids ?? []).isEmpty
+        // A node that did not respond may have acted.
+        let silent = isBulk ? answer.silent : []
+        guard !answer.dryRun, sum(done + unknown) > 0 || !silent.isEmpty else { return nil }
+        var parts = (asked.filter?.query ?? []).map { "\($0.name) \($0.value)" }.sorted()
+        if !isBulk {
+            let ids = answer.messages.filter { (done + unknown).contains($0.outcome) }.map(\.id)
+            parts.insert(AuditedChange.list(ids, of: sum(done + unknown)), at: 0)
+        }
+        var subject = parts.isEmpty ? "every message" : parts.joined(separator: ", ")
+        if answer.verb == "redirect" { subject += " to \(asked.upstream ?? "")" }
+        if answer.verb == "cancel", asked.now == true { subject += ", permanently" }
+        if sum(unknown) > 0 { subject += ", \(sum(unknown)) unconfirmed" }
+        if !silent.isEmpty { subject += ", no response from \(AuditedChange.list(silent))" }
+        self.init("queue \(answer.verb)", subject, count: sum(done))
+    }
+
+    private static func list(_ names: [String], of total: Int? = nil) -> String {
+        let shown = names.prefix(3)
+        let rest = (total ?? names.count) - shown.count
+        return shown.joined(separator: ", ") + (rest > 0 ? " and \(rest) more" : "")
+    }
+}
+
+extension AdminRequest {
+    /// `by` and `reason` of the body, decoded separately so that no mistyped field hides them.
+    var attribution: (by: String, reason: String) {
+        struct Author: Decodable { var by: String }
+        struct Reason: Decodable { var reason: String }
+        let (decoder, data) = (JSONDecoder(), Data(body))
+        return (
+            person(try? decoder.decode(Author.self, from: data).by),
+            (try? decoder.decode(Reason.self, from: data).reason) ?? ""
+        )
+    }
+}

@@ -1,0 +1,112 @@
+#!/usr/bin/env python3
+"""Queue actions apply to exactly the matching recipients, also beside released nodes."""
+
+import json
+import runpy
+
+from support import BATON, ROOT, Stage, Upstream, check, command, equal, main, submit, until
+
+MESSAGE = b"Subject: x\r\n\r\nx\r\n"
+OTHERS = ["a@bounce.example.org", "joann@cancel.example"]
+
+
+class Scene:
+    """Three nodes, and two upstreams that are disabled until `deliver`. Only redirected mail uses the second."""
+
+    def __init__(self, stage, programs):
+        self.upstreams = [Upstream(stage), Upstream(stage)]
+        self.nodes = stage.cluster([up.port for up in self.upstreams], routes=[{"upstreams": ["up1"]}]).nodes
+        for node, program in zip(self.nodes, programs, strict=True):
+            node.process = stage.spawn([program, "serve", "--config", node.path], node.log_path)
+        for node in self.nodes:
+            node.await_ready()
+        self.switch("disable")
+        for node in self.nodes:
+            until(lambda node=node: len(self.local_status(node)["disabledUpstreams"]) == 2, "upstreams are disabled")
+
+    def local_status(self, node):
+        return json.loads(node.get("/api/v1/status?scope=local")[1])
+
+    def switch(self, verb):
+        for name in ("up1", "up2"):
+            equal(command(self.nodes[1], "upstreams", verb, name).returncode, 0, verb)
+
+    def queue(self, words, node=0):
+        done = command(self.nodes[node], "queue", *words.split(), "--json")
+        check(done.stdout, f"queue {words}: {done.stderr}")
+        return json.loads(done.stdout)
+
+    def act(self, words, node=0, **outcomes):
+        equal(self.queue(f"{words} --yes", node)["outcomes"], outcomes, words)
+
+    def act_on_each(self, node):
+        """Node a accepts a message, and `node` gets a different command for each of four recipients."""
+        submit(self.nodes[0], MESSAGE,
+               to=[*OTHERS, "a@bounce.example", "ann@cancel.example", "a@hold.example", "a@redirect.example"])
+        sample = self.queue("bounce --to @bounce.example --dry-run", node)["samples"][0]
+        equal(sample["matchedRecipients"], ["a@bounce.example"], "the preview")
+        self.act("bounce --to @bounce.example", node, done=1)
+        self.act("bounce --to @bounce.example", node)
+        self.act("hold --at hold.example", node, done=1)
+        self.act("redirect --to @redirect.example --upstream up2", node, done=1)
+        self.act(f"cancel {sample['id']} --to ann@cancel.example", node, done=1)
+
+    def delivered(self, upstream=0):
+        return sorted(to for mail in self.upstreams[upstream].mail if mail.sender for to in mail.recipients)
+
+    def deliver(self, expected):
+        """Kills node a, whose messages the others take over."""
+        self.nodes[0].kill()
+        self.switch("enable")
+        until(lambda: len(self.delivered()) >= len(expected) and self.delivered(1), "the others are delivered")
+        equal((self.delivered(), self.delivered(1)), (sorted(expected), ["a@redirect.example"]), "deliveries")
+        report = self.upstreams[0].find(b"a@bounce.example", bounce=True)
+        equal(report.content.count(b"Final-Recipient"), 1, "recipients in the bounce")
+
+
+def takeover():
+    """actions on single recipients survive a takeover"""
+    with Stage() as stage:
+        scene = Scene(stage, [BATON] * 3)
+        scene.act_on_each(1)
+        for sender in ("pp@example.com", "@example.co"):
+            scene.act(f"bounce --from {sender}")
+        check(command(scene.nodes[0], "queue", "bounce", "--to", "", "--yes").returncode, "an empty --to is accepted")
+        scene.deliver(OTHERS)
+        scene.act("release --state held", 1, done=1)
+        until(lambda: scene.delivered() == sorted([*OTHERS, "a@hold.example"]), "the held recipient is delivered")
+        scene.act("restore --to ann@cancel.example", 1, done=1)
+        until(lambda: "ann@cancel.example" in scene.delivered(), "the restored recipient is delivered")
+
+
+def released_nodes():
+    """a released node harms no other recipient, as the owner or after a takeover"""
+    with Stage() as programs:
+        for _, program in runpy.run_path(f"{ROOT}/ops/upgrade")["programs"](programs):
+            with Stage() as stage:
+                scene = Scene(stage, [BATON, program, program])
+                spared = [["a@dead.example.org"], ["b@dead.example", "b@live.example"]]
+                for recipients in (*spared, ["c@dead.example"]):
+                    submit(scene.nodes[1], MESSAGE, to=recipients)
+                listed = scene.queue("list --to @dead.example")
+                equal(listed["matched"], 2, "listed messages")
+                equal(scene.queue("bounce --to @dead.example --dry-run")["matched"], 2, "the preview")
+                refusal = command(scene.nodes[1], "queue", "bounce", "--to", "@dead.example", "--yes").stderr
+                check("0.1.0" in refusal, f"a command to the released node says {refusal!r}")
+                scene.act("bounce --to @dead.example", done=1, olderOwner=1)
+                scene.act(f"cancel {listed['messages'][0]['id']} --to @dead.example", olderOwner=1)
+                scene.act_on_each(0)
+                scene.deliver([*OTHERS, *spared[0], *spared[1]])
+
+
+def suppressions():
+    """suppressions remove --match takes a domain exactly"""
+    with Stage() as stage:
+        node = stage.node([Upstream(stage).port]).start()
+        command(node, "suppressions", "add", "a@dead.example", "a@dead.example.org")
+        command(node, "suppressions", "remove", "--match", "@dead.example", "--yes")
+        left = json.loads(command(node, "suppressions", "list", "--json").stdout)["suppressions"]
+        equal([entry["address"] for entry in left], ["a@dead.example.org"], "the list")
+
+
+main(takeover, released_nodes, suppressions)

@@ -1,3 +1,5 @@
+internal import SMTP
+
 /// A case-insensitive filter for addresses and other short texts.
 package struct SearchPattern: Sendable {
     private enum Kind { case whole, suffix, substring }
@@ -5,6 +7,8 @@ package struct SearchPattern: Sendable {
     private var kind = Kind.substring
     private let bytes: [UInt8]
     private let isASCII: Bool
+    /// The pattern with its international domain as A-labels, in which form it may have been queued.
+    private var encoded: [UInt8]?
 
     package init(substring text: String) {
         bytes = Array(text.lowercased().utf8)
@@ -19,6 +23,9 @@ package struct SearchPattern: Sendable {
             kind = .whole
         } else if let at = bytes.lastIndex(of: UInt8(ascii: "@")), at < bytes.count - 1 {
             kind = at == 0 ? .suffix : .whole
+            if !isASCII, let domain = asciiDomain(String(decoding: bytes[(at + 1)...], as: UTF8.self)) {
+                encoded = Array(bytes[...at]) + Array(domain.utf8)
+            }
         }
     }
 
@@ -27,6 +34,11 @@ package struct SearchPattern: Sendable {
     func matches(_ original: [UInt8]) -> Bool {
         // Unicode case folding allocates, and this runs for every message in the queue.
         let text = isASCII ? original : Array(String(decoding: original, as: UTF8.self).lowercased().utf8)
+        if let encoded, matches(text, against: encoded) { return true }
+        return matches(text, against: bytes)
+    }
+
+    private func matches(_ text: [UInt8], against bytes: [UInt8]) -> Bool {
         let last = text.count - bytes.count
         guard last >= 0 else { return false }
         func occurs(at start: Int) -> Bool {

@@ -13,6 +13,7 @@ struct RecipientCommandTests {
             ("@dead.example", "a@sub.dead.example", false), ("@dead.example", #""a@dead.example"@b.example"#, false),
             ("Ann@a.example", "ann@a.example", true), ("ann@a.example", "joann@a.example", false),
             ("ann@a.example", "ann@a.example.org", false), ("Ü@a.example", "Ü@a.example", true),
+            ("@bücher.example", "a@xn--bcher-kva.example", true),
             ("<>", "<>", true), ("<>", #""<>"@a.example"#, false), ("dead", "a@dead.example", true),
         ])
     func pattern(_ pattern: String, _ address: String, _ expected: Bool) {

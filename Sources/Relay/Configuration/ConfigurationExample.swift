@@ -37,7 +37,7 @@ extension Configuration {
               // Clients log in under TLS: "optional" for those who are not in relayFrom, "required" for all.
               // { address: "0.0.0.0:2587", tls: "required", authentication: "required" },
               // Asks clients for a certificate of these authorities; optional: also takes clients without one.
-              // { address: "0.0.0.0:2526", tls: "optional", minimumTlsVersion: "1.0" },  // for old printers
+              // { address: "0.0.0.0:2529", tls: "optional", minimumTlsVersion: "1.0" },  // for old printers
               // { address: "0.0.0.0:2588", tls: "required", clientCaFile: "clients.pem", clientCertificate: "required" },
               // Behind a balancer: each connection from it begins with a PROXY header that names the client, no other may.
               // { address: "0.0.0.0:2526", proxyProtocol: ["192.168.0.9/32"] },

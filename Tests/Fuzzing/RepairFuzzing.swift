@@ -14,9 +14,14 @@ func fuzzRepair(_ bytes: [UInt8]) throws(Broken) {
     _ = wire.first { piece in piece.withUnsafeBytes { collector.feed($0, into: &content).isComplete } }
     guard !collector.isRefused else { return }
     try expect(wire.joined().starts(with: content + [0x2e, 0x0d, 0x0a]), "the collector changed the content")
-    ContentFraming.data(declaredSize: nil).unstuff(&content)
+    let stored = RawMessage(pieceCount: content.count / 97 + 1) { [content] in
+        Array(content.dropFirst($0 * 97).prefix(97))
+    }
     let defaults = MessageRepair.Defaults(domain: "example.com", author: Address(parsed: Array("a@example.com".utf8)))
-    let repaired = MessageRepair.repaired(content, defaults: defaults)
+    var repaired: [UInt8] = []
+    MessageRepair.repair(ContentFraming.data(declaredSize: nil).unstuffed(stored), defaults: defaults) {
+        repaired += $0
+    }
     var strict = ContentCollector(maximumSize: .max)
     var output: [UInt8] = []
     repaired.withUnsafeBytes { strict.feed(chunk: $0, into: &output) }

@@ -152,7 +152,7 @@ package final class MessageWriter: Sendable {
             var piece: [UInt8] = []
             if reader.read(into: &piece) { state.running = .message(reader, isAtStart: false) }
             // Below the fields that the request adds, an mbox line would end the header.
-            output += piece.dropFirst(isAtStart ? MessageRepair.headerOffset(in: piece) : 0)
+            output += piece.dropFirst(isAtStart ? MessageRepair.headerOffset(in: RawMessage(piece)) : 0)
             return true
         case nil: break
         }

@@ -23,23 +23,24 @@ struct SpooledContent: Sendable {
     func repaired(
         _ framing: ContentFraming, _ defaults: MessageRepair.Defaults, headerFields: [[UInt8]], spool: ContentSpool
     ) -> (SpooledContent, ContentSummary) {
-        var message: [UInt8] = []
-        message.reserveCapacity(extents.reduce(tail.count) { $0 + $1.count })
-        do throws(FileError) {
-            for extent in extents { message += try spool.read(extent) }
-        } catch {
-            return (SpooledContent(failure: error), ContentSummary())
+        var readFailure: FileError?
+        let wire = RawMessage(pieceCount: extents.count + 1) { number in
+            do throws(FileError) {
+                return number < extents.count ? try spool.read(extents[number]) : tail
+            } catch {
+                readFailure = error
+                return []
+            }
         }
-        message += tail
-        framing.unstuff(&message)
         var result = SpooledContent()
         // The size limit applies to what the client sent.
         var collector = ContentCollector(maximumSize: .max, headerFields: headerFields)
-        MessageRepair.repair(message, defaults: defaults) { piece in
+        MessageRepair.repair(framing.unstuffed(wire), defaults: defaults) { piece in
             piece.withUnsafeBytes { collector.feed(chunk: $0, into: &result.tail) }
             if !extents.isEmpty, result.tail.count > ArrivingMessage.spoolThreshold { result.spill(to: spool) }
         }
         collector.finish(into: &result.tail)
+        result.failure = result.failure ?? readFailure
         return (result, collector.result)
     }
 }

@@ -22,7 +22,7 @@ final class ContentSpool: Sendable {
 
     /// For reads and writes.
     let thread = WorkThread("spool")
-    /// A repair holds a whole message in memory, so large messages are repaired one at a time.
+    /// Separate, so that a long repair does not delay messages that need none.
     let repairThread = WorkThread("repair")
     private let path: String
     private let slots = Mutex(Slots())

@@ -28,7 +28,7 @@ package enum FoldedField {
     /// Folds the lines that are longer than SMTP allows: before white space, or failing that by inserting a space.
     static func shortened(_ field: [UInt8]) -> [UInt8] {
         var result: [UInt8] = []
-        for line in RawLine.all(field, in: field.indices) {
+        for line in RawLine.all(RawMessage(field), in: field.indices) {
             var rest = field[line.text]
             var indent: [UInt8] = []
             while indent.count + rest.count > maximumLineLength {

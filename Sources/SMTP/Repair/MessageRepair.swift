@@ -1,8 +1,8 @@
 /// Makes a malformed message valid without changing its decoded content (`smtp.md`, 'Repairs').
 ///
 /// Line endings become CRLF. A MIME part with a NUL, a lone CR or an overlong line gets a transfer encoding; the other parts
-/// keep their bytes. A part's header depends on the part's last line, so the whole message is the input. The output is
-/// passed on in pieces. Neither is dot-stuffed.
+/// keep their bytes. A part's header depends on the part's last line, so each part is read twice. Input and output
+/// are not dot-stuffed, and neither has to fit into memory.
 package struct MessageRepair {
     /// Values for what the header lacks.
     package struct Defaults: Sendable {
@@ -39,7 +39,7 @@ package struct MessageRepair {
         var isEncoded: Bool { !["7bit", "8bit", "binary", ""].contains(encoding ?? "") }
     }
 
-    private let message: [UInt8]
+    private let message: RawMessage
     private let defaults: Defaults
     private var output: RepairOutput
     private var position: Int
@@ -47,18 +47,18 @@ package struct MessageRepair {
     private var multiparts: [(delimiter: [UInt8], part: Entity)] = []
     /// The first charset that the message declares: the best guess for raw 8-bit text in its header.
     private lazy var declaredCharset: String = {
-        let start = message.prefix(64 << 10).map(lowercased)
+        let start = message[0..<64 << 10].map(lowercased)
         guard let found = start.firstRange(of: Array("charset=".utf8)) else { return "" }
         return String(decoding: start[found.upperBound...].drop { $0 == 0x22 }.prefix(while: isAtomText), as: UTF8.self)
     }()
 
     package static func repaired(_ message: [UInt8], defaults: Defaults) -> [UInt8] {
         var result: [UInt8] = []
-        repair(message, defaults: defaults) { result += $0 }
+        repair(RawMessage(message), defaults: defaults) { result += $0 }
         return result
     }
 
-    package static func repair(_ message: [UInt8], defaults: Defaults, write: ([UInt8]) -> Void) {
+    package static func repair(_ message: RawMessage, defaults: Defaults, write: ([UInt8]) -> Void) {
         withoutActuallyEscaping(write) { write in
             var repair = MessageRepair(message, defaults, RepairOutput(write: write))
             var next: Entity? = Entity(kind: .message, isProtected: false)
@@ -68,16 +68,18 @@ package struct MessageRepair {
     }
 
     /// The length of what precedes the header in a file: a byte order mark, and the separator lines of an mbox.
-    package static func headerOffset(in message: [UInt8]) -> Int {
-        var start = message.starts(with: [0xef, 0xbb, 0xbf]) ? 3 : 0
+    package static func headerOffset(in message: RawMessage) -> Int {
+        var start = message[0..<3] == [0xef, 0xbb, 0xbf] ? 3 : 0
         while RawField(message, at: start) == nil {
-            guard message.withUnsafeBytes({ HeaderScan.isMailboxLine($0, from: start) }) else { return 0 }
+            guard message[start..<start + 6].withUnsafeBytes({ HeaderScan.isMailboxLine($0, from: 0) }) else {
+                return 0
+            }
             start = RawLine(message, at: start).next
         }
         return start
     }
 
-    private init(_ message: [UInt8], _ defaults: Defaults, _ output: RepairOutput) {
+    private init(_ message: RawMessage, _ defaults: Defaults, _ output: RepairOutput) {
         self.message = Self.convertingCREndings(message)
         self.defaults = defaults
         self.output = output
@@ -85,10 +87,12 @@ package struct MessageRepair {
     }
 
     /// CR is a line ending only in a message that has no other, as on classic Mac OS. DATA adds one final CRLF.
-    private static func convertingCREndings(_ message: [UInt8]) -> [UInt8] {
-        let text = message.dropLast(message.suffix(2) == [0x0d, 0x0a] ? 2 : 0)
-        guard !text.contains(0x0a), text.contains([0x0d, 0x0d]) else { return message }
-        return text.map { $0 == 0x0d ? 0x0a : $0 }
+    private static func convertingCREndings(_ message: RawMessage) -> RawMessage {
+        guard RawLine(message, at: 0).next == message.count else { return message }
+        let end = message.count - (message[message.indices.suffix(2)] == [0x0d, 0x0a] ? 2 : 0)
+        let hasBlankLine = message[0..<min(end, 256 << 10)].contains([0x0d, 0x0d])
+        guard hasBlankLine, message[end - 1] != 0x0a else { return message }
+        return message.mapPieces(upTo: end) { message[$0].map { $0 == 0x0d ? 0x0a : $0 } }
     }
 
     // MARK: Structure
@@ -138,7 +142,7 @@ package struct MessageRepair {
 
     /// Which of the open multiparts this line divides or closes (RFC 2046 §5.1.1).
     private func delimiter(_ line: RawLine) -> (level: Int, isLast: Bool)? {
-        guard !line.isDefective, message[line.text].first == 0x2d else { return nil }
+        guard !line.isDefective, message[line.text.lowerBound] == 0x2d else { return nil }
         for level in multiparts.indices.reversed() {
             if let isLast = message[line.text].closes(delimiter: multiparts[level].delimiter) { return (level, isLast) }
         }
@@ -202,7 +206,7 @@ package struct MessageRepair {
 
 /// Collects repaired bytes and passes them on in pieces, so that the whole result need not be in memory.
 struct RepairOutput {
-    static let pieceSize = 64 << 10
+    private static let pieceSize = 64 << 10
 
     let write: ([UInt8]) -> Void
     var buffer: [UInt8] = []

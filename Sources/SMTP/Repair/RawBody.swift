@@ -12,12 +12,12 @@ struct RawBody {
         }
     }
 
-    private let message: [UInt8]
+    private let message: RawMessage
     private var range: Range<Int>
     private var hasDefectiveLine = false
     private var hasOtherLineEnding = false
 
-    init(_ message: [UInt8], at start: Int) {
+    init(_ message: RawMessage, at start: Int) {
         self.message = message
         range = start..<start
     }
@@ -30,8 +30,12 @@ struct RawBody {
 
     /// The label for a body that has none (RFC 1428 §3); nil for ASCII.
     var charset: String? {
-        guard message[range].contains(where: { $0 >= 0x80 }) else { return nil }
-        return message.withUnsafeBytes { isCleanUTF8($0[range]) } ? "utf-8" : "unknown-8bit"
+        guard let piece = message.pieces(in: range).first(where: { $0.contains { $0 >= 0x80 } }) else { return nil }
+        // The piece may end inside a character.
+        let isUTF8 = piece.withUnsafeBytes { bytes in
+            (0..<(piece.count == range.count ? 1 : 4)).contains { isCleanUTF8(bytes.dropLast($0)) }
+        }
+        return isUTF8 ? "utf-8" : "unknown-8bit"
     }
 
     func method(type: ContentType, encoding: String) -> Method {
@@ -48,24 +52,33 @@ struct RawBody {
     func write(by method: Method, to output: inout RepairOutput) {
         guard method != .encodeBase64 else { return writeBase64(to: &output) }
         for line in RawLine.all(message, in: range) {
-            let text = message[line.text]
             if method == .encodeQuotedPrintable || (method == .wrapQuotedPrintable && line.isDefective) {
                 var encoder = QuotedPrintableLines(isEncoded: method == .wrapQuotedPrintable, mayBeLong: true)
                 encode(line.text, to: &output) { encoder.append($0, to: &$1) }
                 encoder.finish(&output.buffer)
                 output.appendLine([])
             } else if !line.isDefective {
-                output.appendLine(text)
+                output.appendLine(message[line.text])
             } else if method == .wrapBase64 {
-                // Decoders ignore these bytes (RFC 2045 §6.8), and a hyphen could start a delimiter.
-                let digits = text.filter { $0 > 0x20 && $0 != 0x2d }
-                for start in stride(from: 0, to: digits.count, by: Base64Lines.length) {
-                    output.appendLine(digits[start...].prefix(Base64Lines.length))
-                }
+                wrapBase64(line, to: &output)
             } else {
-                output.append(FoldedField.shortened(text.map { $0 == 0 || $0 == 0x0d ? 0x3f : $0 } + [0x0d, 0x0a]))
+                let text = message[line.text].map { $0 == 0 || $0 == 0x0d ? 0x3f : $0 }
+                output.append(FoldedField.shortened(text + [0x0d, 0x0a]))
             }
         }
+    }
+
+    private func wrapBase64(_ line: RawLine, to output: inout RepairOutput) {
+        var digits: ArraySlice<UInt8> = []
+        for piece in message.pieces(in: line.text) {
+            // Decoders ignore these bytes (RFC 2045 §6.8), and a hyphen could start a delimiter.
+            digits = (Array(digits) + piece.lazy.filter { $0 > 0x20 && $0 != 0x2d })[...]
+            while digits.count > Base64Lines.length {
+                output.appendLine(digits.prefix(Base64Lines.length))
+                digits = digits.dropFirst(Base64Lines.length)
+            }
+        }
+        output.appendLine(digits)
     }
 
     private func writeBase64(to output: inout RepairOutput) {
@@ -74,7 +87,7 @@ struct RawBody {
         if range.upperBound < message.count {
             let delimiter = RawLine(message, at: range.upperBound)
             data = data.dropLast()
-            if message[data].last == 0x0d, message[delimiter.text.upperBound...].first != 0x0a {
+            if message[data.upperBound - 1] == 0x0d, message[delimiter.text.upperBound] != 0x0a {
                 data = data.dropLast()
             }
         }
@@ -88,8 +101,7 @@ struct RawBody {
     private func encode(
         _ range: Range<Int>, to output: inout RepairOutput, by encoder: (UnsafeRawBufferPointer, inout [UInt8]) -> Void
     ) {
-        for start in stride(from: range.lowerBound, to: range.upperBound, by: RepairOutput.pieceSize) {
-            let piece = message[start..<range.upperBound].prefix(RepairOutput.pieceSize)
+        for piece in message.pieces(in: range) {
             piece.withUnsafeBytes { encoder($0, &output.buffer) }
             output.flushIfFull()
         }

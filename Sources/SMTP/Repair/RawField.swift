@@ -10,16 +10,16 @@ struct RawField {
     private var colon: Int
 
     /// Nil if the line at this position does not start a field.
-    init?(_ message: [UInt8], at start: Int) {
-        let first = RawLine(message, at: start)
-        let head = message[first.text].prefix(FoldedField.maximumLineLength).map(Self.withoutControl)
+    init?(_ message: RawMessage, at start: Int) {
+        let head = message[RawLine(message, at: start).text.prefix(FoldedField.maximumLineLength)].map(
+            Self.withoutControl)
         guard let found = head.withUnsafeBytes({ FieldName.end(in: $0, from: 0, to: $0.count) }) else { return nil }
         name = String(decoding: head[..<found.name].map(lowercased), as: UTF8.self)
         (nameEnd, colon, next, bytes) = (found.name, found.colon, start, [])
         for line in RawLine.all(message, in: start..<message.count) {
-            let text = message[line.text].lazy.map(Self.withoutControl)
-            guard next == start || text.first.map(isBlank) == true else { break }
-            bytes += text
+            let isContinuation = message[line.text.prefix(1)].contains { isBlank(Self.withoutControl($0)) }
+            guard next == start || isContinuation else { break }
+            bytes += message[line.text].lazy.map(Self.withoutControl)
             bytes.append(text: "\r\n")
             next = line.next
         }
@@ -38,7 +38,7 @@ struct RawField {
     /// The field with no line longer than SMTP allows.
     var folded: [UInt8] {
         guard bytes.count > ContentCollector.maximumLine,
-            RawLine.all(bytes, in: bytes.indices).contains(where: \.isDefective)
+            RawLine.all(RawMessage(bytes), in: bytes.indices).contains(where: \.isDefective)
         else { return bytes }
         return FoldedField.shortened(EncodedField(name, bytes, encoding: .longWords).bytes)
     }

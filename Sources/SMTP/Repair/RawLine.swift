@@ -7,16 +7,22 @@ struct RawLine {
     /// It contains a NUL or a lone CR, or is longer than SMTP allows.
     let isDefective: Bool
 
-    init(_ message: [UInt8], at start: Int) {
+    init(_ message: RawMessage, at start: Int) {
         var (end, firstControl) = (start, Int.max)
-        // The vectorized scan needs a pointer; it stays within the array.
-        message.withUnsafeBytes { bytes in
-            while true {
-                end = bytes.firstUnusual(from: end, orEightBit: false)
-                guard end < bytes.count, bytes[end] != 0x0a else { return }
-                if bytes[end] == 0 || bytes[end] == 0x0d { firstControl = min(firstControl, end) }
-                end += 1
+        while end < message.count {
+            let piece = message.piece(from: end)
+            // The vectorized scan needs a pointer; it stays within the piece.
+            let length = piece.withUnsafeBytes { bytes in
+                var index = 0
+                while true {
+                    index = bytes.firstUnusual(from: index, orEightBit: false)
+                    guard index < bytes.count, bytes[index] != 0x0a else { return index }
+                    if bytes[index] == 0 || bytes[index] == 0x0d { firstControl = min(firstControl, end + index) }
+                    index += 1
+                }
             }
+            end += length
+            if length < piece.count { break }
         }
         next = min(end + 1, message.count)
         while end > start, message[end - 1] == 0x0d { end -= 1 }
@@ -25,7 +31,7 @@ struct RawLine {
     }
 
     /// The lines that start in this range.
-    static func all(_ message: [UInt8], in range: Range<Int>) -> some Sequence<RawLine> {
+    static func all(_ message: RawMessage, in range: Range<Int>) -> some Sequence<RawLine> {
         sequence(state: range.lowerBound) { position in
             guard position < range.upperBound else { return nil }
             let line = RawLine(message, at: position)

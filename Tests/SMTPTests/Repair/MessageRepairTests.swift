@@ -16,6 +16,10 @@ struct MessageRepairTests {
         String(String.UnicodeScalarView(MessageRepair.repaired(bytes(text), defaults: defaults).map { .init($0) }))
     }
 
+    private func stored(_ message: [UInt8], pieceSize size: Int) -> RawMessage {
+        RawMessage(pieceCount: message.count / size + 1) { Array(message.dropFirst($0 * size).prefix(size)) }
+    }
+
     private func summary(_ message: [UInt8], _ malformed: ContentCollector.Malformed) -> ContentSummary {
         var collector = ContentCollector(maximumSize: .max, malformed: malformed)
         var content: [UInt8] = []
@@ -115,7 +119,8 @@ struct MessageRepairTests {
             var message = bytes("Content-Type: multipart/mixed; boundary=b\n\n--b\n\n") + text
             message += bytes("\n--b\nContent-Type: image/png\nContent-Transfer-Encoding: binary\n\n")
             message = lines(message, ending) + binary + lines(bytes("\n--b--\n"), ending)
-            let output = MessageRepair.repaired(message, defaults: defaults)
+            var output: [UInt8] = []
+            MessageRepair.repair(stored(message, pieceSize: Int(seed) + 1), defaults: defaults) { output += $0 }
             #expect(summary(output, .reject).refusal == nil, "seed \(seed)")
             #expect(Reader.leaves(of: output) == [lines(text, "\r\n"), binary], "seed \(seed)")
         }
@@ -132,8 +137,9 @@ struct MessageRepairTests {
 
     @Test("dots after a bare LF are unstuffed only if the client stuffed them", arguments: dots)
     func unstuffing(framing: ContentFraming, wire: String, message: String) {
-        var content = bytes(wire)
-        framing.unstuff(&content)
-        #expect(content == bytes(message))
+        for size in [1, 2, 3, 100] {
+            let content = framing.unstuffed(stored(bytes(wire), pieceSize: size))
+            #expect(Array(content[content.indices]) == bytes(message))
+        }
     }
 }

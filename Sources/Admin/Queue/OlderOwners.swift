@@ -58,7 +58,7 @@ extension ActionRequest.Filter {
 
     /// Whether an action on the whole message changes selected recipients only.
     fileprivate func covers(_ message: MessageAnswer, for verb: String) -> Bool {
-        let domains = Set(message.recipients.map { $0.address.split(separator: "@").last?.lowercased() })
+        let domains = Set(message.recipients.map { $0.address.split(atLast: "@")?.after.lowercased() })
         if provider != nil, domains.count > 1 { return false }
         let held = message.recipients.filter { $0.state == "held" }
         return (verb == "release" && !held.isEmpty ? held : message.unfinished).allSatisfy(selects)

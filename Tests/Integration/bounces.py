@@ -54,12 +54,15 @@ def notified(upstream, *nodes):
 
 
 def quoted():
-    """A large, malformed plain bounce is quoted, truncated, and suppresses only on an SMTP reply"""
+    """A large plain bounce is quoted, truncated, and suppresses only on an SMTP reply"""
     with Stage() as stage:
         upstream, node = start(stage)
         tag = deliver(upstream, node, "ann", "bob", "cat")
         text = "<bob@example.net>:\nEmpfänger unbekannt\n.\n\n<ann@example.net>:\n550 5.1.1 user unknown\n\n"
-        bounce(node, tag, DAEMON + text + "Write to help@example.net\n" + ("x" * 2000 + "\0\n") * 200)
+        for fault in ("\0", "\r.", "x" * 2000):
+            equal(reply_to(node, tag, DAEMON + fault + "\n"), 550, "an untrusted client's malformed body")
+        header = f"X-Filter: {'x' * 2000}\n{DAEMON}"
+        bounce(node, tag, header + text + "Write to help@example.net\n" + ("x" * 900 + "\n") * 400)
         notice = upstream.find(b"rfc822; bob@", bounce=True)
         explanation = notice.parsed().get_payload(0).get_content()
         check("> Empfänger unbekannt" in explanation and "> [truncated]" in explanation, explanation)

@@ -7,10 +7,11 @@ internal import SMTP
 extension SMTPSession {
     private func arriving(_ envelope: Envelope) -> ArrivingMessage {
         let isReport = session.isForReports(envelope)
-        // A report is parsed and never relayed, so long lines and stray bytes in it are harmless.
-        let collector = ContentCollector(
+        var collector = ContentCollector(
             maximumSize: session.maximumMessageSize, headerFields: isReport ? [] : server.headerFields,
-            body: envelope.body, malformed: isReport ? .repair : session.mayRelay ? listener.malformed : .reject)
+            body: envelope.body, malformed: session.mayRelay ? listener.malformed : .reject)
+        // The bounces of GMX have such lines.
+        if isReport, listener.malformed == .repair { collector.tolerateLongHeaderLines() }
         return ArrivingMessage(
             isReport ? .report : .mail, collector, envelope, server, rewrite: isReport ? nil : rewrite(envelope))
     }

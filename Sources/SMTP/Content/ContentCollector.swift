@@ -27,6 +27,7 @@ package struct ContentCollector: ~Copyable, Sendable {
     }
 
     private let malformed: Malformed
+    private var tolerated: Defects
     private let maximumSize: UInt64
     private var header: HeaderScan
     private var fields = InternationalizedFieldScan()
@@ -58,6 +59,7 @@ package struct ContentCollector: ~Copyable, Sendable {
     ) {
         self.maximumSize = maximumSize
         self.malformed = malformed
+        tolerated = malformed == .repair ? .repairable : []
         if body == .binary { encoder = TransferEncoder(.text) }
         header = HeaderScan(wanted: headerFields)
     }
@@ -68,7 +70,10 @@ package struct ContentCollector: ~Copyable, Sendable {
     /// Why; nil so far.
     package var refusal: Reply? { fatalDefects.reply(maximumSize: maximumSize) }
 
-    private var fatalDefects: Defects { malformed == .repair ? defects.subtracting(.repairable) : defects }
+    private var fatalDefects: Defects { defects.subtracting(tolerated) }
+
+    /// For a message that is only parsed and never relayed.
+    package mutating func tolerateLongHeaderLines() { tolerated.insert(.longHeaderLine) }
 
     /// What was found, once `feed` has said that the message is complete, or after `finish`.
     package var result: ContentSummary {
@@ -195,7 +200,7 @@ package struct ContentCollector: ~Copyable, Sendable {
         if carriageReturns != lines + (endsWithCR ? 1 : 0) { defects.insert(.bareLineEnding) }
         // A line under way may turn out to be the final dot's, or its dot a stuffed one: 3 octets at most.
         if size > maximumSize, isComplete || size - maximumSize > 3 { defects.insert(.tooBig) }
-        if lineLength > ContentCollector.maximumLine + 1 { defects.insert(.longLine) }
+        if lineLength > ContentCollector.maximumLine + 1 { defects.insert(header.isOpen ? .longHeaderLine : .longLine) }
         if summary.receivedCount >= ContentCollector.maximumReceived { defects.insert(.loop) }
         // With bare LFs the whole message looks like one header line.
         if summary.headerSize > ContentCollector.maximumHeader, defects.isEmpty { defects.insert(.hugeHeader) }

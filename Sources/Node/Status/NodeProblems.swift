@@ -12,7 +12,7 @@ extension Node {
             problems.append(
                 Problem(
                     .noUpstream, severity: .degraded, summary: "no upstream is configured",
-                    effect: "every message is refused with 451", baton: "sends nothing anywhere unasked",
+                    effect: "the node accepts no mail", baton: "does not fall back to direct delivery",
                     you: "set upstreams in /etc/baton/baton.json5 (baton config example), then: baton reload"
                 ))
         }

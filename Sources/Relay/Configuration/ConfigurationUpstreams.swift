@@ -23,7 +23,7 @@ extension Configuration {
             return
         }
         if items.isEmpty {
-            file.warning("upstreams", "none: every message is refused with 451 until there is one")
+            file.warning("upstreams", "none: the node accepts no mail until there is one")
         }
         if items.count > Configuration.maximumUpstreams {
             file.error("upstreams", "expected at most \(Configuration.maximumUpstreams) upstreams, got \(items.count)")

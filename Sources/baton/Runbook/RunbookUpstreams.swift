@@ -1,10 +1,10 @@
 /// Problems with upstreams and with what they say (`Node/Status/NodeUpstreamProblems.swift`).
 extension Runbook {
     static let noUpstream = Runbook(
-        .noUpstream, title: "nobody has said where mail is to go",
+        .noUpstream, title: "no upstream is configured",
         text: """
-            The configuration names no upstream, as after an installation. Clients hear 451 and keep their mail; nothing is sent
-            to mail hosts of the recipients unasked.
+            The configuration names no upstream, as after an installation. The SMTP ports refuse connections, or reply
+            451 if they were already open. Baton does not fall back to direct delivery.
 
             What to do
             1. baton config example          shows upstreams of every kind, also delivery to the recipients' own hosts

@@ -82,7 +82,7 @@ def takeover():
 def released_nodes():
     """a released node harms no other recipient, as the owner or after a takeover"""
     with Stage() as programs:
-        for _, program in runpy.run_path(f"{ROOT}/ops/upgrade")["programs"](programs):
+        for _, program in runpy.run_path(f"{ROOT}/Tests/Integration/upgrade")["programs"](programs):
             with Stage() as stage:
                 scene = Scene(stage, [BATON, program, program])
                 spared = [["a@dead.example.org"], ["b@dead.example", "b@live.example"]]

@@ -7,7 +7,7 @@ import subprocess
 from contextlib import contextmanager
 from textwrap import dedent
 
-from sendmail import Sendmail, recipients
+from sendmail_spool import Sendmail, recipients
 from support import Skipped, Stage, Upstream, check, equal, main, write_file
 
 SYMFONY = "/usr/share/php/Symfony/Component/Mailer/autoload.php"

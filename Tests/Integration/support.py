@@ -1,4 +1,4 @@
-"""Shared by the integration tests: the fixture of ops/stage.py, a scripted upstream, and client helpers."""
+"""Shared by the integration tests: the fixture of stage.py, a scripted upstream, and client helpers."""
 
 import base64
 import email
@@ -9,12 +9,10 @@ import smtplib
 import socketserver
 import ssl
 import subprocess
-import sys
 import threading
 from dataclasses import dataclass
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "ops"))
 from stage import BATON, ROOT, Skipped, Stage, check, free_port, main, until
 
 __all__ = ["BATON", "ROOT", "Skipped", "Stage", "check", "free_port", "main", "until"]

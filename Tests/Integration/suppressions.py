@@ -84,7 +84,7 @@ def take_over(program):
 def released_takeover():
     """Released nodes that take the journal over send the bounce and skip the suppressed address"""
     with Stage() as stage:
-        programs = dict(runpy.run_path(f"{ROOT}/ops/upgrade")["programs"](stage))
+        programs = dict(runpy.run_path(f"{ROOT}/Tests/Integration/upgrade")["programs"](stage))
         for program in programs.values():
             take_over(program)
         return ", ".join(programs)

@@ -1,6 +1,6 @@
 """Three nodes with mail in every state, rules, bans, suppressions, a death and a drain: what they then answer, count and log.
 
-`ops/interface.py` makes its list of it.
+`Tests/Integration/interface.py` makes its list of it.
 """
 
 from __future__ import annotations
@@ -261,7 +261,7 @@ class Scenario:
         yield ask("POST", "/api/v1/messages/batch", {"messages": [mail]})
         # The layout of this document is not part of the interface.
         yield *ask("GET", "/api/v1/openapi.json")[:3], b"{}"
-        replay = runpy.run_path(f"{stages.ROOT}/ops/sending")["replay"]
+        replay = runpy.run_path(f"{stages.ROOT}/Tests/Integration/sending")["replay"]
         for name in SDK_REQUESTS:
             sample = f"{stages.ROOT}/Tests/MailAPITests/Samples/{name}.http"
             with open(sample, "rb") as file:

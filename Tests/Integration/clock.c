@@ -1,4 +1,4 @@
-// clock.c: starts a program's wall clock at CLOCK_START, in seconds since 1970. Built and preloaded by ops/upgrade.
+// clock.c: starts a program's wall clock at CLOCK_START, in seconds since 1970. Built and preloaded by Tests/Integration/upgrade.
 //
 // libfaketime 0.9.10 hangs at start-up in Baton, which links jemalloc. This library allocates nothing.
 

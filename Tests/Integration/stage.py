@@ -23,7 +23,7 @@ import sys
 import tempfile
 import time
 
-ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
+ROOT = os.path.abspath(f"{__file__}/../../..")
 BATON = os.environ.get("BATON_BINARY") or f"{ROOT}/.build/release/baton"
 # A crash should say so in the log, not spend a minute on symbols.
 os.environ.setdefault("SWIFT_BACKTRACE", "enable=no")

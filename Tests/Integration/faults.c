@@ -1,4 +1,4 @@
-// faults.c: makes file operations of a program fail as a bad disk does. Built and preloaded by ops/disks.
+// faults.c: makes file operations of a program fail as a bad disk does. Built and preloaded by Tests/Integration/disks.
 //
 // Each line of the file that FAULTS names is a rule: OPERATION PATH-PART FROM TO ERRNO. An operation on a file whose path has that
 // part fails with that error; reads and writes only where they touch the bytes from FROM to TO.

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""ops/interface.py BATON: lists what a build of baton offers to scripts, dashboards and configurations, a line for each thing.
+"""Tests/Integration/interface.py BATON: lists what a build of baton offers to scripts, dashboards and configurations, a line for each thing.
 
-  ops/interface.py .build/release/baton > interface-COMMIT.txt
+  Tests/Integration/interface.py .build/release/baton > interface-COMMIT.txt
 
     command queue list                           a command, and an option of it
     option queue list --to
@@ -13,7 +13,7 @@
     log accepted client                          a line of the log, and a key in it
 
 It reads help texts, asks `config check` which keys it knows, and then runs three nodes with mail in every state. What a run
-shows by chance is left out: only what each of three runs shows is listed. `ops/upgrade` compares today's build with these lists.
+shows by chance is left out: only what each of three runs shows is listed. `Tests/Integration/upgrade` compares today's build with these lists.
 """
 
 from __future__ import annotations

@@ -37,7 +37,7 @@ import Testing
         }
     }
 
-    /// Whatever is cut, doubled or changed in a good request: it is taken, or refused in the right form.
+    /// Each damaged request is rejected in its API's error format.
     @Test(arguments: RefusalTests.forms.indices) func malformedRequests(index: Int) throws {
         let (path, type, good) = RefusalTests.forms[index]
         let headers = path == "/" ? [(name: "Authorization", value: "AWS4-HMAC-SHA256 x")] : []
@@ -53,24 +53,22 @@ import Testing
             "", "{", "[]", "null", "{}", "\"text\"", "[1,2", "=", "&&&", "a=b", String(repeating: "[", count: 100),
         ]
         bodies += [
-            good + "x", good.replacingOccurrences(of: "from", with: "form"), String(good.dropLast(8)),
+            good.replacing(/[Ff]rom|Source/, with: "form"), String(good.dropLast(8)),
             String(good.dropFirst(9)),
         ]
-        var refused = 0
+        if type == "application/json" { bodies.append(good + "x") }
         for body in bodies {
             let request = MailAPIRequest(path, body, type: type, headers: headers)
             let api = MailAPIs.api(for: request).api
             do {
                 let call = try api.read(request)
-                // What is asked for one by one is refused one by one.
-                if call.messages.allSatisfy({ (try? $0.get()) == nil }) { refused += 1 }
+                // A batch reports an error for each entry.
+                #expect(call.messages.allSatisfy { (try? $0.get()) == nil }, "\(path) accepts \(body)")
             } catch {
                 let answer = api.answer(error, now: request.time)
                 #expect(answer.status >= 400 && isInForm(answer, path), "\(path): \(body)")
-                refused += 1
             }
         }
-        #expect(refused >= 30, "\(path): \(refused) of \(bodies.count) were refused")
     }
 
     @Test func unknownPathsAnswerAsTheirCredentialsSuggest() {

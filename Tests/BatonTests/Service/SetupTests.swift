@@ -47,6 +47,6 @@ struct SetupTests {
         let text = plan.configuration(of: "10.0.0.2", hostname: "b.example.com", directory: "/etc/baton", data: "/data")
         let configuration = Configuration.read(Array(text.utf8)).configuration
         #expect(text.contains(#"0.0.0.0:2525", tls: "off", proxyProtocol: ["10.0.0.9"]"#))
-        #expect(configuration == nil || configuration?.health.listen != nil)
+        #expect(configuration?.health.listen != nil)
     }
 }

@@ -39,6 +39,8 @@ package enum MailboxList {
         private var isEscaped = false
         private var isAfterSpace = false
         private var isAfterBrackets = false
+        /// The text has an unquoted `@`, so it is not the name of a group.
+        private var hasAtSign = false
 
         mutating func consume(_ byte: UInt8, at index: Int) {
             if byte == 0x0d || byte == 0x0a { return isAfterSpace = closingQuote == nil }
@@ -54,8 +56,9 @@ package enum MailboxList {
                 isAfterBrackets = true
             case "," where openBracket == nil, ";" where openBracket == nil: endMailbox(at: index)
             // The end of a group's name, or of an obsolete route (§4.4).
-            case ":" where openBracket == nil || text.first == 0x40: text = []
+            case ":" where openBracket == nil ? !hasAtSign : text.first == 0x40: text = []
             default:
+                if byte == 0x40 { hasAtSign = true }
                 if byte == 0x22 { closingQuote = byte }
                 if byte == 0x5b, text.last == 0x40 { closingQuote = 0x5d }
                 keep(byte, at: index)
@@ -82,7 +85,7 @@ package enum MailboxList {
             if !text.isEmpty, openBracket != nil || !isAfterBrackets || text.contains(0x40) {
                 entries.append(Entry(address: text, range: range, brackets: openBracket.map { $0..<index }))
             }
-            (text, openBracket, isAfterBrackets) = ([], nil, false)
+            (text, openBracket, isAfterBrackets, hasAtSign) = ([], nil, false, false)
         }
     }
 }

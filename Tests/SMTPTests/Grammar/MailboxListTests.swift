@@ -19,7 +19,7 @@ struct MailboxListTests {
             ("(a (nested) comment, with commas) root", ["root"]),
             ("Ann <ann@example.com", ["ann@example.com"]), ("ann smith", ["ann smith"]),
             ("Ann <a@x> Bob <b@y>", ["a@x", "b@y"]), ("<a@x> b@y", ["a@x", "b@y"]), ("<a@x> (b@y) Ann", ["a@x"]),
-            ("[list <@r,@s:a(comment)@x>", ["a@x"]),
+            ("a@x: b@y", ["a@x: b@y"]), ("[list <@r,@s:a(comment)@x>", ["a@x"]),
         ])
     func addresses(_ field: String, _ wanted: [String]) {
         #expect(MailboxList.addresses(in: field.utf8) == wanted)

@@ -33,7 +33,9 @@ def greylisting():
         node = cluster.start().nodes[0]
         for number in range(30):
             submit(node, MESSAGE, to=[f"user{number}@example.net"])
-        until(lambda: node.log().count("Greylisted") >= 30, "all deferrals are committed")
+        until(lambda: node.log().count("status=deferred") >= 30, "all recipients are deferred")
+        # Its 250 proves that the deferrals before it in the journal are committed.
+        submit(node, MESSAGE, options=["HOLDFOR=3600"])
         node.kill()
         until(lambda: len({mail.recipients[0] for mail in upstream.mail}) == 30, "all messages arrive")
         equal({len(set(used)) for used in sources.values()}, {1}, "source addresses per recipient")

@@ -35,7 +35,7 @@ import Testing
         #""text": "x", "attachments": [{"content": "eA==", "contentId": "a>\r\nX-B: 2"}]"#,
         #""text": "x", "attachments": [{"content": "not base64!"}]"#, #""text": "x", "attachments": [{"name": "a"}]"#,
         #""text": "x", "subjekt": "y""#, #""text": 1"#, #""subject": "only""#, #""text": "x", "sendAt": "tomorrow""#,
-        #""text": "x", "priority": "urgent""#, #""raw": "eA==""#,
+        #""text": "x", "priority": "urgent""#, #""raw": "not base64!""#,
     ]) func whatCantBeSentIsNamed(fields: String) throws {
         let error = try #require(refusal(fields))
         #expect(error.kind == .malformed)
@@ -100,30 +100,15 @@ import Testing
         #expect(message.contains("To: \"Ann, A.\" <ann@example.com>, =?utf-8?B?SsO2cmc=?= <j@example.com>\r\n"))
     }
 
-    @Test func wholeMessageKeepsItsWords() throws {
-        let raw = Data("From: a@example.com\nTo: b@example.net\nSubject: x\n\nHello\n".utf8).base64EncodedString()
+    @Test(arguments: [10, 100_000]) func rawMessageNamesItsRecipients(padding: Int) throws {
+        let text =
+            "From: a@example.com\nTo: b@example.net\r\r\nX: \(String(repeating: "x", count: padding))\rCc: e@example.net\n"
+            + "To: c@example.net\n\nHello\n"
+        let raw = Data("From root Tue\n\(text)".utf8).base64EncodedString()
         let mail = try MailAPIRequest("/api/v1/messages", "{\"raw\": \"\(raw)\"}").mail()
-        #expect(mail.recipients.map(\.description) == ["b@example.net"])
-        #expect(try mail.message() == "From: a@example.com\r\nTo: b@example.net\r\nSubject: x\r\n\r\nHello\r\n")
-    }
-
-    private func whole(_ text: String) -> Result<MailRequest, any Error> {
-        Result { try mail("\"raw\": \"\(Data(text.utf8).base64EncodedString())\"") }
-    }
-
-    @Test func longLinesOfAWholeMessage() throws {
-        let line = String(repeating: "<td>1=1</td>", count: 200)
-        let head = "From: a@example.com\nContent-Type: text/html\n"
-        let message = try whole("\(head)\n\(line)\n").get().message()
-        #expect(message.contains("Content-Transfer-Encoding: quoted-printable\r\n"))
-        #expect(message.components(separatedBy: "\r\n").allSatisfy { $0.utf8.count <= 76 })
-        let decoded = message.replacingOccurrences(of: "=\r\n", with: "").replacingOccurrences(of: "=3D", with: "=")
-        #expect(decoded.hasSuffix("\r\n\r\n\(line)\r\n"))
-        // A signature covers the lines as they are.
-        for field in ["DKIM-Signature: v=1", "Content-Type: multipart/signed; boundary=b"] {
-            #expect(throws: RequestError.self) { try whole("\(field)\n\(head)\n\(line)\n").get() }
-            #expect(try whole("\(field)\n\(head)\nshort\n").get().message().hasSuffix("\r\n\r\nshort\r\n"))
-        }
+        #expect(mail.recipients.map(\.description) == ["b@example.net", "c@example.net"])
+        // The relay repairs it.
+        #expect(try mail.message() == text)
     }
 
     @Test func fieldsAreFilledIn() throws {

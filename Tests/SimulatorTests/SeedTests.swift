@@ -108,10 +108,10 @@ struct SeedTests {
         #expect(noticed)
     }
 
-    @Test("a hundred seeds together strike with every kind of fault")
+    @Test("three hundred seeds together strike with every kind of fault")
     func coverage() {
         var totals = Totals()
-        for seed in 426...525 { totals.add(SeedTests.check(UInt64(seed))) }
+        for seed in 426...725 { totals.add(SeedTests.check(UInt64(seed))) }
         let missing = Fault.allCases.filter { totals.faults[$0] == nil && !Fault.ofSeveral.contains($0) }
         #expect(missing.isEmpty)
         #expect(totals.duplicates > 0 && totals.bounces > 0 && totals.expired > 0 && totals.retired > 0)

@@ -12,7 +12,7 @@ struct ChunkingTests {
 
     @Test("chunks and commands in one write: each is answered in its order, and both messages arrive")
     func pipelined() async throws {
-        try await withNode { loop, address, _, sink in
+        try await withNode({ $0.smtp.listeners[0].malformed = .reject }) { loop, address, _, sink in
             let client = try await TestClient(address, on: loop)
             try await client.begin()
             // The first chunk ends between CR and LF, the second message is one line with a dot.

@@ -136,8 +136,9 @@ struct TransferEncodingTests {
             "Content-Disposition: attachment; filename=\"ü a.pdf\"; size=3",
             "Content-Disposition: attachment; filename*=utf-8''%C3%BC%20a.pdf; size=3"
         ),
-        // There is no other way to say these.
-        ("To: jörg@x.example", "To: jörg@x.example"),
+        ("To: <a@bücher.example>", "To: <a@xn--bcher-kva.example>"),
+        ("To: jörg@x.example", "To: =?utf-8?B?asO2cmdAeC5leGFtcGxl?= :;"),
+        // This has no ASCII form.
         ("Message-ID: <ü@x.example>", "Message-ID: <ü@x.example>"),
     ]
 

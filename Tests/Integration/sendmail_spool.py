@@ -65,7 +65,7 @@ def many_recipients():
         equal(upstream.find(b"the news", bounce=True).recipients, ["admin@example.net"], "recipients of the bounce")
         equal(sendmail.files(), [], "spool")
 
-        sendmail("-Nnever", "typo@example..net", "ann@example.net")
+        sendmail("-Nnever", "-Va b+é", "typo@example..net", "ann@example.net")
         check("held: 553" in sendmail("-bp"), "a rejection that is not returned is not held")
 
         strict = Upstream(stage, lambda session, step, _: step == "RCPT" and len(session.recipients) >= 7 and "452 no")

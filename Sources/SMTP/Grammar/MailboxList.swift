@@ -24,6 +24,11 @@ package enum MailboxList {
     static func entries(in value: ArraySlice<UInt8>) -> [Entry] {
         var reader = Reader()
         for index in value.indices { reader.consume(value[index], at: index) }
+        // An unclosed comment would hide every address after it, so its parenthesis is read as text.
+        if let start = reader.unclosedComment {
+            reader = Reader(commentsEnd: start)
+            for index in value.indices { reader.consume(value[index], at: index) }
+        }
         reader.endMailbox(at: value.endIndex)
         return reader.entries
     }
@@ -36,24 +41,34 @@ package enum MailboxList {
         /// The byte that ends the current quoted string or domain literal.
         private var closingQuote: UInt8?
         private var commentDepth = 0
+        private var commentStart = 0
+        /// No comment starts at or after this position.
+        private let commentsEnd: Int
         private var isEscaped = false
         private var isAfterSpace = false
-        private var isAfterBrackets = false
+        private var isAfterAddress = false
         /// The text has an unquoted `@`, so it is not the name of a group.
         private var hasAtSign = false
+
+        init(commentsEnd: Int = .max) { self.commentsEnd = commentsEnd }
+
+        var unclosedComment: Int? { commentDepth > 0 ? commentStart : nil }
 
         mutating func consume(_ byte: UInt8, at index: Int) {
             if byte == 0x0d || byte == 0x0a { return isAfterSpace = closingQuote == nil }
             if commentDepth > 0 || closingQuote != nil { return consumeEnclosed(byte, at: index) }
             switch Unicode.Scalar(byte) {
             case " ", "\t": isAfterSpace = true
-            case "(": (commentDepth, isAfterSpace) = (1, true)
+            case "(" where index < commentsEnd: (commentDepth, commentStart, isAfterSpace) = (1, index, true)
+            case "(" where hasAtSign && openBracket == nil:
+                endMailbox(at: index)
+                isAfterAddress = true
             case "<":
                 if openBracket != nil { endMailbox(at: index) }
                 (text, openBracket) = ([], index)
             case ">" where openBracket != nil:
                 endMailbox(at: index + 1)
-                isAfterBrackets = true
+                isAfterAddress = true
             case "," where openBracket == nil, ";" where openBracket == nil: endMailbox(at: index)
             // The end of a group's name, or of an obsolete route (§4.4).
             case ":" where openBracket == nil ? !hasAtSign : text.first == 0x40: text = []
@@ -81,11 +96,11 @@ package enum MailboxList {
         }
 
         mutating func endMailbox(at index: Int) {
-            // Text after `<address>` counts only if a reader could take it for another address.
-            if !text.isEmpty, openBracket != nil || !isAfterBrackets || text.contains(0x40) {
+            // Text after a complete address counts only if a reader could take it for another address.
+            if !text.isEmpty, openBracket != nil || !isAfterAddress || text.contains(0x40) {
                 entries.append(Entry(address: text, range: range, brackets: openBracket.map { $0..<index }))
             }
-            (text, openBracket, isAfterBrackets, hasAtSign) = ([], nil, false, false)
+            (text, openBracket, isAfterAddress, hasAtSign) = ([], nil, false, false)
         }
     }
 }

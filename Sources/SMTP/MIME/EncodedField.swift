@@ -89,8 +89,7 @@ package struct EncodedField {
         }
         guard let start = words.first?.startIndex, let end = words.last?.endIndex else { return copy(range) }
         copy(range.lowerBound..<start)
-        let text = field[start..<end].filter { $0 != 0x0d && $0 != 0x0a }
-        encode(charset == "utf-8" ? DecodedText.decoded(text[...]) : Array(text))
+        encode(field[start..<end].filter { $0 != 0x0d && $0 != 0x0a })
         copy(end..<range.upperBound)
     }
 
@@ -224,9 +223,9 @@ package struct EncodedField {
 
     // MARK: Writing
 
-    /// Encoded words of whole characters (§5).
+    /// Encoded words of whole characters (§5). Words that are encoded already are not encoded twice.
     private mutating func encode(_ text: [UInt8]) {
-        var rest = text[...]
+        var rest = (charset == "utf-8" ? DecodedText.decoded(text[...]) : text)[...]
         while !rest.isEmpty {
             var count = min(rest.count, Self.wordLength)
             while count > Self.wordLength - 3, count < rest.count, rest[rest.startIndex + count] & 0xc0 == 0x80 {

@@ -1,14 +1,18 @@
 /// The body of one MIME part of an unrepaired message, and the ways to write it as valid lines.
 struct RawBody {
     enum Method {
-        case encodeQuotedPrintable, encodeBase64
+        case encodeQuotedPrintable, encodeBase64, encodeTextAsBase64
         /// The body is already encoded, so its lines can be divided without loss.
         case wrapQuotedPrintable, wrapBase64
         /// For bodies that need no encoding, or may not have one (RFC 2045 §6.4), such as a multipart's preamble.
         case fold
 
         var newEncoding: String? {
-            self == .encodeBase64 ? "base64" : self == .encodeQuotedPrintable ? "quoted-printable" : nil
+            switch self {
+            case .encodeQuotedPrintable: "quoted-printable"
+            case .encodeBase64, .encodeTextAsBase64: "base64"
+            case .wrapQuotedPrintable, .wrapBase64, .fold: nil
+            }
         }
     }
 
@@ -44,13 +48,21 @@ struct RawBody {
         if encoding == "quoted-printable" { return .wrapQuotedPrintable }
         if type.type.hasPrefix("message/") || encoding.contains("uu") { return .fold }
         let isWide = ["utf-16", "utf-32"].contains { type.parameter("charset")?.lowercased().hasPrefix($0) == true }
-        if type.type.hasPrefix("text/"), !isWide { return hasDefectiveLine ? .encodeQuotedPrintable : .fold }
+        if type.type.hasPrefix("text/"), !isWide { return hasDefectiveLine ? textEncoding : .fold }
         // In binary data an LF is not a line ending.
         return hasDefectiveLine || (encoding == "binary" && hasOtherLineEnding) ? .encodeBase64 : .fold
     }
 
+    /// Quoted-printable triples the size of non-Latin text, which can push a large message over an upstream's limit.
+    private var textEncoding: Method {
+        let sample = message[range.prefix(64 << 10)]
+        let isMostlyEscaped = sample.count(where: { $0 >= 0x80 || $0 == 0 }) > sample.count / 4
+        return sample.count < range.count && isMostlyEscaped ? .encodeTextAsBase64 : .encodeQuotedPrintable
+    }
+
     func write(by method: Method, to output: inout RepairOutput) {
         guard method != .encodeBase64 else { return writeBase64(to: &output) }
+        guard method != .encodeTextAsBase64 else { return writeTextAsBase64(to: &output) }
         for line in RawLine.all(message, in: range) {
             if method == .encodeQuotedPrintable || (method == .wrapQuotedPrintable && line.isDefective) {
                 var encoder = QuotedPrintableLines(isEncoded: method == .wrapQuotedPrintable, mayBeLong: true)
@@ -79,6 +91,18 @@ struct RawBody {
             }
         }
         output.appendLine(digits)
+    }
+
+    private func writeTextAsBase64(to output: inout RepairOutput) {
+        var encoder = Base64Lines()
+        let lineEnding: [UInt8] = [0x0d, 0x0a]
+        for line in RawLine.all(message, in: range) {
+            encode(line.text, to: &output) { encoder.append($0, to: &$1) }
+            lineEnding.withUnsafeBytes { encoder.append($0, to: &output.buffer) }
+            output.flushIfFull()
+        }
+        if range.upperBound == message.count { encoder.appendLineEnd(&output.buffer) }
+        encoder.finish(&output.buffer)
     }
 
     private func writeBase64(to output: inout RepairOutput) {

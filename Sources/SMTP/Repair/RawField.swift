@@ -52,9 +52,17 @@ struct RawField {
     /// Turns 8-bit text that is not UTF-8 into encoded words.
     mutating func encodeLegacyText(charset: @autoclosure () -> String) {
         guard String(validating: bytes, as: UTF8.self) == nil, EncodedField.canEncode(name) else { return }
-        let text = Charset.utf8(Array(value), from: charset()) ?? Charset.utf8(fromLatin1: Array(value))
+        let text = Charset.utf8(Array(value), from: charset()) ?? Self.guessedUTF8(Array(value))
         let field = bytes[...colon] + text + [0x0d, 0x0a]
         bytes = EncodedField(name, Array(field)).bytes
+    }
+
+    /// Mostly valid UTF-8 is probably a text that was truncated inside a character. Anything else is read as Latin-1.
+    private static func guessedUTF8(_ bytes: [UInt8]) -> [UInt8] {
+        let text = String(decoding: bytes, as: UTF8.self)
+        let nonASCII = text.unicodeScalars.filter { !$0.isASCII }
+        let invalid = nonASCII.count(where: { $0 == "\u{fffd}" })
+        return 2 * invalid <= nonASCII.count ? Array(text.utf8) : Charset.utf8(fromLatin1: bytes)
     }
 
     /// Appends the domain to addresses that have none, and the author to a From field that is only a name.

@@ -24,7 +24,7 @@ enum SendmailCommand {
           -bi           checks the aliases
           -C FILE       the settings (default /etc/baton-sendmail.conf)
 
-        Other options of sendmail are ignored. Local addresses are looked up in /etc/aliases.
+        Other standard sendmail options are ignored. Local addresses are looked up in /etc/aliases.
         Exit status: 0 accepted or spooled for at least one recipient; 64 wrong usage; 75 neither accepted nor
         spooled. The message is held after 65 (malformed address), 69 (rejected) and 78 (wrong settings).
         """

@@ -43,7 +43,9 @@ extension SendmailLetter {
     func request(id: UInt64, to recipients: [String]) -> TransactionRequest {
         var options = EnvelopeOptions()
         options.returned = returned.flatMap(EnvelopeOptions.Returned.init)
-        options.envelopeID = XText.encode((envelopeID ?? "").utf8)
+        // An ID that ENVID cannot carry (RFC 3461 §4.4) is no reason to lose the message.
+        let encoded = XText.encode((envelopeID ?? "").utf8.map { (0x20...0x7e).contains($0) ? $0 : UInt8(ascii: "?") })
+        if encoded.count <= 100 { options.envelopeID = encoded }
         for index in recipients.indices { options.set(recipientOptions, of: index) }
         let to = recipients.map { Address(parsed: Array($0.utf8)) }
         let from = sender.isEmpty ? nil : Address(parsed: Array(sender.utf8))

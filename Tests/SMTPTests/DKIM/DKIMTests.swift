@@ -106,7 +106,7 @@ struct DKIMTests {
             ("Staff: ann@example.net, bob@example.org;", "example.net"),
             ("<@a.example,@b.example:ann@example.net>", "example.net"), ("Ann, ann@example.net", "example.net"),
             ("ann @ example.net (a (nested) one)", "example.net"), ("Ann", nil), ("", nil), ("ann@", nil),
-            ("(a@b", nil), ("B <b@bank.example> <a@shop.example>", "bank.example"),
+            ("(a@b)", nil), ("B <b@bank.example> <a@shop.example>", "bank.example"),
             ("ann@Bücher.example", "xn--bcher-kva.example"),
         ])
     func author(from: String, domain: String?) {

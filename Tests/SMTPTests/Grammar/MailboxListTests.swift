@@ -19,7 +19,8 @@ struct MailboxListTests {
             ("(a (nested) comment, with commas) root", ["root"]),
             ("Ann <ann@example.com", ["ann@example.com"]), ("ann smith", ["ann smith"]),
             ("Ann <a@x> Bob <b@y>", ["a@x", "b@y"]), ("<a@x> b@y", ["a@x", "b@y"]), ("<a@x> (b@y) Ann", ["a@x"]),
-            ("a@x: b@y", ["a@x: b@y"]), ("[list <@r,@s:a(comment)@x>", ["a@x"]),
+            ("Bob (Sales <b@x>, c@x", ["b@x", "c@x"]), ("Bob :( <b@x>", ["b@x"]),
+            ("a@x (Ann, b@x", ["a@x", "b@x"]), ("a@x: b@y", ["a@x: b@y"]), ("[list <@r,@s:a(comment)@x>", ["a@x"]),
         ])
     func addresses(_ field: String, _ wanted: [String]) {
         #expect(MailboxList.addresses(in: field.utf8) == wanted)

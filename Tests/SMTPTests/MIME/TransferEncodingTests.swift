@@ -138,6 +138,7 @@ struct TransferEncodingTests {
         ),
         ("To: <a@bücher.example>", "To: <a@xn--bcher-kva.example>"),
         ("To: jörg@x.example", "To: =?utf-8?B?asO2cmdAeC5leGFtcGxl?= :;"),
+        ("To: =?utf-8?B?w7w=?= ü <a@x.example>", "To: =?utf-8?B?w7wgw7w=?= <a@x.example>"),
         // This has no ASCII form.
         ("Message-ID: <ü@x.example>", "Message-ID: <ü@x.example>"),
     ]

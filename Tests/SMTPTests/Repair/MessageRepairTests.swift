@@ -36,6 +36,7 @@ struct MessageRepairTests {
         (" indented\r\n", "\(from.replacing("a@x.example", with: "<a@x.example>"))\r\n indented\r\n"),
         ("A: b\r\n\r\n", "From: <a@x.example>\r\nA: b\r\n\r\n"),
         ("From: a@x.example\r\rone\rtwo\r", "\(from)\r\none\r\ntwo\r\n"),
+        ("\(from)Subject: \u{c3}\u{bc}\u{c3}\r\n", "\(from)Subject: =?utf-8?B?w7zvv70=?=\r\n"),
         ("From:\r\n\r\n", "From: <a@x.example>\r\n\r\n"),
         ("From: Cron Daemon\r\n\r\n", "From: Cron Daemon <a@x.example>\r\n\r\n"),
         ("From: root (Cron Daemon)\r\n\r\n", "From: root@x.example (Cron Daemon)\r\n\r\n"),
@@ -97,6 +98,14 @@ struct MessageRepairTests {
         #expect(summary(output, .reject).refusal == nil)
         let value = try #require(HeaderSection(ofStuffed: output, limit: .max).field("To"))
         #expect(MailboxList.addresses(in: value) == addresses)
+    }
+
+    @Test("large non-Latin text grows by less than half")
+    func nonLatinText() {
+        let line = Array(String(repeating: "Привет ", count: 10_000).utf8)
+        let output = MessageRepair.repaired([0x0a] + line + [0x0a, 0x0a], defaults: defaults)
+        let isIntact = Reader.leaves(of: output) == [line + bytes("\r\n\r\n")]
+        #expect(isIntact && output.count < line.count * 3 / 2)
     }
 
     @Test("a soft line break never creates a delimiter")

@@ -131,7 +131,12 @@ struct LiveNodeTests {
             #expect(await ask("/api/v1/queue").1.contains("\"matched\":1"))
             #expect(await act("cancel", id, ",\"now\":true").contains("\"outcomes\":{\"done\":1}"))
             #expect(await ask("/api/v1/trace/\(id)").1.contains("\"finished\":true"))
-            let found = await ask("/api/v1/mail?to=ann@example.net").1
+            // The history is written by a low-priority thread.
+            var found = ""
+            let deadline = ContinuousClock.now + .seconds(60)
+            while !found.contains("\"state\":\"cancelled\""), ContinuousClock.now < deadline {
+                found = await ask("/api/v1/mail?to=ann@example.net").1
+            }
             #expect(found.contains("\"id\":\"\(id)\"") && found.contains("\"state\":\"cancelled\""))
             #expect(await ask("/api/v1/report?by=user").1.contains("\"cancelled\":1"))
             #expect(await ask("/api/v1/trace/\(id.prefix(20))").1.contains("\"finished\":true"))

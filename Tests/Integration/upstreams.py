@@ -84,17 +84,19 @@ def token_file():
         for text, mode, reason in ("new", 0o644, "chmod"), ("\n", 0o600, "empty"), ("x" * 70_000, 0o600, "larger"):
             write_file(stage, "token", text, mode)
             expect_problem(reason)
+        write_file(stage, "token", "n\0e\0w\0")
+        expect_problem("UTF-8")
         os.remove(path)
         expect_problem("No such file")
         submit(node, MESSAGE)
         until(lambda: "upstream-secret-unusable" in node.log(), "the log names the problem")
 
         token = "new" * 15_000
-        write_file(stage, "token", token)
+        write_file(stage, "token", "\ufeff" + token)
         check("upstream-secret-unusable" not in node.problems(), "the problem outlasts its cause")
         command(node, "upstreams", "reset", "up1").check_returncode()
         upstream.find(b"Hello")
-        check(token in logins[-1], "the long token was not sent")
+        check(f"Bearer {token}" in logins[-1], "the long token was not sent")
 
 
 if __name__ == "__main__":

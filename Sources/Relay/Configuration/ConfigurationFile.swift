@@ -125,6 +125,13 @@ package enum SecretFile {
         }
     }
 
+    /// For passwords and tokens, which are text. Windows tools write a byte order mark, or UTF-16.
+    static func readText(_ path: String) throws(Refusal) -> [UInt8] {
+        let line = try read(path)
+        guard !line.contains(0) else { throw Refusal(text: "\(path) contains a NUL byte; save it as UTF-8") }
+        return line.starts(with: [0xef, 0xbb, 0xbf]) ? Array(line.dropFirst(3)) : line
+    }
+
     /// Why a file cannot serve as a secret; nil when it can.
     package static func problem(of path: String) -> String? {
         if let problem = unreadable(path) { return problem }

@@ -181,7 +181,7 @@ final class UpstreamRoute {
     func secret(by deliveries: Deliveries) async throws(SecretFile.Refusal) -> [UInt8]? {
         guard let file = upstream.login?.file else { return nil }
         let found = await deliveries.reader.run { () -> Result<[UInt8], SecretFile.Refusal> in
-            do throws(SecretFile.Refusal) { return .success(try SecretFile.read(file)) } catch {
+            do throws(SecretFile.Refusal) { return .success(try SecretFile.readText(file)) } catch {
                 return .failure(error)
             }
         }

@@ -7,7 +7,7 @@ extension RelayHandle {
         presentConfiguration.upstreams.compactMap { upstream in
             guard let file = upstream.login?.file else { return nil }
             do throws(SecretFile.Refusal) {
-                _ = try SecretFile.read(file)
+                _ = try SecretFile.readText(file)
                 return nil
             } catch {
                 return Problem(

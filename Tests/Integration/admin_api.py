@@ -71,6 +71,8 @@ def dry_runs():
                 equal(post(node, f"{path}?{query}", body)[0], 400, f"{path}?{query}")
             for text in ("dryRun=true", "{dryRun: true}", json.dumps('{"dryRun": true}'), "[" * 500 + "]" * 500):
                 equal(post(node, path, text)[0], 400, f"{path} with {text}")
+        for fields in ({"all": True, "test": True}, {"filter": {"from": "@example.com", "recipient": "x@example.net"}}):
+            equal(post(node, "queue/actions", {"verb": "cancel", **fields})[0], 400, fields)
         for words in ("suppressions remove old@example.net", "queue redirect --to-domain example.org --off"):
             equal(command(node, *words.split(), "--dry-run").returncode, 0, words)
         equal(state(), before, "the state")

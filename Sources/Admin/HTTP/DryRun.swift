@@ -53,7 +53,8 @@ private struct DryRunField: Decodable {
         }
     }
 
-    static func resembles(_ name: String) -> Bool { name.lowercased().filter(\.isLetter) == "dryrun" }
+    /// `test` is the name of the flag in the sending API.
+    static func resembles(_ name: String) -> Bool { ["dryrun", "test"].contains(name.lowercased().filter(\.isLetter)) }
 
     static func misplaced(_ name: String) -> BadRequest {
         BadRequest("\(name): expected \"dryRun\": true or false at the top level of the JSON body; nothing was done")

@@ -12,10 +12,16 @@ extension AdminAPI {
 
     func act(_ request: AdminRequest) async throws(BadRequest) -> ActionAnswer {
         var asked: ActionRequest
+        let unknownKey: String?
         do {
             asked = try JSONDecoder().decode(ActionRequest.self, from: Data(request.body))
+            unknownKey = try JSONDecoder().decode(FilterKeys.self, from: Data(request.body)).unknown
         } catch {
             throw BadRequest("expected JSON such as {\"verb\": \"retry\", \"ids\": [\"01J…\"]}")
+        }
+        // Ignoring a misspelled key would select more mail than was meant.
+        if let key = unknownKey {
+            throw BadRequest("filter: unknown key \(key); expected \(FilterKeys.known.joined(separator: ", "))")
         }
         asked.by = request.person(asked.by)
         guard let verb = Command.Verb(rawValue: asked.verb) else {
@@ -256,4 +262,17 @@ extension ActionAnswer {
         for (outcome, count) in other.outcomes { outcomes[outcome, default: 0] += count }
         messages += other.messages.prefix(max(0, ActionAnswer.maximumTold - messages.count))
     }
+}
+
+/// The keys of an action's filter as the client wrote them.
+private struct FilterKeys: Decodable {
+    struct AnyValue: Decodable {
+        init(from decoder: any Decoder) {}
+    }
+
+    static let known: [String] = Mirror(reflecting: ActionRequest.Filter()).children.compactMap { $0.label }
+
+    let filter: [String: AnyValue]?
+
+    var unknown: String? { filter?.keys.sorted().first { !Self.known.contains($0) } }
 }

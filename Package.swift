@@ -29,6 +29,14 @@ func part(_ name: String, _ dependencies: [Target.Dependency] = [], settings: [S
     .target(name: name, dependencies: dependencies, swiftSettings: settings)
 }
 
+func cTarget(_ name: String, linking libraries: [String] = []) -> Target {
+    .target(name: name, path: "Sources/System/\(name)", linkerSettings: libraries.map { .linkedLibrary($0) })
+}
+
+func library(_ name: String, pkgConfig: String? = nil, apt: String) -> Target {
+    .systemLibrary(name: name, path: "Sources/System/\(name)", pkgConfig: pkgConfig, providers: [.apt([apt])])
+}
+
 func tests(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
     .testTarget(name: name, dependencies: dependencies, swiftSettings: unoptimised)
 }
@@ -40,31 +48,30 @@ let package = Package(
         .executable(name: "simulate", targets: ["simulate"]),
     ],
     targets: [
-        // The system's libraries, one each.
-        .target(name: "CChecksum", linkerSettings: [.linkedLibrary("m")]),
-        .target(name: "CLinux"),
-        .systemLibrary(name: "CByteScan"),
-        .systemLibrary(name: "CTLS", pkgConfig: "libssl", providers: [.apt(["libssl-dev"])]),
-        .systemLibrary(name: "CCrypto", pkgConfig: "libcrypto", providers: [.apt(["libssl-dev"])]),
-        .systemLibrary(name: "CSASL", pkgConfig: "libgsasl", providers: [.apt(["libgsasl-dev"])]),
-        .systemLibrary(name: "CCurl", pkgConfig: "libcurl", providers: [.apt(["libcurl4-openssl-dev"])]),
-        // Without its pkg-config file, which asks for packages that only a static library needs.
-        .systemLibrary(name: "CUnbound", providers: [.apt(["libunbound-dev"])]),
-        .systemLibrary(name: "CSQLite", pkgConfig: "sqlite3", providers: [.apt(["libsqlite3-dev"])]),
-        .systemLibrary(name: "CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
-        .systemLibrary(name: "CJemalloc", providers: [.apt(["libjemalloc-dev"])]),
-        .systemLibrary(name: "CIDN2", providers: [.apt(["libidn2-dev"])]),
-        .target(name: "CMicroHTTPD", linkerSettings: [.linkedLibrary("microhttpd")]),
+        // Sources/System: bindings to system libraries, and C helpers.
+        cTarget("CChecksum", linking: ["m"]),
+        cTarget("CEmbeddedFiles"),
+        cTarget("CLinux"),
+        cTarget("CMicroHTTPD", linking: ["microhttpd"]),
+        .systemLibrary(name: "CByteScan", path: "Sources/System/CByteScan"),
+        library("CTLS", pkgConfig: "libssl", apt: "libssl-dev"),
+        library("CCrypto", pkgConfig: "libcrypto", apt: "libssl-dev"),
+        library("CSASL", pkgConfig: "libgsasl", apt: "libgsasl-dev"),
+        library("CCurl", pkgConfig: "libcurl", apt: "libcurl4-openssl-dev"),
+        // Its pkg-config file requires packages that only a static library needs.
+        library("CUnbound", apt: "libunbound-dev"),
+        library("CSQLite", pkgConfig: "sqlite3", apt: "libsqlite3-dev"),
+        library("CZlib", pkgConfig: "zlib", apt: "zlib1g-dev"),
+        library("CJemalloc", apt: "libjemalloc-dev"),
+        library("CIDN2", apt: "libidn2-dev"),
 
         // Without I/O: no socket, file, clock or randomness.
         part("Primitives", ["CChecksum"]),
         part("SMTP", ["Primitives", "CByteScan", "CCrypto", "CIDN2"]),
         part("Journal", ["Primitives"]),
         part("Cluster", ["Primitives", "Journal"]),
-        // The tables are in the program by way of CReplyTables.
-        .target(name: "CReplyTables"),
         .target(
-            name: "Routing", dependencies: ["Primitives", "SMTP", "CReplyTables"],
+            name: "Routing", dependencies: ["Primitives", "SMTP", "CEmbeddedFiles"],
             exclude: ["Replies/reply-rules.tsv", "Replies/reply-words.tsv", "Replies/providers.tsv"],
             swiftSettings: lesser),
         part("Node", ["Primitives", "SMTP", "Journal", "Cluster", "Routing", "CCrypto"]),

@@ -1,4 +1,4 @@
-internal import CReplyTables
+internal import CEmbeddedFiles
 
 /// A mailbox provider, numbered by the `Providers` that made it: numbers are this process's own, names are for all.
 package struct ProviderID: Hashable, Comparable, Sendable {
@@ -42,7 +42,7 @@ package struct Providers: Sendable {
     package static let builtIn = Providers()
 
     private init() {
-        let text = String(baton_providers())
+        let text = String(cString: baton_providers())
         var table = ProviderTable()
         for line in text.split(separator: "\n") where !line.hasPrefix("#") {
             let fields = line.split(separator: "\t").map(String.init)

@@ -1,4 +1,4 @@
-internal import CReplyTables
+internal import CEmbeddedFiles
 package import SMTP
 
 /// Says what a reply means: by the first rule that matches, of a user's and of reply-rules.tsv, unless its words clearly say
@@ -24,7 +24,7 @@ package struct ReplyClassifier: Sendable {
     /// With a user's rules, which come before our own; `file` is its name, for errors and for `Classification.rule`.
     package init(extending rules: String, named file: String) throws(ReplyRuleError) {
         try self.init(
-            files: [(rules, file), (String(baton_reply_rules()), "reply-rules.tsv")], words: String(baton_reply_words())
+            files: [(rules, file), (String(cString: baton_reply_rules()), "reply-rules.tsv")], words: String(cString: baton_reply_words())
         )
     }
 
@@ -152,12 +152,5 @@ package struct ReplyClassifier: Sendable {
             if let enhanced = EnhancedCode(leading: code.last == 0x2e ? code.dropLast() : code) { return enhanced }
         }
         return nil
-    }
-}
-
-extension String {
-    /// A file that is part of the program.
-    init(_ table: baton_table) {
-        self.init(decoding: UnsafeBufferPointer(start: table.bytes, count: table.count), as: UTF8.self)
     }
 }

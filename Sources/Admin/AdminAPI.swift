@@ -34,7 +34,7 @@ package struct AdminAPI: Sendable {
         self.scope = scope
     }
 
-    package func refusal(of head: AdminRequest) -> AdminResponse? {
+    package func refusal(of head: HTTPRequest) -> HTTPResponse? {
         guard head.path.hasPrefix(bytes: AdminAPI.prefix) else { return nil }
         switch scope {
         case .local, .peer: return nil
@@ -50,7 +50,7 @@ package struct AdminAPI: Sendable {
         }
     }
 
-    package func answer(_ request: AdminRequest) async -> AdminResponse {
+    package func answer(_ request: HTTPRequest) async -> HTTPResponse {
         var request = request
         if case .remote(let users) = scope { request.person = request.bearer.flatMap(users.user)?.name }
         do throws(BadRequest) {
@@ -60,19 +60,19 @@ package struct AdminAPI: Sendable {
         }
     }
 
-    private func whoAsks(_ request: AdminRequest) -> UserAnswer {
+    private func whoAsks(_ request: HTTPRequest) -> UserAnswer {
         if case .remote(let users) = scope, let user = request.bearer.flatMap(users.user) {
             return UserAnswer(name: user.name, role: user.role.rawValue)
         }
         return UserAnswer(name: "socket", role: Configuration.Admin.Role.administer.rawValue)
     }
 
-    func isLocal(_ request: AdminRequest) -> Bool {
+    func isLocal(_ request: HTTPRequest) -> Bool {
         if case .peer = scope { return true }
         return request.isLocal
     }
 
-    private func route(_ request: AdminRequest) async throws(BadRequest) -> AdminResponse {
+    private func route(_ request: HTTPRequest) async throws(BadRequest) -> HTTPResponse {
         switch request.path {
         case "/healthz": return .text("ok\n")
         case "/readyz": return await readiness()
@@ -80,7 +80,7 @@ package struct AdminAPI: Sendable {
             let (status, facts) = await (source.status(), source.facts())
             let view = AdminAPI.ownView(status, facts)
             let text = await Metrics.render(status, facts, view, clocks: clockOffsets(status, facts))
-            return AdminResponse(contentType: "text/plain; version=0.0.4; charset=utf-8", body: Array(text.utf8))
+            return HTTPResponse(contentType: "text/plain; version=0.0.4; charset=utf-8", body: Array(text.utf8))
         default: break
         }
         if case .health = scope { throw BadRequest("only /healthz, /readyz and /metrics are here", status: 404) }
@@ -98,7 +98,7 @@ package struct AdminAPI: Sendable {
         }
     }
 
-    private func get(_ parts: [String], _ request: AdminRequest) async throws(BadRequest) -> AdminResponse {
+    private func get(_ parts: [String], _ request: HTTPRequest) async throws(BadRequest) -> HTTPResponse {
         switch (parts.first, parts.count) {
         case ("me", 1): return .json(whoAsks(request))
         case ("time", 1): return await .text(source.time().rfc3339 + "\n")
@@ -139,7 +139,7 @@ package struct AdminAPI: Sendable {
         }
     }
 
-    private func post(_ parts: [String], _ request: AdminRequest) async throws(BadRequest) -> AdminResponse {
+    private func post(_ parts: [String], _ request: HTTPRequest) async throws(BadRequest) -> HTTPResponse {
         // Replication between nodes; these routes do not exist for clients.
         switch parts {
         case ["audit"]: return try await keepAudit(request)
@@ -159,7 +159,7 @@ package struct AdminAPI: Sendable {
         }
     }
 
-    private func change(_ parts: [String], _ request: AdminRequest) async throws(BadRequest) -> AdminResponse {
+    private func change(_ parts: [String], _ request: HTTPRequest) async throws(BadRequest) -> HTTPResponse {
         switch (parts.first, parts.count) {
         case ("queue", 2) where parts[1] == "import": return .json(try await importMessage(request))
         case ("mail", 2) where parts[1] == "erase": return .json(try await eraseMail(request))
@@ -184,7 +184,7 @@ package struct AdminAPI: Sendable {
 
     /// For balancers: 200 only while mail may come, 404 while draining (HAProxy takes it for 'no new sessions'), else 503.
     /// It is asked twice a second by each balancer, and asks nobody.
-    private func readiness() async -> AdminResponse {
+    private func readiness() async -> HTTPResponse {
         let status = await source.status()
         let isDraining = status.state == .draining || status.state == .drained
         var text = isDraining ? "draining\n" : status.isReady ? "ready\n" : "not ready\n"

@@ -95,7 +95,7 @@ struct LiveNodeTests {
             let api = AdminAPI(RelaySource(runner.handle), scope: .local)
             func ask(_ path: String, _ body: String? = nil) async -> (Int, String) {
                 let parts = path.split(separator: "?")
-                var request = AdminRequest(method: body == nil ? "GET" : "POST", path: String(parts[0]))
+                var request = HTTPRequest(method: body == nil ? "GET" : "POST", path: String(parts[0]))
                 for pair in parts.dropFirst() {
                     let words = pair.split(separator: "=").map(String.init)
                     request.query.append((name: words[0], value: words[1]))

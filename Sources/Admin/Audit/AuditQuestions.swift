@@ -31,7 +31,7 @@ extension AdminAPI {
     private static let page = 5000
 
     /// Records a command after it was carried out.
-    func audit(_ change: AuditedChange, _ request: AdminRequest) async {
+    func audit(_ change: AuditedChange, _ request: HTTPRequest) async {
         let from: String
         switch scope {
         case .local: from = "socket"
@@ -46,20 +46,20 @@ extension AdminAPI {
             id: id, by: by, from: from, node: await source.facts().name, action: change.action,
             subject: change.subject, count: change.count, reason: reason)
         _ = await source.keep([entry])
-        var question = AdminRequest(method: "POST", path: "/api/v1/audit")
+        var question = HTTPRequest(method: "POST", path: "/api/v1/audit")
         question.body = Array((try? JSONEncoder().encode([entry])) ?? Data())
         _ = await askPeers(question, timeout: PeerTimeout.glance)
     }
 
     /// Keeps entries that another node sends.
-    func keepAudit(_ request: AdminRequest) async throws(BadRequest) -> AdminResponse {
+    func keepAudit(_ request: HTTPRequest) async throws(BadRequest) -> HTTPResponse {
         guard case .peer = scope, let entries = try? JSONDecoder().decode([AuditEntry].self, from: Data(request.body))
         else { throw BadRequest("nothing to post to at \(request.path)", status: 404) }
         if let error = await source.keep(entries) { throw BadRequest("\(error)", status: 500) }
         return .json(DoneAnswer(done: true, text: "", silent: []))
     }
 
-    func auditEntries(_ request: AdminRequest) async throws(BadRequest) -> AuditAnswer {
+    func auditEntries(_ request: HTTPRequest) async throws(BadRequest) -> AuditAnswer {
         var query = AuditLog.Query()
         let now = await source.time()
         for (name, value) in request.query {
@@ -96,7 +96,7 @@ extension AdminAPI {
         guard case .success(let newest) = await source.audit(query) else { return }
         // Entries that it missed may be older than the newest one that it has.
         let since = newest.first.flatMap { WallTime(rfc3339: $0.time) }.map { $0 + .days(-1) }
-        var question = AdminRequest(method: "GET", path: "/api/v1/audit")
+        var question = HTTPRequest(method: "GET", path: "/api/v1/audit")
         question.query = [(name: "limit", value: "\(AdminAPI.page)"), (name: "scope", value: "local")]
         if let since { question.query.append((name: "since", value: since.rfc3339)) }
         var peers = await askPeers(question, timeout: PeerTimeout.listing)

@@ -43,7 +43,7 @@ struct AuditedChange {
     }
 }
 
-extension AdminRequest {
+extension HTTPRequest {
     /// `by` and `reason` of the body, decoded separately so that no mistyped field hides them.
     var attribution: (by: String, reason: String) {
         struct Author: Decodable { var by: String }

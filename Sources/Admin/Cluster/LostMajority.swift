@@ -31,7 +31,7 @@ package struct SalvageRequest: Codable, Hashable, Sendable {
 }
 
 extension AdminAPI {
-    func salvagePlan(_ request: AdminRequest) async -> SalvageAnswer {
+    func salvagePlan(_ request: HTTPRequest) async -> SalvageAnswer {
         let status = await status(request)
         let stuck = status.journals.filter(\.hasLostMajority)
         let ids = Set(stuck.compactMap { ULID(text: $0.id).map { JournalID($0) } })
@@ -45,7 +45,7 @@ extension AdminAPI {
             silent: status.silent.filter { name in !lost.contains { $0.node == name } })
     }
 
-    func salvage(_ request: AdminRequest) async throws(BadRequest) -> DoneAnswer {
+    func salvage(_ request: HTTPRequest) async throws(BadRequest) -> DoneAnswer {
         guard let asked = try? JSONDecoder().decode(SalvageRequest.self, from: Data(request.body)) else {
             throw BadRequest("expected {\"lost\": [{\"node\", \"disk\"}]}, as GET tells it")
         }

@@ -9,13 +9,13 @@ extension AdminAPI {
     // MARK: Nodes
 
     /// Whether the others can do without this node, and what it has under way.
-    func drainCheck(_ node: String, _ request: AdminRequest) async throws(BadRequest) -> DrainCheckAnswer {
+    func drainCheck(_ node: String, _ request: HTTPRequest) async throws(BadRequest) -> DrainCheckAnswer {
         let status = await status(request)
         guard let found = status.nodes.first(where: { $0.name == node }) else { throw AdminAPI.unknown(node, status) }
         return DrainCheckAnswer(found, status)
     }
 
-    func drain(_ node: String, _ request: AdminRequest) async throws(BadRequest) -> DoneAnswer {
+    func drain(_ node: String, _ request: HTTPRequest) async throws(BadRequest) -> DoneAnswer {
         let status = await status(request)
         guard let found = status.nodes.first(where: { $0.name == node }) else { throw AdminAPI.unknown(node, status) }
         guard !status.drainedNodes.contains(node) else {
@@ -25,7 +25,7 @@ extension AdminAPI {
         return DoneAnswer(done: true, text: "\(node) hands over its work", silent: [])
     }
 
-    func resume(_ node: String, _ request: AdminRequest) async throws(BadRequest) -> DoneAnswer {
+    func resume(_ node: String, _ request: HTTPRequest) async throws(BadRequest) -> DoneAnswer {
         let status = await status(request)
         // A node that is unknown here, or down, may be resumed all the same: the record is what counts.
         guard status.drainedNodes.contains(node) else {
@@ -37,7 +37,7 @@ extension AdminAPI {
     }
 
     /// A node that is gone for good: nobody waits for it any more. One that lives would come back at once.
-    func forget(_ node: String, _ request: AdminRequest) async throws(BadRequest) -> DoneAnswer {
+    func forget(_ node: String, _ request: HTTPRequest) async throws(BadRequest) -> DoneAnswer {
         let status = await status(request)
         guard let found = status.nodes.first(where: { $0.name == node }) else { throw AdminAPI.unknown(node, status) }
         guard !found.alive else {
@@ -56,7 +56,7 @@ extension AdminAPI {
     // MARK: The configuration
 
     /// This node's own file: others have theirs.
-    func reload(_ request: AdminRequest) async throws(BadRequest) -> ReloadAnswer {
+    func reload(_ request: HTTPRequest) async throws(BadRequest) -> ReloadAnswer {
         if case .peer = scope { throw BadRequest("only people ask that of a node", status: 403) }
         switch await source.reload() {
         case .success(let outcome):
@@ -72,7 +72,7 @@ extension AdminAPI {
 
     /// From now on frames, records and messages of this version may be written. There is no way back for older binaries, so
     /// every member must have announced it.
-    func finalize(_ request: AdminRequest) async throws(BadRequest) -> DoneAnswer {
+    func finalize(_ request: HTTPRequest) async throws(BadRequest) -> DoneAnswer {
         let body = try? JSONDecoder().decode(CommandBody.self, from: Data(request.body))
         guard let version = body?.version.flatMap({ UInt32(exactly: $0) }), version > 0 else {
             throw BadRequest("expected {\"version\": NUMBER}")
@@ -84,7 +84,7 @@ extension AdminAPI {
     }
 
     func switchUpstream(
-        _ name: String, isOn: Bool, _ request: AdminRequest
+        _ name: String, isOn: Bool, _ request: HTTPRequest
     ) async throws(BadRequest) -> UpstreamsAnswer {
         let status = await status(request)
         // One that is gone from the configuration may still have been switched off.
@@ -100,7 +100,7 @@ extension AdminAPI {
     // MARK: Records
 
     /// Audits a write to the cluster's records, and throws unless a majority has stored it.
-    func confirm(_ outcome: RecordOutcome, as change: AuditedChange, _ request: AdminRequest) async throws(BadRequest) {
+    func confirm(_ outcome: RecordOutcome, as change: AuditedChange, _ request: HTTPRequest) async throws(BadRequest) {
         switch outcome {
         case .done: await audit(change, request)
         case .refused(let reason): throw BadRequest(reason, status: 409)
@@ -116,7 +116,7 @@ extension AdminAPI {
     }
 
     /// Who did it, when and why, for whoever finds it in force.
-    private func value(_ request: AdminRequest, _ status: StatusAnswer) -> [UInt8] {
+    private func value(_ request: HTTPRequest, _ status: StatusAnswer) -> [UInt8] {
         let (by, reason) = request.attribution
         let words = ["by": by, "at": status.time, "reason": reason]
         let encoder = JSONEncoder()

@@ -17,26 +17,26 @@ enum PeerQuestion {
         var contentType: String
     }
 
-    static func encode(_ request: AdminRequest) -> [UInt8] {
+    static func encode(_ request: HTTPRequest) -> [UInt8] {
         let query = request.query.map { [$0.name, $0.value] }
         return line(Question(method: request.method, path: request.path, query: query)) + request.body
     }
 
-    static func decode(request bytes: [UInt8]) -> AdminRequest? {
+    static func decode(request bytes: [UInt8]) -> HTTPRequest? {
         guard let (head, body) = split(bytes, as: Question.self) else { return nil }
-        var request = AdminRequest(method: head.method, path: head.path)
+        var request = HTTPRequest(method: head.method, path: head.path)
         request.query = head.query.compactMap { $0.count == 2 ? (name: $0[0], value: $0[1]) : nil }
         request.body = body
         return request
     }
 
-    static func encode(_ response: AdminResponse) -> [UInt8] {
+    static func encode(_ response: HTTPResponse) -> [UInt8] {
         line(Reply(status: response.status, contentType: response.contentType)) + response.body
     }
 
-    static func decode(response bytes: [UInt8]) -> AdminResponse? {
+    static func decode(response bytes: [UInt8]) -> HTTPResponse? {
         guard let (head, body) = split(bytes, as: Reply.self) else { return nil }
-        return AdminResponse(status: head.status, contentType: head.contentType, body: body)
+        return HTTPResponse(status: head.status, contentType: head.contentType, body: body)
     }
 
     private static func line(_ head: some Encodable) -> [UInt8] {
@@ -65,7 +65,7 @@ enum PeerTimeout {
 struct PeerAnswers: Sendable {
     struct One: Sendable {
         var node: String
-        var response: AdminResponse
+        var response: HTTPResponse
         /// From the question to the answer.
         var took: Duration
     }
@@ -89,7 +89,7 @@ struct PeerAnswers: Sendable {
     }
 }
 
-extension AdminResponse {
+extension HTTPResponse {
     func decode<Answer: Decodable>() -> Answer? { try? JSONDecoder().decode(Answer.self, from: Data(body)) }
 }
 
@@ -103,15 +103,15 @@ extension AdminAPI {
     }
 
     /// Asks the other nodes at once; those that are not alive are not waited for.
-    func askPeers(_ request: AdminRequest, timeout: Duration) async -> PeerAnswers {
+    func askPeers(_ request: HTTPRequest, timeout: Duration) async -> PeerAnswers {
         await askPeers(request, Membership(await source.status(), me: await source.facts().name).others, timeout)
     }
 
-    func askPeers(_ request: AdminRequest, _ members: [Membership.Member], _ timeout: Duration) async -> PeerAnswers {
+    func askPeers(_ request: HTTPRequest, _ members: [Membership.Member], _ timeout: Duration) async -> PeerAnswers {
         let source = source
         let what = PeerQuestion.encode(request)
         var all = PeerAnswers()
-        await withTaskGroup(of: (String, AdminResponse?, Duration).self) { group in
+        await withTaskGroup(of: (String, HTTPResponse?, Duration).self) { group in
             for member in members {
                 guard member.status.isAlive else {
                     all.silent.append(member.name)
@@ -139,7 +139,7 @@ extension AdminAPI {
     }
 
     /// Asks one node by name, this one included; nil when it did not answer.
-    func ask(_ node: String, _ request: AdminRequest, timeout: Duration) async -> AdminResponse? {
+    func ask(_ node: String, _ request: HTTPRequest, timeout: Duration) async -> HTTPResponse? {
         let facts = await source.facts()
         if node == facts.name { return await AdminAPI(source, scope: .peer).answer(request) }
         let members = Membership(await source.status(), me: facts.name).others.filter { $0.name == node }
@@ -147,7 +147,7 @@ extension AdminAPI {
     }
 }
 
-extension AdminRequest {
+extension HTTPRequest {
     /// Whether only this node's own knowledge is wanted.
     var isLocal: Bool { value("scope") == "local" }
 }

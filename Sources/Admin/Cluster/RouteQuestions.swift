@@ -83,7 +83,7 @@ package struct TrustAnswer: Codable, Hashable, Sendable {
 }
 
 extension AdminAPI {
-    func explain(_ request: AdminRequest) async throws(BadRequest) -> ExplainAnswer {
+    func explain(_ request: HTTPRequest) async throws(BadRequest) -> ExplainAnswer {
         let (subject, from) = try AdminAPI.subject(request.query)
         let found = await source.explain(subject)
         let route =
@@ -147,7 +147,7 @@ extension AdminAPI {
         return (RouteSubject(sender: sender, recipient: recipient, facts: facts), from)
     }
 
-    func trust(_ upstream: String, _ request: AdminRequest) async throws(BadRequest) -> TrustAnswer {
+    func trust(_ upstream: String, _ request: HTTPRequest) async throws(BadRequest) -> TrustAnswer {
         let provider = request.value("at")
         guard let found = await source.trust(of: upstream, at: provider) else {
             if await source.trust(of: upstream, at: nil) == nil {
@@ -159,7 +159,7 @@ extension AdminAPI {
     }
 
     /// Answers how far the upstreams are trusted after it.
-    func resetTrust(_ upstream: String?, _ request: AdminRequest) async throws(BadRequest) -> [TrustAnswer] {
+    func resetTrust(_ upstream: String?, _ request: HTTPRequest) async throws(BadRequest) -> [TrustAnswer] {
         let provider = request.value("at")
         var names = [upstream].compactMap(\.self)
         if upstream == nil { names = await source.status().upstreams.map(\.name) }

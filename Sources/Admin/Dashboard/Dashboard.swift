@@ -1,11 +1,11 @@
 /// The page for people, at `/`: one page with a script and a style sheet of its own, which ask the admin API as any client does.
 enum Dashboard {
     /// Nil for any other path.
-    static func answer(_ path: String) -> AdminResponse? {
+    static func answer(_ path: String) -> HTTPResponse? {
         switch path {
-        case "/": AdminResponse(contentType: "text/html; charset=utf-8", body: Array(page.utf8))
-        case "/dashboard.js": AdminResponse(contentType: "text/javascript; charset=utf-8", body: Array(script.utf8))
-        case "/dashboard.css": AdminResponse(contentType: "text/css; charset=utf-8", body: Array(style.utf8))
+        case "/": HTTPResponse(contentType: "text/html; charset=utf-8", body: Array(page.utf8))
+        case "/dashboard.js": HTTPResponse(contentType: "text/javascript; charset=utf-8", body: Array(script.utf8))
+        case "/dashboard.css": HTTPResponse(contentType: "text/css; charset=utf-8", body: Array(style.utf8))
         default: nil
         }
     }

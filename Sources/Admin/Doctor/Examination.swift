@@ -4,14 +4,14 @@ internal import Primitives
 /// `baton doctor`: each node looks at its own machine and connections (`MachineExamination`); clocks are compared with
 /// that of the one that is asked.
 extension AdminAPI {
-    func examination(_ request: AdminRequest) async -> ExaminationAnswer {
+    func examination(_ request: HTTPRequest) async -> ExaminationAnswer {
         let own = await source.examine()
         guard !isLocal(request) else { return ExaminationAnswer(lines: own, silent: []) }
         let members = Membership(await source.status(), me: await source.facts().name).others
-        let question = AdminRequest(method: "GET", path: "/api/v1/examination")
+        let question = HTTPRequest(method: "GET", path: "/api/v1/examination")
         var peers = await askPeers(question, members, PeerTimeout.examination)
         let others = peers.decoded(as: ExaminationAnswer.self).flatMap(\.answer.lines)
-        let all = await self.status(AdminRequest(method: "GET", path: "/api/v1/status"))
+        let all = await self.status(HTTPRequest(method: "GET", path: "/api/v1/status"))
         let lines =
             own + others + AdminAPI.clocks(all)
             + peers.silent.map { silent in

@@ -83,7 +83,7 @@ extension SendingAnswer.Node {
 }
 
 extension AdminAPI {
-    func sending(_ request: AdminRequest) async throws(BadRequest) -> SendingAnswer {
+    func sending(_ request: HTTPRequest) async throws(BadRequest) -> SendingAnswer {
         guard let domain = request.value("domain"), !domain.isEmpty else { throw BadRequest("expected domain=DOMAIN") }
         let own = await source.sending(of: domain.lowercased()).map { [$0] } ?? []
         guard !isLocal(request) else { return SendingAnswer(nodes: own, silent: []) }

@@ -7,7 +7,7 @@ internal import Synchronization
 
 /// `POST /feedback/UPSTREAM`: what upstreams report of mail that they took. Nothing else is here, and nothing is told to
 /// whoever has not proved to be one of them.
-package final class FeedbackAPI: HTTPAnswering {
+package final class FeedbackAPI: HTTPService {
     /// How an upstream proves who it is, read from its files.
     struct Proof: Sendable {
         var form: UpstreamFeedback.Form
@@ -37,7 +37,7 @@ package final class FeedbackAPI: HTTPAnswering {
 
     func replace(_ new: [String: Proof]) { proofs.withLock { $0 = new } }
 
-    package func refusal(of head: AdminRequest) -> AdminResponse? {
+    package func refusal(of head: HTTPRequest) -> HTTPResponse? {
         guard let upstream = FeedbackAPI.upstream(of: head) else { return .text("", status: 404) }
         guard proofs.withLock({ $0[upstream] }) != nil else {
             return refuse(head, upstream, 404, "no upstream with feedback is called so")
@@ -45,11 +45,11 @@ package final class FeedbackAPI: HTTPAnswering {
         return head.method == "POST" ? nil : .error(405, "expected POST, got \(head.method)")
     }
 
-    private static func upstream(of request: AdminRequest) -> String? {
+    private static func upstream(of request: HTTPRequest) -> String? {
         request.path.hasPrefix(path) ? String(request.path.dropFirst(path.count)) : nil
     }
 
-    package func answer(_ request: AdminRequest) async -> AdminResponse {
+    package func answer(_ request: HTTPRequest) async -> HTTPResponse {
         if let refusal = refusal(of: request) { return refusal }
         // Nil when a reload has just taken the upstream away.
         guard let upstream = FeedbackAPI.upstream(of: request), let proof = proofs.withLock({ $0[upstream] }) else {
@@ -80,7 +80,7 @@ package final class FeedbackAPI: HTTPAnswering {
         var ignored: Int
     }
 
-    private func record(_ reading: EventsReading, _ request: AdminRequest, _ upstream: String) async -> AdminResponse {
+    private func record(_ reading: EventsReading, _ request: HTTPRequest, _ upstream: String) async -> HTTPResponse {
         switch reading {
         case .forged(let why): return refuse(request, upstream, 403, why)
         case .malformed(let why): return refuse(request, upstream, 400, why)
@@ -92,7 +92,7 @@ package final class FeedbackAPI: HTTPAnswering {
     }
 
     /// A refusal is a line in the log, as long as they are few.
-    private func refuse(_ request: AdminRequest, _ upstream: String, _ status: Int, _ why: String) -> AdminResponse {
+    private func refuse(_ request: HTTPRequest, _ upstream: String, _ status: Int, _ why: String) -> HTTPResponse {
         // Who has proved nothing is told no more. Others may have the same address, a balancer's, and are heard all the same.
         guard refusals.withLock({ $0.isToldWhy(request.client, at: Clock.instant()) }) else {
             return .error(429, "too many refused requests from \(request.client); wait a minute")
@@ -111,7 +111,7 @@ package final class FeedbackAPI: HTTPAnswering {
 
     // MARK: SNS
 
-    private func answerSNS(_ request: AdminRequest, _ upstream: String, _ proof: Proof) async -> AdminResponse {
+    private func answerSNS(_ request: HTTPRequest, _ upstream: String, _ proof: Proof) async -> HTTPResponse {
         guard let message = SNSMessage(request.body) else {
             return refuse(request, upstream, 403, "not a signed message of SNS")
         }
@@ -142,7 +142,7 @@ package final class FeedbackAPI: HTTPAnswering {
         }
     }
 
-    private func confirm(_ message: SNSMessage, _ request: AdminRequest, _ upstream: String) async -> AdminResponse {
+    private func confirm(_ message: SNSMessage, _ request: HTTPRequest, _ upstream: String) async -> HTTPResponse {
         guard SNSMessage.isAmazon(message.subscribeURL) else {
             return refuse(request, upstream, 403, "SubscribeURL is not at https://sns.REGION.amazonaws.com/")
         }

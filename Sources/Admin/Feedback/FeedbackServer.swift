@@ -13,14 +13,14 @@ package final class FeedbackServer: Sendable {
     /// Listens at once, where that is configured. Call it once other nodes' questions are answered.
     package convenience init(
         _ configuration: Configuration, _ relay: RelayHandle, source: any NodeSource
-    ) throws(AdminError) {
+    ) throws(HTTPServerError) {
         try self.init(configuration, relay, source: source, fetch: nil)
     }
 
     /// - Parameter fetch: Nil asks the world.
     init(
         _ configuration: Configuration, _ relay: RelayHandle, source: any NodeSource, fetch: WebFetch?
-    ) throws(AdminError) {
+    ) throws(HTTPServerError) {
         let peers = AdminAPI(source, scope: .peer)
         relay.feedback.connect(
             to: FeedbackDesk.PeerLine(
@@ -36,7 +36,7 @@ package final class FeedbackServer: Sendable {
     package var port: UInt16 { server.port }
 
     /// Reads keys, secrets and the certificate again, and takes a new address; throws when one can't be used.
-    package func prepareReload(_ configuration: Configuration) throws(AdminError) -> PreparedChange {
+    package func prepareReload(_ configuration: Configuration) throws(HTTPServerError) -> PreparedChange {
         let proofs = try FeedbackServer.proofs(configuration)
         let moved = try server.prepare(configuration.feedback.listen, try FeedbackServer.options(configuration))
         return PreparedChange(
@@ -51,7 +51,7 @@ package final class FeedbackServer: Sendable {
         thread.stop()
     }
 
-    private static func options(_ configuration: Configuration) throws(AdminError) -> HTTPServer.Options {
+    private static func options(_ configuration: Configuration) throws(HTTPServerError) -> HTTPServer.Options {
         var options = HTTPServer.Options()
         guard configuration.feedback.listen != nil else { return options }
         options.maximumBody = FeedbackAPI.maximumBody
@@ -61,7 +61,7 @@ package final class FeedbackServer: Sendable {
         return options
     }
 
-    private static func proofs(_ configuration: Configuration) throws(AdminError) -> [String: FeedbackAPI.Proof] {
+    private static func proofs(_ configuration: Configuration) throws(HTTPServerError) -> [String: FeedbackAPI.Proof] {
         var proofs: [String: FeedbackAPI.Proof] = [:]
         guard configuration.feedback.listen != nil else { return proofs }
         for upstream in configuration.upstreams {
@@ -72,19 +72,20 @@ package final class FeedbackServer: Sendable {
                 do throws(SecretFile.Refusal) {
                     proof.secret = try SecretFile.read(file)
                 } catch {
-                    throw AdminError(text: "\(name).secretFile: \(error.text)")
+                    throw HTTPServerError(text: "\(name).secretFile: \(error.text)")
                 }
             }
             if let file = feedback.publicKeyFile {
                 proof.key = PublicKey.publicKey(text: Array(try text(of: file, "\(name).publicKeyFile").utf8))
                 guard proof.key != nil else {
-                    throw AdminError(text: "\(name).publicKeyFile: \(file) holds no public key (PEM, or base64 of DER)")
+                    throw HTTPServerError(
+                        text: "\(name).publicKeyFile: \(file) holds no public key (PEM, or base64 of DER)")
                 }
             }
             if let file = feedback.certificateFile {
                 proof.key = PublicKey.certificate(pem: Array(try text(of: file, "\(name).certificateFile").utf8))
                 guard proof.key != nil else {
-                    throw AdminError(text: "\(name).certificateFile: \(file) holds no certificate (PEM)")
+                    throw HTTPServerError(text: "\(name).certificateFile: \(file) holds no certificate (PEM)")
                 }
             }
             proofs[upstream.name] = proof
@@ -92,9 +93,9 @@ package final class FeedbackServer: Sendable {
         return proofs
     }
 
-    private static func text(of file: String, _ name: String) throws(AdminError) -> String {
+    private static func text(of file: String, _ name: String) throws(HTTPServerError) -> String {
         guard let bytes = SmallFile.read(file) else {
-            throw AdminError(text: "\(name): \(file) cannot be read, or is larger than \(SmallFile.limit) bytes")
+            throw HTTPServerError(text: "\(name): \(file) cannot be read, or is larger than \(SmallFile.limit) bytes")
         }
         return String(decoding: bytes, as: UTF8.self)
     }
@@ -103,8 +104,8 @@ package final class FeedbackServer: Sendable {
 extension AdminAPI {
     private static let feedbackPath = "/api/v1/feedback"
 
-    private func feedbackQuestion(_ body: [UInt8]) -> AdminRequest {
-        var request = AdminRequest(method: "POST", path: AdminAPI.feedbackPath)
+    private func feedbackQuestion(_ body: [UInt8]) -> HTTPRequest {
+        var request = HTTPRequest(method: "POST", path: AdminAPI.feedbackPath)
         request.body = body
         return request
     }
@@ -124,10 +125,10 @@ extension AdminAPI {
     }
 
     /// Another node asks whose a message is, or hands over an event.
-    func answerFeedback(_ request: AdminRequest) async throws(BadRequest) -> AdminResponse {
+    func answerFeedback(_ request: HTTPRequest) async throws(BadRequest) -> HTTPResponse {
         guard case .peer = scope, let answer = await source.answerFeedback(request.body) else {
             throw BadRequest("nothing to post to at \(request.path)", status: 404)
         }
-        return AdminResponse(contentType: "application/json", body: answer)
+        return HTTPResponse(contentType: "application/json", body: answer)
     }
 }

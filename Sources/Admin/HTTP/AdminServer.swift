@@ -17,12 +17,12 @@ package struct AdminServer: Sendable {
     private static let completionEvery = Duration.seconds(600)
 
     /// Listens at once. Call it when the data directory is locked.
-    package init(_ configuration: Configuration, source: any NodeSource) async throws(AdminError) {
+    package init(_ configuration: Configuration, source: any NodeSource) async throws(HTTPServerError) {
         let peersAPI = AdminAPI(source, scope: .peer)
         await source.answerPeers(with: { await peersAPI.answer(peer: $0) })
         var stops: [() async -> Void] = []
         users = AdminUsers([])
-        do throws(AdminError) {
+        do throws(HTTPServerError) {
             localPath = AdminServer.socketPath(configuration)
             let unix = try HTTPListener.unix(localPath)
             var options = HTTPServer.Options()
@@ -64,7 +64,7 @@ package struct AdminServer: Sendable {
         return isReadOnly ? "/tmp/baton-\(configuration.node.name).sock" : configuration.adminSocketPath
     }
 
-    private static func options(_ configuration: Configuration) throws(AdminError) -> HTTPServer.Options {
+    private static func options(_ configuration: Configuration) throws(HTTPServerError) -> HTTPServer.Options {
         var options = HTTPServer.Options()
         guard configuration.admin.listen != nil else { return options }
         options.connectionsOfAddress = connectionsOfAddress
@@ -81,10 +81,10 @@ package struct AdminServer: Sendable {
     }
 
     /// Reads tokens and the certificate again, and takes new addresses; throws when something can't be used.
-    package func prepareReload(_ configuration: Configuration) async throws(AdminError) -> PreparedChange {
+    package func prepareReload(_ configuration: Configuration) async throws(HTTPServerError) -> PreparedChange {
         let new = try AdminServer.users(configuration)
         let moved = try remote.prepare(configuration.admin.listen, try AdminServer.options(configuration))
-        do throws(AdminError) {
+        do throws(HTTPServerError) {
             let checked = try health.prepare(configuration.health.listen, AdminServer.healthOptions)
             return PreparedChange(
                 take: { [users, local] in
@@ -104,7 +104,7 @@ package struct AdminServer: Sendable {
     }
 
     /// Nobody where nobody is listened to.
-    private static func users(_ configuration: Configuration) throws(AdminError) -> [AdminUsers.User] {
+    private static func users(_ configuration: Configuration) throws(HTTPServerError) -> [AdminUsers.User] {
         guard configuration.admin.listen != nil else { return [] }
         var users: [AdminUsers.User] = []
         if let file = configuration.admin.tokenFile {
@@ -117,9 +117,9 @@ package struct AdminServer: Sendable {
         return users
     }
 
-    private static func secret(_ file: String, _ name: String) throws(AdminError) -> [UInt8] {
+    private static func secret(_ file: String, _ name: String) throws(HTTPServerError) -> [UInt8] {
         do throws(SecretFile.Refusal) { return try SecretFile.read(file) } catch {
-            throw AdminError(text: "\(name): \(error.text)")
+            throw HTTPServerError(text: "\(name): \(error.text)")
         }
     }
 
@@ -134,12 +134,12 @@ package struct AdminServer: Sendable {
 
 extension HTTPServer.Options {
     /// - Parameter section: Of the configuration, for the error.
-    mutating func readCertificate(_ certificate: String?, _ key: String?, _ section: String) throws(AdminError) {
+    mutating func readCertificate(_ certificate: String?, _ key: String?, _ section: String) throws(HTTPServerError) {
         guard let certificate, let key else { return }
         var texts: [String] = []
         for (file, name) in [(certificate, "certificateFile"), (key, "privateKeyFile")] {
             guard let bytes = SmallFile.read(file) else {
-                throw AdminError(
+                throw HTTPServerError(
                     text: "\(section).\(name): \(file) cannot be read, or is larger than \(SmallFile.limit) bytes")
             }
             texts.append(String(decoding: bytes, as: UTF8.self))

@@ -44,7 +44,7 @@ package final class AdminUsers: Sendable {
     }
 }
 
-extension AdminRequest {
+extension HTTPRequest {
     /// What somebody has to be allowed for this.
     var neededRole: Configuration.Admin.Role {
         let parts = path.removing(prefix: AdminAPI.prefix)?.split(bytes: "/") ?? []

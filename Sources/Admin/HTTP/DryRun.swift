@@ -1,6 +1,6 @@
 internal import FoundationEssentials
 
-extension AdminRequest {
+extension HTTPRequest {
     /// Whether the body has `"dryRun": true`. Anything that looks like a failed attempt to say so is an error,
     /// because ignoring it would carry the request out.
     func isDryRun() throws(BadRequest) -> Bool {

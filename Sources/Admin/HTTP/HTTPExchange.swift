@@ -4,11 +4,11 @@ internal import Synchronization
 /// One request while it arrives, and its response once it is made.
 final class HTTPExchange: Sendable {
     private struct Contents {
-        var request: AdminRequest
+        var request: HTTPRequest
         var isTooLarge = false
         /// Known by the head; the client hears it when its body has come.
-        var refusal: AdminResponse?
-        var response: AdminResponse?
+        var refusal: HTTPResponse?
+        var response: HTTPResponse?
     }
 
     private let contents: Mutex<Contents>
@@ -20,7 +20,7 @@ final class HTTPExchange: Sendable {
     init(method: String, path: String, _ connection: OpaquePointer, _ options: HTTPServer.Options) {
         maximumBody = options.maximumBody
         // HEAD is GET of which the daemon sends only the head.
-        var request = AdminRequest(method: method == "HEAD" ? "GET" : method, path: path)
+        var request = HTTPRequest(method: method == "HEAD" ? "GET" : method, path: path)
         withUnsafeMutablePointer(to: &request) { pointer in
             _ = MHD_get_connection_values(connection, .GET_ARGUMENT_KIND, addArgument, pointer)
         }
@@ -46,15 +46,15 @@ final class HTTPExchange: Sendable {
         contents = Mutex(Contents(request: request))
     }
 
-    var request: AdminRequest { contents.withLock { $0.request } }
-    var response: AdminResponse? { contents.withLock { $0.response } }
+    var request: HTTPRequest { contents.withLock { $0.request } }
+    var response: HTTPResponse? { contents.withLock { $0.response } }
 
-    func refuse(with response: AdminResponse) {
+    func refuse(with response: HTTPResponse) {
         contents.withLock { $0.refusal = response }
     }
 
     /// The body has come whole: why it is not taken, if it isn't.
-    func finishBody() -> AdminResponse? {
+    func finishBody() -> HTTPResponse? {
         contents.withLock { contents in
             if let refusal = contents.refusal { return refusal }
             if contents.isTooLarge { return .error(413, "the request is larger than \(maximumBody) bytes") }
@@ -78,14 +78,14 @@ final class HTTPExchange: Sendable {
         }
     }
 
-    func answer(with response: AdminResponse) { contents.withLock { $0.response = response } }
+    func answer(with response: HTTPResponse) { contents.withLock { $0.response = response } }
 }
 
 private func addArgument(
     _ context: UnsafeMutableRawPointer?, _ kind: MHD_ValueKind, _ key: UnsafePointer<CChar>?,
     _ value: UnsafePointer<CChar>?
 ) -> MHD_Result {
-    guard let request = context?.assumingMemoryBound(to: AdminRequest.self), let key else { return .NO }
+    guard let request = context?.assumingMemoryBound(to: HTTPRequest.self), let key else { return .NO }
     guard request.pointee.query.count < 10_000 else { return .NO }
     request.pointee.query.append((String(cString: key), value.map { String(cString: $0) } ?? ""))
     return .YES
@@ -95,7 +95,7 @@ private func addHeader(
     _ context: UnsafeMutableRawPointer?, _ kind: MHD_ValueKind, _ key: UnsafePointer<CChar>?,
     _ value: UnsafePointer<CChar>?
 ) -> MHD_Result {
-    guard let request = context?.assumingMemoryBound(to: AdminRequest.self), let key else { return .NO }
+    guard let request = context?.assumingMemoryBound(to: HTTPRequest.self), let key else { return .NO }
     guard request.pointee.headers.count < 200 else { return .NO }
     request.pointee.headers.append((String(cString: key), value.map { String(cString: $0) } ?? ""))
     return .YES

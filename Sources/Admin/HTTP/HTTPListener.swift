@@ -2,7 +2,7 @@ internal import Glibc
 package import Relay
 
 /// Why the admin API cannot listen, worded for the person who starts the node.
-package struct AdminError: Error, Hashable, Sendable, CustomStringConvertible {
+package struct HTTPServerError: Error, Hashable, Sendable, CustomStringConvertible {
     package var text: String
     package var description: String { text }
 }
@@ -17,17 +17,17 @@ package struct HTTPListener: Sendable {
 
     /// A Unix socket that only its owner can open. An old one in its place is removed: the data directory's lock proves
     /// that nobody serves it.
-    package static func unix(_ path: String) throws(AdminError) -> HTTPListener {
+    package static func unix(_ path: String) throws(HTTPServerError) -> HTTPListener {
         var address = sockaddr_un()
         address.sun_family = sa_family_t(AF_UNIX)
         let room = MemoryLayout.size(ofValue: address.sun_path)
         guard path.utf8.count < room else {
-            throw AdminError(
+            throw HTTPServerError(
                 text: "\(path): a Unix socket's path has at most \(room - 1) bytes; use a shorter dataDirectory")
         }
         withUnsafeMutableBytes(of: &address.sun_path) { $0.copyBytes(from: path.utf8) }
         let descriptor = socket(AF_UNIX, Int32(SOCK_STREAM.rawValue) | closeOnExec, 0)
-        guard descriptor >= 0 else { throw AdminError(text: "\(path): \(systemError())") }
+        guard descriptor >= 0 else { throw HTTPServerError(text: "\(path): \(systemError())") }
         unlink(path)
         // The process's umask is shared by all its threads, the file's own mode is not: close first, then name it.
         fchmod(descriptor, 0o600)
@@ -39,7 +39,7 @@ package struct HTTPListener: Sendable {
         guard bound == 0, chmod(path, 0o600) == 0, listen(descriptor, 64) == 0 else {
             let error = systemError()
             close(descriptor)
-            throw AdminError(text: "\(path): \(error)")
+            throw HTTPServerError(text: "\(path): \(error)")
         }
         return HTTPListener(descriptor: descriptor, port: 0, socketPath: path)
     }
@@ -49,17 +49,17 @@ package struct HTTPListener: Sendable {
     ///   - predecessor: A listener of this process with the same port, which is to be closed soon: both listen until then.
     package static func tcp(
         _ address: HostPort, name: String, after predecessor: HTTPListener? = nil
-    ) throws(AdminError) -> HTTPListener {
+    ) throws(HTTPServerError) -> HTTPListener {
         var hints = addrinfo()
         hints.ai_flags = AI_NUMERICHOST | AI_NUMERICSERV
         hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
         var found: UnsafeMutablePointer<addrinfo>?
         guard getaddrinfo(address.host, String(address.port), &hints, &found) == 0, let found else {
-            throw AdminError(text: "\(name): \(address) is not an address")
+            throw HTTPServerError(text: "\(name): \(address) is not an address")
         }
         defer { freeaddrinfo(found) }
         let descriptor = socket(found.pointee.ai_family, Int32(SOCK_STREAM.rawValue) | closeOnExec, 0)
-        guard descriptor >= 0 else { throw AdminError(text: "\(name): \(address): \(systemError())") }
+        guard descriptor >= 0 else { throw HTTPServerError(text: "\(name): \(address): \(systemError())") }
         var on: Int32 = 1
         setsockopt(descriptor, SOL_SOCKET, SO_REUSEADDR, &on, socklen_t(MemoryLayout<Int32>.size))
         // Linux lets both be bound if both say so (socket(7)); afterwards no other process may join them.
@@ -72,7 +72,7 @@ package struct HTTPListener: Sendable {
             let error = systemError()
             close(descriptor)
             let hint = code == EADDRINUSE ? "; another program has it: ss -ltnp 'sport = :\(address.port)'" : ""
-            throw AdminError(text: "\(name): cannot listen on \(address): \(error)\(hint)")
+            throw HTTPServerError(text: "\(name): cannot listen on \(address): \(error)\(hint)")
         }
         return HTTPListener(descriptor: descriptor, port: boundPort(descriptor) ?? address.port, socketPath: nil)
     }

@@ -34,7 +34,7 @@ package final class HTTPServer: Sendable {
     private static let connectionMemory = 32 << 10
 
     let listener: HTTPListener
-    private let api: any HTTPAnswering
+    private let api: any HTTPService
     private let present: Mutex<Options>
     private let state = Mutex(State())
 
@@ -58,8 +58,8 @@ package final class HTTPServer: Sendable {
 
     /// Takes over the listener and serves until `stop`.
     package init(
-        _ listener: HTTPListener, _ api: any HTTPAnswering, _ options: Options = Options()
-    ) throws(AdminError) {
+        _ listener: HTTPListener, _ api: any HTTPService, _ options: Options = Options()
+    ) throws(HTTPServerError) {
         self.listener = listener
         self.api = api
         present = Mutex(options)
@@ -78,7 +78,7 @@ package final class HTTPServer: Sendable {
             // libmicrohttpd does not say what is wrong with a certificate.
             let reason =
                 options.tls == nil ? String(cString: strerror(errno)) : "its certificate and private key cannot be used"
-            throw AdminError(text: "the HTTP server cannot start: \(reason)")
+            throw HTTPServerError(text: "the HTTP server cannot start: \(reason)")
         }
         state.withLock { $0.daemon = DaemonPointer(pointer: daemon) }
     }
@@ -118,10 +118,10 @@ package final class HTTPServer: Sendable {
     }
 
     /// On the daemon's thread: what the head alone is answered with.
-    fileprivate func refusal(of head: AdminRequest) -> AdminResponse? { api.refusal(of: head) }
+    fileprivate func refusal(of head: HTTPRequest) -> HTTPResponse? { api.refusal(of: head) }
 
     /// What the server itself refuses, in the words of whoever answers here.
-    fileprivate func refusal(_ response: AdminResponse, to request: AdminRequest) -> AdminResponse {
+    fileprivate func refusal(_ response: HTTPResponse, to request: HTTPRequest) -> HTTPResponse {
         api.refusal(response, to: request)
     }
 
@@ -207,7 +207,7 @@ private func completed(
     slot.pointee = nil
 }
 
-private func send(_ response: AdminResponse, on connection: OpaquePointer) -> MHD_Result {
+private func send(_ response: HTTPResponse, on connection: OpaquePointer) -> MHD_Result {
     var body = response.body
     let made = body.withUnsafeMutableBytes {
         MHD_create_response_from_buffer($0.count, $0.baseAddress, .RESPMEM_MUST_COPY)

@@ -8,7 +8,7 @@ internal import Synchronization
 package final class ReloadableServer: Sendable {
     /// The configuration's key.
     private let name: String
-    private let api: any HTTPAnswering
+    private let api: any HTTPService
     private let present: Mutex<Present?>
 
     private struct Present {
@@ -18,8 +18,8 @@ package final class ReloadableServer: Sendable {
 
     /// Listens at once, unless the address is nil.
     package init(
-        _ name: String, on address: HostPort?, _ options: HTTPServer.Options, _ api: any HTTPAnswering
-    ) throws(AdminError) {
+        _ name: String, on address: HostPort?, _ options: HTTPServer.Options, _ api: any HTTPService
+    ) throws(HTTPServerError) {
         self.name = name
         self.api = api
         var present: Present?
@@ -31,12 +31,12 @@ package final class ReloadableServer: Sendable {
     }
 
     private static func serve(
-        _ listener: HTTPListener, _ api: any HTTPAnswering, _ options: HTTPServer.Options, _ name: String
-    ) throws(AdminError) -> HTTPServer {
-        do throws(AdminError) {
+        _ listener: HTTPListener, _ api: any HTTPService, _ options: HTTPServer.Options, _ name: String
+    ) throws(HTTPServerError) -> HTTPServer {
+        do throws(HTTPServerError) {
             return try HTTPServer(listener, api, options)
         } catch {
-            throw AdminError(text: "\(name): \(error)")
+            throw HTTPServerError(text: "\(name): \(error)")
         }
     }
 
@@ -44,10 +44,11 @@ package final class ReloadableServer: Sendable {
     package var port: UInt16 { present.withLock { $0?.server.port ?? 0 } }
 
     /// Makes another address or other options ready, which serve beside the old ones until the change is taken or dropped.
-    package func prepare(_ address: HostPort?, _ options: HTTPServer.Options) throws(AdminError) -> PreparedChange {
+    package func prepare(_ address: HostPort?, _ options: HTTPServer.Options) throws(HTTPServerError) -> PreparedChange
+    {
         let old = present.withLock { $0 }
         if old?.address == address, address == nil || old?.server.options == options { return .none }
-        let new = try address.map { (address) throws(AdminError) in
+        let new = try address.map { (address) throws(HTTPServerError) in
             let listener = try listener(address, after: old)
             return Present(address: address, server: try ReloadableServer.serve(listener, api, options, name))
         }
@@ -65,14 +66,14 @@ package final class ReloadableServer: Sendable {
         Task { await server.server.stop() }
     }
 
-    private func listener(_ address: HostPort, after old: Present?) throws(AdminError) -> HTTPListener {
+    private func listener(_ address: HostPort, after old: Present?) throws(HTTPServerError) -> HTTPListener {
         guard let old, old.address == address || old.server.port == address.port else {
             return try HTTPListener.tcp(address, name: name)
         }
         guard old.address == address else {
             return try HTTPListener.tcp(address, name: name, after: old.server.listener)
         }
-        guard let again = old.server.listenerAgain else { throw AdminError(text: "no file descriptor is left") }
+        guard let again = old.server.listenerAgain else { throw HTTPServerError(text: "no file descriptor is left") }
         return again
     }
 

@@ -4,7 +4,7 @@ internal import Node
 internal import Primitives
 
 /// One HTTP request to the admin API, taken apart.
-package struct AdminRequest: Sendable {
+package struct HTTPRequest: Sendable {
     package var method: String
     /// Percent-decoded, without the query.
     package var path: String
@@ -33,7 +33,7 @@ package struct AdminRequest: Sendable {
     func value(_ name: String) -> String? { query.first { $0.name == name }?.value }
 }
 
-package struct AdminResponse: Sendable {
+package struct HTTPResponse: Sendable {
     package var status: Int
     package var contentType: String
     package var body: [UInt8]
@@ -47,21 +47,21 @@ package struct AdminResponse: Sendable {
         self.body = body
     }
 
-    static func text(_ text: String, status: Int = 200) -> AdminResponse {
-        AdminResponse(status: status, body: Array(text.utf8))
+    static func text(_ text: String, status: Int = 200) -> HTTPResponse {
+        HTTPResponse(status: status, body: Array(text.utf8))
     }
 
     /// Sorted keys: the same state gives the same bytes.
-    static func json(_ value: some Encodable, status: Int = 200) -> AdminResponse {
+    static func json(_ value: some Encodable, status: Int = 200) -> HTTPResponse {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
         guard let data = try? encoder.encode(value) else {
             return .text("the answer cannot be written as JSON\n", status: 500)
         }
-        return AdminResponse(status: status, contentType: "application/json", body: Array(data) + [0x0a])
+        return HTTPResponse(status: status, contentType: "application/json", body: Array(data) + [0x0a])
     }
 
-    static func error(_ status: Int, _ text: String) -> AdminResponse {
+    static func error(_ status: Int, _ text: String) -> HTTPResponse {
         json(ErrorAnswer(error: text), status: status)
     }
 }

@@ -7,7 +7,7 @@ internal import Primitives
 extension AdminAPI {
     private static let isOff = "no history is kept: history.retention is \"off\""
 
-    func findMail(_ request: AdminRequest) async throws(BadRequest) -> FindAnswer {
+    func findMail(_ request: HTTPRequest) async throws(BadRequest) -> FindAnswer {
         if let ids = request.value("ids"), isLocal(request) {
             let rows = await source.find(ids.split(separator: ",").compactMap { ULID(text: String($0)) })
             return FindAnswer(mail: rows.map { FindAnswer.Mail($0) }, since: nil, endedAt: nil, silent: [])
@@ -42,7 +42,7 @@ extension AdminAPI {
         guard !ids.isEmpty else { return }
         var newest = await source.find(ids.compactMap { ULID(text: $0) }).map { FindAnswer.Mail($0) }
         for start in stride(from: 0, to: ids.count, by: AdminAPI.idsAtOnce) {
-            var question = AdminRequest(method: "GET", path: "/api/v1/mail")
+            var question = HTTPRequest(method: "GET", path: "/api/v1/mail")
             let some = ids[start..<min(start + AdminAPI.idsAtOnce, ids.count)]
             question.query = [(name: "ids", value: some.joined(separator: ","))]
             var peers = await askPeers(question, timeout: PeerTimeout.command)
@@ -57,7 +57,7 @@ extension AdminAPI {
 
     private static let idsAtOnce = 1000
 
-    private func mailQuery(_ request: AdminRequest) async throws(BadRequest) -> MailQuery {
+    private func mailQuery(_ request: HTTPRequest) async throws(BadRequest) -> MailQuery {
         var query = MailQuery()
         let now = await source.time()
         for (name, value) in request.query {
@@ -105,8 +105,8 @@ extension AdminAPI {
     }
 
     /// The one finished message whose id begins so; nil when none is remembered.
-    func findFinished(_ prefix: String, _ request: AdminRequest) async throws(BadRequest) -> ULID? {
-        var question = AdminRequest(method: "GET", path: "/api/v1/mail")
+    func findFinished(_ prefix: String, _ request: HTTPRequest) async throws(BadRequest) -> ULID? {
+        var question = HTTPRequest(method: "GET", path: "/api/v1/mail")
         question.query = [(name: "id", value: prefix)]
         if isLocal(request) { question.query.append((name: "scope", value: "local")) }
         guard await source.historyExtent().isKept else { return nil }
@@ -115,7 +115,7 @@ extension AdminAPI {
         return ids.first.flatMap { ULID(text: $0) }
     }
 
-    func historyHere(_ request: AdminRequest? = nil) async -> HistoryAnswer {
+    func historyHere(_ request: HTTPRequest? = nil) async -> HistoryAnswer {
         let extent = await source.historyExtent()
         var answer = HistoryAnswer(
             node: await source.facts().name, since: extent.begin?.rfc3339, bytes: extent.size.bytes)
@@ -129,7 +129,7 @@ extension AdminAPI {
 
     // MARK: Erasing
 
-    func eraseMail(_ request: AdminRequest) async throws(BadRequest) -> EraseAnswer {
+    func eraseMail(_ request: HTTPRequest) async throws(BadRequest) -> EraseAnswer {
         guard let asked = try? JSONDecoder().decode(EraseRequest.self, from: Data(request.body)) else {
             throw BadRequest("expected JSON such as {\"address\": \"ann@example.net\"}")
         }
@@ -156,7 +156,7 @@ extension AdminAPI {
 
     private func remains(of address: String) async -> [String] {
         var remains: [String] = []
-        var question = AdminRequest(method: "GET", path: "/api/v1/queue")
+        var question = HTTPRequest(method: "GET", path: "/api/v1/queue")
         for (name, command) in [("to", "baton queue list --to"), ("from", "baton queue list --from")] {
             question.query = [(name: name, value: address), (name: "limit", value: "1")]
             guard let matched = try? await list(question).matched, matched > 0 else { continue }

@@ -5,12 +5,12 @@ internal import Primitives
 /// How much went where, and what came of it. Several nodes have each journal's sums: the first of those that are asked tells
 /// them, so that nothing counts twice, and a dead node's mail is counted too.
 extension AdminAPI {
-    func report(_ request: AdminRequest) async throws(BadRequest) -> ReportAnswer {
+    func report(_ request: HTTPRequest) async throws(BadRequest) -> ReportAnswer {
         var query = try await reportQuery(request)
         if isLocal(request) { return try await reportHere(query, request) }
         let me = await source.facts().name
         // A node whose history begins after `since` can't count for those whose history is longer.
-        var question = AdminRequest(method: "GET", path: "/api/v1/history")
+        var question = HTTPRequest(method: "GET", path: "/api/v1/history")
         let length = query.until - query.since
         let earliest = request.value("compare") == nil ? query.since : query.since + (Duration.zero - length)
         question.query = [(name: "since", value: earliest.rfc3339), (name: "until", value: query.until.rfc3339)]
@@ -52,7 +52,7 @@ extension AdminAPI {
         }.mapValues(\.key)
     }
 
-    private func reportQuery(_ request: AdminRequest) async throws(BadRequest) -> ReportQuery {
+    private func reportQuery(_ request: HTTPRequest) async throws(BadRequest) -> ReportQuery {
         let now = await source.time()
         var query = ReportQuery(since: now + .days(-30), until: now)
         for (name, value) in request.query {
@@ -85,8 +85,8 @@ extension AdminAPI {
     }
 
     /// The same of all nodes that are to count.
-    private func ask(_ query: ReportQuery, _ request: AdminRequest) async throws(BadRequest) -> ReportAnswer {
-        var question = AdminRequest(method: "GET", path: "/api/v1/report")
+    private func ask(_ query: ReportQuery, _ request: HTTPRequest) async throws(BadRequest) -> ReportAnswer {
+        var question = HTTPRequest(method: "GET", path: "/api/v1/report")
         question.query = [
             (name: "by", value: query.by.rawValue), (name: "since", value: query.since.rfc3339),
             (name: "until", value: query.until.rfc3339), (name: "nodes", value: query.nodes.joined(separator: ",")),
@@ -116,7 +116,7 @@ extension AdminAPI {
     }
 
     private func reportHere(
-        _ query: ReportQuery, _ request: AdminRequest, isShared: Bool = false
+        _ query: ReportQuery, _ request: HTTPRequest, isShared: Bool = false
     ) async throws(BadRequest) -> ReportAnswer {
         switch await source.report(query) {
         case nil: throw BadRequest("no history is kept: history.retention is \"off\"", status: 404)

@@ -10,7 +10,7 @@ extension AdminAPI {
     /// How long a cancelled message can be restored.
     private static let restorable = Duration.hours(24)
 
-    func act(_ request: AdminRequest) async throws(BadRequest) -> ActionAnswer {
+    func act(_ request: HTTPRequest) async throws(BadRequest) -> ActionAnswer {
         var asked: ActionRequest
         let unknownKey: String?
         do {
@@ -118,7 +118,7 @@ extension AdminAPI {
     /// Has one node act on the messages that it owns; nil when it does not respond.
     private func act(_ asked: ActionRequest, at node: String) async -> ActionAnswer? {
         let isExact = asked.filter?.needsExactMatching == true
-        var request = AdminRequest(method: "POST", path: isExact ? ActionRequest.exactPath : "/api/v1/queue/actions")
+        var request = HTTPRequest(method: "POST", path: isExact ? ActionRequest.exactPath : "/api/v1/queue/actions")
         request.body = Array((try? JSONEncoder().encode(asked)) ?? Data())
         guard let response = await ask(node, request, timeout: PeerTimeout.command) else { return nil }
         if isExact, response.status == 404 { return await act(asked, atOlder: node) }
@@ -199,8 +199,8 @@ extension AdminAPI {
         return both
     }
 
-    static func question(_ ids: [String], _ filter: ActionRequest.Filter) -> AdminRequest {
-        var question = AdminRequest(method: "GET", path: "/api/v1/queue")
+    static func question(_ ids: [String], _ filter: ActionRequest.Filter) -> HTTPRequest {
+        var question = HTTPRequest(method: "GET", path: "/api/v1/queue")
         question.query = ids.map { (name: "id", value: $0) } + filter.query
         question.query.append((name: "limit", value: "\(AdminAPI.maximumListed)"))
         return question

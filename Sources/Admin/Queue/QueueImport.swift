@@ -29,7 +29,7 @@ package struct ImportAnswer: Codable, Hashable, Sendable {
 }
 
 extension AdminAPI {
-    func importMessage(_ request: AdminRequest) async throws(BadRequest) -> ImportAnswer {
+    func importMessage(_ request: HTTPRequest) async throws(BadRequest) -> ImportAnswer {
         guard let asked = try? JSONDecoder().decode(ImportRequest.self, from: Data(request.body)),
             !asked.recipients.isEmpty
         else { throw BadRequest("expected {\"id\", \"sender\", \"recipients\": […], \"content\": base64}") }

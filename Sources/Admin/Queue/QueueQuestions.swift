@@ -36,7 +36,7 @@ struct Owners {
 /// Queries about messages, answered for the whole cluster.
 extension AdminAPI {
     /// The messages that this node answers for.
-    func listHere(_ request: AdminRequest) async throws(BadRequest) -> QueueListAnswer {
+    func listHere(_ request: HTTPRequest) async throws(BadRequest) -> QueueListAnswer {
         let ids = request.query.filter { $0.name == "id" }.map(\.value)
         let given = try ActionRequest.Filter(query: request.query)
         let filter = try given.queueFilter(ids: ids)
@@ -63,7 +63,7 @@ extension AdminAPI {
     }
 
     /// The same of all nodes: oldest first, each message once, as its owner tells of it.
-    func list(_ request: AdminRequest) async throws(BadRequest) -> QueueListAnswer {
+    func list(_ request: HTTPRequest) async throws(BadRequest) -> QueueListAnswer {
         let own = try await listHere(request)
         guard !isLocal(request) else { return own }
         let me = await source.facts().name
@@ -87,7 +87,7 @@ extension AdminAPI {
             matched: all.reduce(0) { $0 + $1.matched } - doubles, messages: Array(messages), silent: peers.silent)
     }
 
-    func summary(_ request: AdminRequest) async throws(BadRequest) -> QueueSummaryAnswer {
+    func summary(_ request: HTTPRequest) async throws(BadRequest) -> QueueSummaryAnswer {
         let by = request.value("by") ?? "to"
         guard let key = QueueSummaryAnswer.Key(rawValue: by) else {
             let names = QueueSummaryAnswer.Key.allCases.map(\.rawValue).joined(separator: ", ")
@@ -109,11 +109,11 @@ extension AdminAPI {
     }
 
     /// The one unfinished message of the cluster that an id or its beginning names.
-    func find(_ prefix: String, _ request: AdminRequest) async throws(BadRequest) -> MessageAnswer {
+    func find(_ prefix: String, _ request: HTTPRequest) async throws(BadRequest) -> MessageAnswer {
         guard ULID.range(prefix: prefix) != nil else {
             throw BadRequest("\(prefix) is not the beginning of a message id")
         }
-        var question = AdminRequest(method: "GET", path: "/api/v1/queue")
+        var question = HTTPRequest(method: "GET", path: "/api/v1/queue")
         question.query = [(name: "id", value: prefix), (name: "limit", value: "2")]
         if isLocal(request) { question.query.append((name: "scope", value: "local")) }
         let answer = try await list(question)
@@ -132,16 +132,16 @@ extension AdminAPI {
     }
 
     /// Whole in memory: one person's question, bounded by `smtp.maximumMessageSize`.
-    func raw(_ prefix: String, _ request: AdminRequest) async throws(BadRequest) -> AdminResponse {
+    func raw(_ prefix: String, _ request: HTTPRequest) async throws(BadRequest) -> HTTPResponse {
         let message = try await find(prefix, request)
         let me = await source.facts().name
         if message.owner == nil || message.owner == me || isLocal(request), let id = ULID(text: message.id),
             let found = await source.message(MessageID(id)), let content = await source.content(of: found)
         {
-            return AdminResponse(contentType: "message/rfc822", body: content)
+            return HTTPResponse(contentType: "message/rfc822", body: content)
         }
         if !isLocal(request) {
-            let question = AdminRequest(method: "GET", path: "/api/v1/queue/\(message.id)/raw")
+            let question = HTTPRequest(method: "GET", path: "/api/v1/queue/\(message.id)/raw")
             var nodes = Membership(await source.status(), me: me).others
             if let owner = message.owner { nodes = nodes.filter { $0.name == owner } }
             let answers = await askPeers(question, nodes, PeerTimeout.command).answers
@@ -150,7 +150,7 @@ extension AdminAPI {
         throw BadRequest("the content of \(message.id) cannot be read now", status: 503)
     }
 
-    func limit(_ request: AdminRequest, otherwise: Int) -> Int {
+    func limit(_ request: HTTPRequest, otherwise: Int) -> Int {
         min(max(1, request.value("limit").flatMap { Int($0) } ?? otherwise), AdminAPI.maximumListed)
     }
 }

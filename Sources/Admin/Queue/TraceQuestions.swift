@@ -4,7 +4,7 @@ internal import Relay
 
 extension AdminAPI {
     /// The history of one message: each node reports what its disk holds, and an event that several report is one.
-    func trace(_ prefix: String, _ request: AdminRequest) async throws(BadRequest) -> TraceAnswer {
+    func trace(_ prefix: String, _ request: HTTPRequest) async throws(BadRequest) -> TraceAnswer {
         let (id, message) = try await identify(prefix, request)
         let me = await source.facts().name
         var traces: [TraceAnswer] = []
@@ -14,7 +14,7 @@ extension AdminAPI {
         }
         var silent: [String] = []
         if !isLocal(request) {
-            let question = AdminRequest(method: "GET", path: "/api/v1/trace/\(id)")
+            let question = HTTPRequest(method: "GET", path: "/api/v1/trace/\(id)")
             var peers = await askPeers(question, timeout: PeerTimeout.listing)
             traces += peers.decoded(as: TraceAnswer.self).map(\.answer)
             silent = peers.silent
@@ -30,13 +30,13 @@ extension AdminAPI {
     }
 
     /// The SMTP dialogues about a message, verbatim, from the nodes that had them.
-    func dialogue(_ prefix: String, _ request: AdminRequest) async throws(BadRequest) -> DialogueAnswer {
+    func dialogue(_ prefix: String, _ request: HTTPRequest) async throws(BadRequest) -> DialogueAnswer {
         let (id, _) = try await identify(prefix, request)
         let me = await source.facts().name
         let own = await source.dialogues(of: MessageID(id)).map { DialogueAnswer.Transaction($0, node: me) }
         var answer = DialogueAnswer(id: id.description, transactions: own, silent: [])
         if !isLocal(request) {
-            let question = AdminRequest(method: "GET", path: "/api/v1/trace/\(id)/dialogue")
+            let question = HTTPRequest(method: "GET", path: "/api/v1/trace/\(id)/dialogue")
             var peers = await askPeers(question, timeout: PeerTimeout.listing)
             answer.transactions += peers.decoded(as: DialogueAnswer.self).flatMap(\.answer.transactions)
             answer.silent = peers.silent
@@ -47,7 +47,7 @@ extension AdminAPI {
 
     /// A finished message is in no listing: the history knows it by the beginning of its id.
     private func identify(
-        _ prefix: String, _ request: AdminRequest
+        _ prefix: String, _ request: HTTPRequest
     ) async throws(BadRequest) -> (id: ULID, message: MessageAnswer?) {
         var whole = ULID(text: prefix)
         var message: MessageAnswer?

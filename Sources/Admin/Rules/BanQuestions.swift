@@ -41,7 +41,7 @@ extension AdminAPI {
         return BansAnswer(bans: bans.sorted { ($0.at, $0.address) < ($1.at, $1.address) }.map { BansAnswer.One($0) })
     }
 
-    func liftBans(_ request: AdminRequest) async throws(BadRequest) -> DoneAnswer {
+    func liftBans(_ request: HTTPRequest) async throws(BadRequest) -> DoneAnswer {
         guard let asked = try? JSONDecoder().decode(BansRequest.self, from: Data(request.body)),
             !asked.addresses.isEmpty
         else {

@@ -61,7 +61,7 @@ extension AdminAPI {
         return KeysAnswer(keys: keys.sorted { $0.name < $1.name }.map { KeysAnswer.One($0) })
     }
 
-    func addKey(_ request: AdminRequest) async throws(BadRequest) -> KeyAnswer {
+    func addKey(_ request: HTTPRequest) async throws(BadRequest) -> KeyAnswer {
         guard let asked = try? JSONDecoder().decode(KeyRequest.self, from: Data(request.body)) else {
             throw BadRequest("expected JSON such as {\"name\": \"shop\", \"senders\": [\"shop@example.com\"]}")
         }
@@ -107,7 +107,7 @@ extension AdminAPI {
         return KeyAnswer(name: key.name, key: secret, accessKeyId: id)
     }
 
-    func removeKey(_ request: AdminRequest) async throws(BadRequest) -> DoneAnswer {
+    func removeKey(_ request: HTTPRequest) async throws(BadRequest) -> DoneAnswer {
         guard let asked = try? JSONDecoder().decode(KeyRequest.self, from: Data(request.body)) else {
             throw BadRequest("expected JSON such as {\"name\": \"shop\"}")
         }

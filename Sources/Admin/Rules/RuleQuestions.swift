@@ -8,7 +8,7 @@ internal import SMTP
 extension AdminAPI {
     func rules() async -> RulesAnswer { RulesAnswer(rules: await source.status().rules.map(RuleAnswer.init)) }
 
-    func setRule(_ request: AdminRequest) async throws(BadRequest) -> DoneAnswer {
+    func setRule(_ request: HTTPRequest) async throws(BadRequest) -> DoneAnswer {
         let asked = try AdminAPI.rule(request)
         let status = await source.status()
         let subject = try AdminAPI.subject(asked)
@@ -47,7 +47,7 @@ extension AdminAPI {
         return DoneAnswer(done: true, text: AdminAPI.words(rule), silent: [])
     }
 
-    func removeRule(_ request: AdminRequest) async throws(BadRequest) -> DoneAnswer {
+    func removeRule(_ request: HTTPRequest) async throws(BadRequest) -> DoneAnswer {
         let asked = try AdminAPI.rule(request)
         let subject = try AdminAPI.subject(asked)
         let isRedirect = asked.action == "redirect"
@@ -73,7 +73,7 @@ extension AdminAPI {
         }
     }
 
-    private static func rule(_ request: AdminRequest) throws(BadRequest) -> RuleRequest {
+    private static func rule(_ request: HTTPRequest) throws(BadRequest) -> RuleRequest {
         guard let asked = try? JSONDecoder().decode(RuleRequest.self, from: Data(request.body)) else {
             throw BadRequest(
                 "expected JSON such as {\"mail\": \"user\", \"value\": \"shop\", \"action\": \"reject\", \"until\": \"7d\"}"

@@ -13,7 +13,7 @@ extension AdminAPI {
         await source.records(prefix: Suppression.prefix).compactMap { Suppression($0) }
     }
 
-    func suppressions(_ request: AdminRequest) async throws(BadRequest) -> SuppressionsAnswer {
+    func suppressions(_ request: HTTPRequest) async throws(BadRequest) -> SuppressionsAnswer {
         var wanted = await entries()
         let now = await source.time()
         var after = ""
@@ -56,7 +56,7 @@ extension AdminAPI {
         return SuppressionAnswer(entry)
     }
 
-    func addSuppressions(_ request: AdminRequest) async throws(BadRequest) -> SuppressionsChange {
+    func addSuppressions(_ request: HTTPRequest) async throws(BadRequest) -> SuppressionsChange {
         let asked = try AdminAPI.list(request)
         let now = await source.time()
         let end = try AdminAPI.end(asked.until, from: now)
@@ -81,7 +81,7 @@ extension AdminAPI {
         return change
     }
 
-    func removeSuppressions(_ request: AdminRequest) async throws(BadRequest) -> SuppressionsChange {
+    func removeSuppressions(_ request: HTTPRequest) async throws(BadRequest) -> SuppressionsChange {
         let asked = try AdminAPI.list(request)
         let known = Set(await entries().map { Suppression.key($0.address) })
         var change = SuppressionsChange(dryRun: asked.dryRun ?? false, added: 0, changed: 0, removed: 0, refused: [])
@@ -107,7 +107,7 @@ extension AdminAPI {
         writes.map { String(decoding: $0.key.utf8.dropFirst(Suppression.prefix.utf8.count), as: UTF8.self) }
     }
 
-    private static func list(_ request: AdminRequest) throws(BadRequest) -> SuppressionsRequest {
+    private static func list(_ request: HTTPRequest) throws(BadRequest) -> SuppressionsRequest {
         guard var asked = try? JSONDecoder().decode(SuppressionsRequest.self, from: Data(request.body)) else {
             throw BadRequest(
                 "expected JSON such as {\"suppressions\": [{\"address\": \"ann@example.net\", \"reason\": \"unsubscribed\"}]}"

@@ -10,13 +10,13 @@ extension AdminAPI {
     private static let path = "/api/v1/requests"
 
     func tell(_ entry: RequestLog.Entry) async {
-        var request = AdminRequest(method: "POST", path: AdminAPI.path)
+        var request = HTTPRequest(method: "POST", path: AdminAPI.path)
         // Texts and numbers alone: they can be written.
         request.body = (try? JSONEncoder().encode([entry])).map { Array($0) } ?? []
         _ = await askPeers(request, timeout: PeerTimeout.listing)
     }
 
-    func keepRequests(_ request: AdminRequest) async throws(BadRequest) -> AdminResponse {
+    func keepRequests(_ request: HTTPRequest) async throws(BadRequest) -> HTTPResponse {
         guard case .peer = scope,
             let entries = try? JSONDecoder().decode([RequestLog.Entry].self, from: Data(request.body))
         else { throw BadRequest("nothing to post to at \(request.path)", status: 404) }
@@ -24,7 +24,7 @@ extension AdminAPI {
         return .text("")
     }
 
-    func requests(_ request: AdminRequest) async throws(BadRequest) -> AdminResponse {
+    func requests(_ request: HTTPRequest) async throws(BadRequest) -> HTTPResponse {
         guard case .peer = scope, let since = request.value("since").flatMap({ Int64($0) }) else {
             throw BadRequest("nothing is at \(request.path)", status: 404)
         }
@@ -36,7 +36,7 @@ extension AdminAPI {
         let dayAgo = Clock.wall() + .days(-1)
         // What was told while it was away is not older than this.
         let newest = await source.requests(since: dayAgo).first.map { WallTime(milliseconds: $0.at) + .hours(-1) }
-        var question = AdminRequest(method: "GET", path: AdminAPI.path)
+        var question = HTTPRequest(method: "GET", path: AdminAPI.path)
         question.query = [(name: "since", value: "\(max(newest ?? dayAgo, dayAgo).milliseconds)")]
         var peers = await askPeers(question, timeout: PeerTimeout.listing)
         let entries = peers.decoded(as: [RequestLog.Entry].self).flatMap(\.answer)

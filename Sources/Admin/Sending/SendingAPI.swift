@@ -8,7 +8,7 @@ internal import Relay
 internal import SMTP
 
 /// Takes mail from applications, whichever of the APIs they speak.
-struct SendingAPI: HTTPAnswering {
+struct SendingAPI: HTTPService {
     /// Messages of one request that are handed in at once.
     private static let concurrent = 32
 
@@ -33,7 +33,7 @@ struct SendingAPI: HTTPAnswering {
     // MARK: Requests
 
     /// Who has no key sends no body.
-    func refusal(of head: AdminRequest) -> AdminResponse? {
+    func refusal(of head: HTTPRequest) -> HTTPResponse? {
         let request = MailAPIRequest(head)
         if request.isForDescription { return nil }
         let (api, isKnown) = MailAPIs.api(for: request)
@@ -50,11 +50,11 @@ struct SendingAPI: HTTPAnswering {
             return nil
         } catch {
             if isKnown, !request.isForState { RejectionLog(log: relay.log, api: api, request: request).add(error) }
-            return AdminResponse(api.answer(error, now: request.time))
+            return HTTPResponse(api.answer(error, now: request.time))
         }
     }
 
-    func refusal(_ response: AdminResponse, to request: AdminRequest) -> AdminResponse {
+    func refusal(_ response: HTTPResponse, to request: HTTPRequest) -> HTTPResponse {
         // What `refusal(of:)` said stands in the right form already.
         guard let error = response.decode(as: ErrorAnswer.self)?.error, response.headers.isEmpty,
             [400, 413, 503].contains(response.status)
@@ -63,13 +63,13 @@ struct SendingAPI: HTTPAnswering {
         let kind: RequestError.Kind = response.status == 413 ? .tooLarge : response.status == 503 ? .notNow : .malformed
         let api = MailAPIs.api(for: request).api
         RejectionLog(log: relay.log, api: api, request: request).add(RequestError(kind, error))
-        return AdminResponse(api.answer(RequestError(kind, error), now: request.time))
+        return HTTPResponse(api.answer(RequestError(kind, error), now: request.time))
     }
 
-    func answer(_ request: AdminRequest) async -> AdminResponse {
+    func answer(_ request: HTTPRequest) async -> HTTPResponse {
         let socket = request.socket
         let request = MailAPIRequest(request)
-        if request.isForDescription { return AdminResponse(OpenAPI.answer) }
+        if request.isForDescription { return HTTPResponse(OpenAPI.answer) }
         let api = MailAPIs.api(for: request).api
         var rejections = RejectionLog(log: relay.log, api: api, request: request)
         do throws(RequestError) {
@@ -86,7 +86,7 @@ struct SendingAPI: HTTPAnswering {
             rejections.messages = call.messages
             let results = try await send(call, request, key, socket, try request.repeatKey(credentials))
             rejections.add(results)
-            var response = AdminResponse(api.answer(results, to: call, request))
+            var response = HTTPResponse(api.answer(results, to: call, request))
             let taken = results.compactMap(\.messageID)
             if !taken.isEmpty, !call.isTest {
                 response.whenLost = { [relay] in Task { await relay.answerWasLost(for: taken) } }
@@ -94,7 +94,7 @@ struct SendingAPI: HTTPAnswering {
             return response
         } catch {
             if !request.isForState { rejections.add(error) }
-            return AdminResponse(api.answer(error, now: request.time))
+            return HTTPResponse(api.answer(error, now: request.time))
         }
     }
 
@@ -303,11 +303,11 @@ struct SendingAPI: HTTPAnswering {
         var labels: [String]?
     }
 
-    private func state(_ request: MailAPIRequest, _ key: SendingKey) async throws(RequestError) -> AdminResponse {
+    private func state(_ request: MailAPIRequest, _ key: SendingKey) async throws(RequestError) -> HTTPResponse {
         let id = request.path.split(bytes: "/").last ?? ""
         let unknown = RequestError(.notFound, "no message \(id) of this key is known")
         guard ULID(text: id) != nil else { throw unknown }
-        var question = AdminRequest(method: "GET", path: "/api/v1/mail")
+        var question = HTTPRequest(method: "GET", path: "/api/v1/mail")
         question.query = [("id", id), ("limit", "1000")]
         let rows = await admin.answer(question).decode(as: FindAnswer.self)?.mail.filter { $0.user == key.name } ?? []
         var state: State
@@ -322,7 +322,7 @@ struct SendingAPI: HTTPAnswering {
             // The history is a moment behind.
             let path = "/api/v1/queue/\(id)"
             guard
-                let message = await admin.answer(AdminRequest(method: "GET", path: path)).decode(
+                let message = await admin.answer(HTTPRequest(method: "GET", path: path)).decode(
                     as: MessageAnswer.self),
                 message.user == key.name
             else { throw unknown }
@@ -331,13 +331,13 @@ struct SendingAPI: HTTPAnswering {
                 State.Recipient(address: $0.address, state: "waiting", reply: $0.lastReply.isEmpty ? nil : $0.lastReply)
             }
         }
-        state.labels = await admin.answer(AdminRequest(method: "GET", path: "/api/v1/trace/\(id)"))
+        state.labels = await admin.answer(HTTPRequest(method: "GET", path: "/api/v1/trace/\(id)"))
             .decode(as: TraceAnswer.self)?.labels
         return .json(state)
     }
 }
 
-extension AdminResponse {
+extension HTTPResponse {
     fileprivate init(_ answer: MailAPIAnswer) {
         self.init(status: answer.status, contentType: answer.contentType, body: answer.body)
         headers = answer.headers
@@ -349,7 +349,7 @@ extension AdminResponse {
 }
 
 extension MailAPIRequest {
-    fileprivate init(_ request: AdminRequest) {
+    fileprivate init(_ request: HTTPRequest) {
         self.init(
             method: request.method, path: request.path, query: request.query, headers: request.headers,
             body: request.spooled ?? RequestBody([]), time: Clock.wall())

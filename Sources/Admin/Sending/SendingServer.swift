@@ -7,7 +7,7 @@ package final class SendingServer: Sendable {
     private let reader = WorkThread("requests-read")
 
     /// Listens at once, where it is configured.
-    package init(_ configuration: Configuration, _ relay: RelayHandle, source: any NodeSource) throws(AdminError) {
+    package init(_ configuration: Configuration, _ relay: RelayHandle, source: any NodeSource) throws(HTTPServerError) {
         server = try ReloadableServer(
             "api.listen", on: configuration.api.listen, try SendingServer.options(configuration),
             SendingAPI(relay, source, reader: reader))
@@ -17,7 +17,7 @@ package final class SendingServer: Sendable {
     package var port: UInt16 { server.port }
 
     /// Reads the certificate again, and takes a new address; throws when one can't be used.
-    package func prepareReload(_ configuration: Configuration) throws(AdminError) -> PreparedChange {
+    package func prepareReload(_ configuration: Configuration) throws(HTTPServerError) -> PreparedChange {
         try server.prepare(configuration.api.listen, try SendingServer.options(configuration))
     }
 
@@ -26,7 +26,7 @@ package final class SendingServer: Sendable {
         reader.stop()
     }
 
-    private static func options(_ configuration: Configuration) throws(AdminError) -> HTTPServer.Options {
+    private static func options(_ configuration: Configuration) throws(HTTPServerError) -> HTTPServer.Options {
         var options = HTTPServer.Options()
         guard configuration.api.listen != nil else { return options }
         // Base64 takes a third more, and percent signs before its `+` and `/` some more.

@@ -4,12 +4,12 @@ internal import Primitives
 /// The cluster's status, and what is derived from it.
 extension AdminAPI {
     /// Of all nodes, within a second (`commands.md`, 'baton status'). To another node: this one's own report, to be put together there.
-    func status(_ request: AdminRequest) async -> StatusAnswer {
+    func status(_ request: HTTPRequest) async -> StatusAnswer {
         let (status, facts) = await (source.status(), source.facts())
         let own = StatusAnswer(status, facts)
         if case .peer = scope { return own }
         guard !isLocal(request) else { return StatusMerge(own).answer }
-        let question = AdminRequest(method: "GET", path: "/api/v1/status")
+        let question = HTTPRequest(method: "GET", path: "/api/v1/status")
         let now = await source.time()
         let peers = await askPeers(question, Membership(status, me: facts.name).others, PeerTimeout.glance)
         var answered = peers
@@ -36,7 +36,7 @@ extension AdminAPI {
     /// By how much others' clocks are ahead; asked for with each scrape, and never waited for long.
     func clockOffsets(_ status: NodeStatus, _ facts: NodeFacts) async -> [String: Double] {
         guard !status.peers.isEmpty else { return [:] }
-        let question = AdminRequest(method: "GET", path: "/api/v1/time")
+        let question = HTTPRequest(method: "GET", path: "/api/v1/time")
         // The clock that the others' are held against is read now: what went before took its time.
         let now = await source.time()
         let peers = await askPeers(question, Membership(status, me: facts.name).others, .milliseconds(300))
@@ -49,13 +49,13 @@ extension AdminAPI {
         return offsets
     }
 
-    func upstreams(_ request: AdminRequest) async -> UpstreamsAnswer {
+    func upstreams(_ request: HTTPRequest) async -> UpstreamsAnswer {
         let status = await status(request)
         return UpstreamsAnswer(upstreams: status.upstreams, silent: status.silent)
     }
 
     /// What happened, by time; `after` is an earlier answer's cursor.
-    func events(_ request: AdminRequest) async throws(BadRequest) -> EventsAnswer {
+    func events(_ request: HTTPRequest) async throws(BadRequest) -> EventsAnswer {
         let me = await source.facts().name
         let after = try AdminAPI.cursor(request.value("after") ?? "")
         let own = await source.events(after: after[me] ?? 0)

@@ -6,13 +6,13 @@ import Testing
 struct RouteQuestionTests {
     private let source = FixedSource()
 
-    private func request(_ method: String, _ path: String, _ query: [(String, String)]) -> AdminRequest {
-        var request = AdminRequest(method: method, path: path)
+    private func request(_ method: String, _ path: String, _ query: [(String, String)]) -> HTTPRequest {
+        var request = HTTPRequest(method: method, path: path)
         request.query = query.map { (name: $0.0, value: $0.1) }
         return request
     }
 
-    private func ask(_ method: String, _ path: String, _ query: [(String, String)] = []) async -> AdminResponse {
+    private func ask(_ method: String, _ path: String, _ query: [(String, String)] = []) async -> HTTPResponse {
         await AdminAPI(source, scope: .local).answer(request(method, path, query))
     }
 

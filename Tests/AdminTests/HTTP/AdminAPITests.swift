@@ -77,7 +77,7 @@ struct AdminAPITests {
         let remote = AdminAPI(source, scope: .remote(users: AdminUsers(token: Array("sesame".utf8))))
         #expect(await get("/", remote).status == 200)
         #expect(await get("/api/v1/status", remote).status == 401)
-        var request = AdminRequest(method: "GET", path: "/api/v1/status")
+        var request = HTTPRequest(method: "GET", path: "/api/v1/status")
         for (given, status) in [("sesame", 200), ("sesamE", 401), ("sesamesesame", 401), ("", 401), ("ses", 401)] {
             request.bearer = Array(given.utf8)
             #expect(await remote.answer(request).status == status)
@@ -99,7 +99,7 @@ struct AdminAPITests {
         ]
         for (method, path, needed) in cases {
             for role in 1...3 {
-                var request = AdminRequest(method: method, path: "/api/v1/\(path)")
+                var request = HTTPRequest(method: method, path: "/api/v1/\(path)")
                 request.bearer = Array("\(role)".utf8)
                 #expect((remote.refusal(of: request)?.status == 403) == (role < needed), "\(path) by \(role)")
             }

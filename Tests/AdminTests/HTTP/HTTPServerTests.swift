@@ -118,7 +118,9 @@ struct HTTPServerTests {
         try await server.prepare(HostPort(host: "0.0.0.0", port: port), options).take()
         #expect(server.port == port)
         #expect(try await health(port))
-        #expect(throws: AdminError.self) { try HTTPListener.tcp(HostPort(host: "127.0.0.1", port: port), name: "") }
+        #expect(throws: HTTPServerError.self) {
+            try HTTPListener.tcp(HostPort(host: "127.0.0.1", port: port), name: "")
+        }
         try await server.prepare(local, options).take()
         #expect(server.port != port)
         #expect(try await health(server.port))
@@ -180,7 +182,7 @@ struct HTTPServerTests {
     func portInUse() throws {
         let first = try HTTPListener.tcp(HostPort(host: "127.0.0.1", port: 0), name: "health.listen")
         defer { close(first.descriptor) }
-        let error = #expect(throws: AdminError.self) {
+        let error = #expect(throws: HTTPServerError.self) {
             try HTTPListener.tcp(HostPort(host: "127.0.0.1", port: first.port), name: "health.listen")
         }
         #expect(

@@ -5,9 +5,8 @@ import Testing
 
 @Suite("The health listener")
 struct HealthTests {
-    private func answer(_ method: String, _ path: String, _ source: FixedSource = FixedSource()) async -> AdminResponse
-    {
-        await HealthAPI(source).answer(AdminRequest(method: method, path: path))
+    private func answer(_ method: String, _ path: String, _ source: FixedSource = FixedSource()) async -> HTTPResponse {
+        await HealthAPI(source).answer(HTTPRequest(method: method, path: path))
     }
 
     @Test("health, readiness and metrics need no token")

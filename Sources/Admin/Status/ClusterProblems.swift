@@ -232,8 +232,10 @@ struct ClusterProblems {
     }
 
     private var configurations: ProblemAnswer? {
-        let known = live.filter { !$0.configuration.isEmpty }
-        guard Set(known.map(\.configuration)).count > 1 else { return nil }
+        let reported = live.filter { !$0.configuration.isEmpty }
+        // Different versions compute different digests of the same configuration.
+        let byVersion = reported.map { node in reported.filter { $0.version == node.version } }
+        guard let known = byVersion.first(where: { Set($0.map(\.configuration)).count > 1 }) else { return nil }
         var groups: [String: [String]] = [:]
         for node in known { groups[node.configuration, default: []].append(node.name) }
         let words = groups.values.sorted { $0.count > $1.count }.map { list($0, "and") }

@@ -66,7 +66,7 @@ let package = Package(
         library("CIDN2", apt: "libidn2-dev"),
 
         // Without I/O: no socket, file, clock or randomness.
-        part("Primitives", ["CChecksum"]),
+        part("Primitives", ["CChecksum", "CCrypto"]),
         part("SMTP", ["Primitives", "CByteScan", "CCrypto", "CIDN2"]),
         part("Journal", ["Primitives"]),
         part("Cluster", ["Primitives", "Journal"]),
@@ -81,7 +81,7 @@ let package = Package(
 
         // With I/O.
         part("Authentication", ["Primitives", "CSASL", "CCrypto"], settings: lesser),
-        part("MailAPI", ["Primitives", "SMTP", "CCrypto"], settings: lesser),
+        part("MailAPI", ["Primitives", "SMTP"], settings: lesser),
         part("Feedback", ["Primitives", "SMTP", "CCrypto"], settings: lesser),
         part("MailHistory", ["Primitives", "Journal", "Routing", "CSQLite"], settings: lesser),
         part("EventLoop", ["Primitives", "CLinux", "CTLS", "CCrypto"]),

@@ -1,7 +1,7 @@
-internal import CCrypto
+internal import Primitives
 
-/// Passwords that were right lately, so that a program that logs in anew for each message costs no 10 ms each time. Kept is a
-/// keyed hash, whose key dies with the process.
+/// A cache of recently verified passwords, which saves a client that logs in for each message 10 ms per login. It holds
+/// keyed hashes, and the key exists only in memory.
 package struct ProvenPasswords: Sendable {
     private struct Proof: Sendable {
         var stored: StoredPassword
@@ -9,30 +9,26 @@ package struct ProvenPasswords: Sendable {
     }
 
     private let key: [UInt8]
-    /// One for each user at most.
+    /// At most one per user.
     private var proofs: [String: Proof] = [:]
 
-    /// - Parameter key: 32 bytes of chance.
+    /// - Parameter key: 32 random bytes.
     package init(key: [UInt8]) { self.key = key }
 
-    /// Whether it is known to be right; false says nothing.
+    /// False does not mean that the password is wrong.
     package func contains(_ password: String, of user: String, stored: StoredPassword) -> Bool {
-        guard let proof = proofs[user], proof.stored == stored, let digest = digest(password, user) else {
-            return false
-        }
-        return CRYPTO_memcmp(digest, proof.digest, digest.count) == 0
+        guard let proof = proofs[user], proof.stored == stored else { return false }
+        return constantTimeEqual(digest(password, user), proof.digest)
     }
 
     package mutating func add(_ password: String, of user: String, stored: StoredPassword) {
-        proofs[user] = digest(password, user).map { Proof(stored: stored, digest: $0) }
+        proofs[user] = Proof(stored: stored, digest: digest(password, user))
     }
 
     package mutating func removeAll() { proofs = [:] }
 
-    private func digest(_ password: String, _ user: String) -> [UInt8]? {
-        // No name holds a zero byte.
-        let text = Array(user.utf8) + [0] + Array(password.utf8)
-        var digest = [UInt8](repeating: 0, count: 32)
-        return HMAC(EVP_sha256(), key, Int32(key.count), text, text.count, &digest, nil) == nil ? nil : digest
+    private func digest(_ password: String, _ user: String) -> [UInt8] {
+        // User names cannot contain a zero byte.
+        hmacSHA256(key: key, Array(user.utf8) + [0] + Array(password.utf8))
     }
 }

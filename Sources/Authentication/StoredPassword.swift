@@ -1,6 +1,7 @@
 internal import CCrypto
 internal import CSASL
 internal import FoundationEssentials
+internal import Primitives
 
 /// What is kept of a user's password: enough to check it, and to take part in SCRAM, but not the password (RFC 5802 §3).
 ///
@@ -59,7 +60,7 @@ package struct StoredPassword: Hashable, Sendable {
     /// Takes as long for a wrong password as for the right one.
     package func matches(_ password: String) -> Bool {
         guard let keys = Keys(password, salt: salt, iterations: iterations) else { return false }
-        return CRYPTO_memcmp(keys.stored, storedKey, storedKey.count) == 0
+        return constantTimeEqual(keys.stored, storedKey)
     }
 
     /// What SCRAM makes of a password (RFC 5802 §3): the slow part by OpenSSL, which is twice as fast, the rest by GNU SASL.

@@ -1,6 +1,7 @@
 internal import CCrypto
 internal import CTLS
 internal import Glibc
+internal import Primitives
 
 /// A key that both ends of a connection already have, and the name that it goes by in the handshake (RFC 8446 §2.2).
 ///

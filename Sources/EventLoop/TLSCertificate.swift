@@ -65,11 +65,3 @@ package struct TLSCertificate: Hashable, Sendable {
         return count == 33 ? Array(bytes.dropLast()) : nil
     }
 }
-
-/// `ab01…`, as it is written into configurations.
-package func hexadecimal(_ bytes: [UInt8]) -> String {
-    let digits = Array("0123456789abcdef".utf8)
-    var text: [UInt8] = []
-    for byte in bytes { text += [digits[Int(byte >> 4)], digits[Int(byte & 15)]] }
-    return String(decoding: text, as: UTF8.self)
-}

@@ -1,4 +1,5 @@
 internal import CTLS
+internal import Primitives
 
 /// The certificates that a server shows, chosen by the name that a client asks for (SNI, RFC 6066 §3). Reload by making a new
 /// one: connections keep theirs.
@@ -92,10 +93,7 @@ package final class TLSClientCheck: @unchecked Sendable {
         }
         authorities = store
         self.names = names
-        var digest = [UInt8](repeating: 0, count: 32)
-        let text = Array("\(demand) \(authorityFile)".utf8)
-        SHA256(text, text.count, &digest)
-        identity = digest
+        identity = Primitives.SHA256.hash(Array("\(demand) \(authorityFile)".utf8))
     }
 
     deinit {

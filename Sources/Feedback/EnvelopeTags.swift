@@ -86,12 +86,12 @@ package struct EnvelopeTags: Sendable {
         let index = recipient.flatMap { UInt16(exactly: $0) } ?? EnvelopeTags.several
         content.append(UInt8(index >> 8))
         content.append(UInt8(index & 0xff))
-        guard let code = code(key, content, upstream) else { return nil }
+        let code = code(key, content, upstream)
         return Address(parsed: template.before + Base32.encode(content + code) + template.after)
     }
 
-    private func code(_ key: [UInt8], _ content: [UInt8], _ upstream: String) -> [UInt8]? {
-        hmac(key, content + Array(upstream.utf8)).map { Array($0.prefix(12)) }
+    private func code(_ key: [UInt8], _ content: [UInt8], _ upstream: String) -> [UInt8] {
+        Array(hmacSHA256(key: key, content + Array(upstream.utf8)).prefix(12))
     }
 
     // MARK: Reading
@@ -105,7 +105,7 @@ package struct EnvelopeTags: Sendable {
             let content = Array(bytes.prefix(EnvelopeTags.authenticated))
             let given = Array(bytes.dropFirst(EnvelopeTags.authenticated))
             for key in keys {
-                guard let code = code(key, content, template.upstream), isSame(code, given) else { continue }
+                guard constantTimeEqual(code(key, content, template.upstream), given) else { continue }
                 return reading(content, template.upstream, now)
             }
         }

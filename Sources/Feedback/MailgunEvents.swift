@@ -18,8 +18,8 @@ package enum MailgunEvents {
             return .forged("no signature")
         }
         let (timestamp, token) = (signature["timestamp"].text, signature["token"].text)
-        guard let expected = hmac(secret, Array((timestamp + token).utf8)),
-            isSame(Array(hexadecimal(expected).utf8), Array(signature["signature"].text.lowercased().utf8))
+        let expected = hmacSHA256(key: secret, Array((timestamp + token).utf8))
+        guard constantTimeEqual(Array(hexadecimal(expected).utf8), Array(signature["signature"].text.lowercased().utf8))
         else { return .forged("the signature is not made with the key of secretFile") }
         guard let made = WallTime(seconds: Double(timestamp)), now - made <= age, made - now <= .hours(1) else {
             return .forged("the signature is of \(timestamp), which is not now")
@@ -52,10 +52,5 @@ package enum MailgunEvents {
         report.eventID = event["id"].text
         report.at = WallTime(seconds: event["timestamp"]?.number)
         return .events([report], others: 0)
-    }
-
-    private static func hexadecimal(_ bytes: [UInt8]) -> String {
-        let digits = Array("0123456789abcdef".utf8)
-        return String(decoding: bytes.flatMap { [digits[Int($0 >> 4)], digits[Int($0 & 15)]] }, as: UTF8.self)
     }
 }

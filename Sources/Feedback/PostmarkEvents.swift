@@ -46,12 +46,12 @@ enum SharedSecret {
     /// As `Authorization: Bearer SECRET`, as the `user:password` of `Authorization: Basic`, or as `X-Feedback-Secret`.
     static func isGiven(_ secret: [UInt8], by request: EventRequest) -> Bool {
         guard !secret.isEmpty else { return false }
-        if let given = request.header("x-feedback-secret"), isSame(Array(given.utf8), secret) { return true }
+        if let given = request.header("x-feedback-secret"), constantTimeEqual(Array(given.utf8), secret) { return true }
         let words = (request.header("authorization") ?? "").split(separator: " ", maxSplits: 1)
         guard words.count == 2 else { return false }
         switch words[0].lowercased() {
-        case "bearer": return isSame(Array(words[1].utf8), secret)
-        case "basic": return Base64.decode(Array(words[1].utf8)).map { isSame($0, secret) } ?? false
+        case "bearer": return constantTimeEqual(Array(words[1].utf8), secret)
+        case "basic": return Base64.decode(Array(words[1].utf8)).map { constantTimeEqual($0, secret) } ?? false
         default: return false
         }
     }

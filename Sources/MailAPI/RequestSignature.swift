@@ -1,4 +1,3 @@
-internal import CCrypto
 internal import Primitives
 internal import SMTP
 
@@ -57,8 +56,9 @@ package struct RequestSignature: Hashable, Sendable {
         let canonical = canonicalRequest(request, body: body)
         let text = "AWS4-HMAC-SHA256\n\(date)\n\(scope)\n\(hexadecimal(SHA256.hash(Array(canonical.utf8))))"
         var key = Array("AWS4\(secret)".utf8)
-        for step in scope.split(separator: "/") { key = hmac(key, Array(step.utf8)) }
-        guard isEqual(hexadecimal(hmac(key, Array(text.utf8))), signature) else {
+        for step in scope.split(separator: "/") { key = hmacSHA256(key: key, Array(step.utf8)) }
+        guard constantTimeEqual(Array(hexadecimal(hmacSHA256(key: key, Array(text.utf8))).utf8), Array(signature.utf8))
+        else {
             throw RequestError(
                 .wrongSignature,
                 "the signature is not that of this key: its secret is another one, or something changed the request on its way"
@@ -97,22 +97,4 @@ package struct RequestSignature: Hashable, Sendable {
             ])
             .joined(separator: "\n")
     }
-}
-
-func hexadecimal(_ bytes: [UInt8]) -> String {
-    let digits = Array("0123456789abcdef".utf8)
-    return String(decoding: bytes.flatMap { [digits[Int($0 >> 4)], digits[Int($0 & 15)]] }, as: UTF8.self)
-}
-
-/// In a time that tells nothing of where they differ.
-package func isEqual(_ one: String, _ other: String) -> Bool {
-    let (one, other) = (Array(one.utf8), Array(other.utf8))
-    return one.count == other.count && CRYPTO_memcmp(one, other, one.count) == 0
-}
-
-private func hmac(_ key: [UInt8], _ bytes: [UInt8]) -> [UInt8] {
-    var digest = [UInt8](repeating: 0, count: 32)
-    let result = HMAC(EVP_sha256(), key, Int32(key.count), bytes, bytes.count, &digest, nil)
-    precondition(result != nil, "OpenSSL gives no HMAC")
-    return digest
 }

@@ -44,7 +44,7 @@ extension String {
     package var percentEncoded: String {
         utf8.map { byte in
             isAlphanumeric(byte) || "-._~".utf8.contains(byte)
-                ? String(Unicode.Scalar(byte)) : (byte < 16 ? "%0" : "%") + String(byte, radix: 16, uppercase: true)
+                ? String(Unicode.Scalar(byte)) : "%" + hexadecimal([byte]).uppercased()
         }.joined()
     }
 

@@ -133,9 +133,7 @@ extension WallTime {
     /// `Tue, 24 Nov 2026 12:04:31 +0000` (RFC 5322 §3.3).
     package var rfc5322: String {
         let c = civil
-        let days = ["Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"]
-        let months = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"]
-        return "\(days[c.weekday]), \(c.day) \(months[c.month - 1]) \(padded(c.year, 4)) "
+        return "\(c.weekdayName), \(c.day) \(c.monthName) \(padded(c.year, 4)) "
             + "\(padded(c.hour, 2)):\(padded(c.minute, 2)):\(padded(c.second, 2)) +0000"
     }
 }
@@ -143,6 +141,19 @@ extension WallTime {
 /// A date and time of day in UTC. `weekday` is 0 for Sunday.
 package struct CivilTime: Hashable, Sendable {
     package var year, month, day, hour, minute, second, millisecond, weekday: Int
+
+    private static let weekdays: [StaticString] = ["Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"]
+    private static let months: [StaticString] = [
+        "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
+    ]
+
+    package var weekdayName: StaticString { CivilTime.weekdays[weekday] }
+    package var monthName: StaticString { CivilTime.months[month - 1] }
+
+    /// 1 to 12 for a three-letter English month name in any case.
+    package static func month(named name: some StringProtocol) -> Int? {
+        months.firstIndex { $0.description.lowercased() == name.lowercased() }.map { $0 + 1 }
+    }
 }
 
 private func padded(_ value: Int, _ width: Int) -> String {

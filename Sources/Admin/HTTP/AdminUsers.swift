@@ -27,20 +27,11 @@ package final class AdminUsers: Sendable {
 
     package func replace(by new: [User]) { users.withLock { $0 = new } }
 
-    /// Compared in constant time, so that no token's bytes can be guessed one by one.
-    func user(with given: [UInt8]) -> User? {
-        users.withLock { users in
-            var found: User?
-            for user in users where AdminUsers.isEqual(user.token, given) { found = user }
-            return found
-        }
-    }
-
-    private static func isEqual(_ token: [UInt8], _ given: [UInt8]) -> Bool {
-        guard !token.isEmpty else { return false }
-        var difference = UInt(bitPattern: token.count ^ given.count)
-        for (index, byte) in given.enumerated() { difference |= UInt(byte ^ token[index % token.count]) }
-        return difference == 0
+    /// Compares hashes in constant time, so timing reveals neither a token's bytes nor its length.
+    func user(with token: [UInt8]) -> User? {
+        guard !token.isEmpty else { return nil }
+        let hash = SHA256.hash(token)
+        return users.withLock { $0.filter { constantTimeEqual(SHA256.hash($0.token), hash) }.last }
     }
 }
 

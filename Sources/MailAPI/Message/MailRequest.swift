@@ -6,6 +6,7 @@ package struct MailRequest: Sendable {
     package struct Attachment: Sendable {
         var name: String
         var type: String
+        var needsType = false
         /// Shown within the HTML, which refers to it by its id.
         var isInline = false
         var contentID: String?

@@ -50,7 +50,7 @@ struct MailgunAPI: MailAPI {
                 let fileName = field.fileName ?? ""
                 mail.attachments.append(
                     MailRequest.Attachment(
-                        name: fileName, type: field.type ?? FileType.guessed(from: fileName), isInline: isInline,
+                        name: fileName, declaredType: field.type, isInline: isInline,
                         contentID: isInline ? fileName : nil, file: BodyFile(text: field.value, isBase64: false)))
             }
         }

@@ -42,7 +42,7 @@ struct ResendAPI: MailAPI {
             try file.refuse("path", "baton fetches no URL for clients: send the content itself")
             let name = try file.text("filename") ?? ""
             var attachment = MailRequest.Attachment(
-                name: name, type: try file.text("content_type") ?? FileType.guessed(from: name),
+                name: name, declaredType: try file.text("content_type"),
                 file: try ResendAPI.content(&file))
             attachment.contentID = try file.text("content_id")
             attachment.isInline = attachment.contentID != nil
@@ -146,18 +146,5 @@ struct ResendAPI: MailAPI {
             case .wrongMethod: (405, "method_not_allowed")
             }
         return MailAPIAnswer(status: status, Failure(statusCode: status, name: name, message: error.sentence))
-    }
-}
-
-/// What a file is, where its sender does not say so.
-enum FileType {
-    private static let types = [
-        "pdf": "application/pdf", "txt": "text/plain", "csv": "text/csv", "html": "text/html", "png": "image/png",
-        "jpg": "image/jpeg", "jpeg": "image/jpeg", "gif": "image/gif", "svg": "image/svg+xml", "zip": "application/zip",
-        "json": "application/json", "ics": "text/calendar",
-    ]
-
-    static func guessed(from name: String) -> String {
-        name.split(atLast: ".").flatMap { types[$0.after.lowercased()] } ?? "application/octet-stream"
     }
 }

@@ -96,7 +96,7 @@ struct SESAPI: MailAPI {
             let name = try file.text("FileName") ?? ""
             mail.attachments.append(
                 MailRequest.Attachment(
-                    name: name, type: try file.text("ContentType") ?? FileType.guessed(from: name),
+                    name: name, declaredType: try file.text("ContentType"),
                     isInline: try file.text("ContentDisposition") == "INLINE", contentID: try file.text("ContentId"),
                     file: BodyFile(text: content, isBase64: true)))
             file.ignore("ContentDescription", "ContentTransferEncoding")

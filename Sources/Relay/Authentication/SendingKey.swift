@@ -56,11 +56,7 @@ package struct SendingKey: Codable, Hashable, Sendable {
 
     package func owns(_ sender: Address?) -> Bool { PermittedSenders(senders).contains(sender) }
 
-    fileprivate static func hash(_ secret: [UInt8]) -> String {
-        String(decoding: SHA256.hash(secret).flatMap { [digits[Int($0 >> 4)], digits[Int($0 & 15)]] }, as: UTF8.self)
-    }
-
-    private static let digits = Array("0123456789abcdef".utf8)
+    fileprivate static func hash(_ secret: [UInt8]) -> String { hexadecimal(SHA256.hash(secret)) }
 }
 
 /// The keys that are in force: asked from any thread, for each request.

@@ -14,10 +14,12 @@ extension TextSink {
     /// What `WallTime.rfc5322` says, without its strings, since each message has one.
     mutating func append(date time: WallTime) {
         let civil = time.civil
-        append(weekday(civil.weekday))
+        append(civil.weekdayName)
         append(", ")
         append(decimal: UInt64(civil.day))
-        append(monthName(civil.month))
+        append(" ")
+        append(civil.monthName)
+        append(" ")
         append(decimal: UInt64(civil.year), width: 4)
         append(" ")
         append(decimal: UInt64(civil.hour), width: 2)
@@ -26,34 +28,5 @@ extension TextSink {
         append(":")
         append(decimal: UInt64(civil.second), width: 2)
         append(" +0000")
-    }
-}
-
-private func weekday(_ number: Int) -> StaticString {
-    switch number {
-    case 0: "Sun"
-    case 1: "Mon"
-    case 2: "Tue"
-    case 3: "Wed"
-    case 4: "Thu"
-    case 5: "Fri"
-    default: "Sat"
-    }
-}
-
-private func monthName(_ number: Int) -> StaticString {
-    switch number {
-    case 1: " Jan "
-    case 2: " Feb "
-    case 3: " Mar "
-    case 4: " Apr "
-    case 5: " May "
-    case 6: " Jun "
-    case 7: " Jul "
-    case 8: " Aug "
-    case 9: " Sep "
-    case 10: " Oct "
-    case 11: " Nov "
-    default: " Dec "
     }
 }

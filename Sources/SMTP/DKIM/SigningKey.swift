@@ -1,4 +1,5 @@
 internal import CCrypto
+internal import Primitives
 
 /// A private key that signs mail, held by OpenSSL: RSA (RFC 6376) or Ed25519 (RFC 8463).
 // Sendable: OpenSSL's keys are not changed by their use, and it counts references atomically.
@@ -97,7 +98,7 @@ package final class SigningKey: @unchecked Sendable {
         defer { ERR_clear_error() }
         guard let context = EVP_MD_CTX_new() else { return nil }
         defer { EVP_MD_CTX_free(context) }
-        let message = kind == .rsa ? input : SHA256.hash(input)
+        let message = kind == .rsa ? input : Primitives.SHA256.hash(input)
         var signature = [UInt8](repeating: 0, count: Int(EVP_PKEY_get_size(key)))
         var count = signature.count
         guard EVP_DigestSignInit(context, nil, kind == .rsa ? EVP_sha256() : nil, nil, key) == 1,
@@ -110,7 +111,7 @@ package final class SigningKey: @unchecked Sendable {
         defer { ERR_clear_error() }
         guard let context = EVP_MD_CTX_new() else { return false }
         defer { EVP_MD_CTX_free(context) }
-        let message = kind == .rsa ? input : SHA256.hash(input)
+        let message = kind == .rsa ? input : Primitives.SHA256.hash(input)
         guard EVP_DigestVerifyInit(context, nil, kind == .rsa ? EVP_sha256() : nil, nil, key) == 1 else { return false }
         return EVP_DigestVerify(context, signature, signature.count, message, message.count) == 1
     }

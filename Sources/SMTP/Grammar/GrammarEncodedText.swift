@@ -1,3 +1,5 @@
+internal import Primitives
+
 /// `xtext`: printable ASCII in which `+`, `=` and what is not printable stands as `+` and two upper-case digits (RFC 3461 §4).
 package enum XText {
     /// What it stands for; nil when it is malformed.
@@ -23,8 +25,8 @@ package enum XText {
                 text.append(byte)
             } else {
                 text.append(0x2b)
-                text.append(hexadecimal(byte >> 4))
-                text.append(hexadecimal(byte & 15))
+                text.append(hexadecimalDigit(byte >> 4))
+                text.append(hexadecimalDigit(byte & 15))
             }
         }
         return text
@@ -76,6 +78,3 @@ enum UniText {
         return text
     }
 }
-
-/// The digit of a number below 16.
-func hexadecimal(_ value: UInt8) -> UInt8 { value < 10 ? 0x30 + value : 0x37 + value }

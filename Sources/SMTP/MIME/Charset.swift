@@ -1,7 +1,7 @@
 internal import Glibc
 
 /// Converts text in legacy character sets with the system's iconv.
-enum Charset {
+package enum Charset {
     /// The name comes from the message, so only common supersets of ASCII are converted. Text read as UTF-16 or EBCDIC could
     /// gain line breaks.
     private static let supported = Set(
@@ -22,7 +22,8 @@ enum Charset {
         convert(bytes, from: "windows-1252") ?? bytes.flatMap { Unicode.Scalar($0).utf8 }
     }
 
-    private static func convert(_ bytes: [UInt8], from charset: String) -> [UInt8]? {
+    /// Nil if iconv lacks the charset, or the bytes are not valid in it.
+    package static func convert(_ bytes: [UInt8], from charset: String) -> [UInt8]? {
         guard let converter = iconv_open("UTF-8", charset), Int(bitPattern: converter) != -1 else { return nil }
         defer { iconv_close(converter) }
         var input = bytes.map { CChar(truncatingIfNeeded: $0) }

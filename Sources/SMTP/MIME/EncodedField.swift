@@ -1,3 +1,5 @@
+internal import Primitives
+
 /// Converts a header field to ASCII: text to encoded words (RFC 2047 §5), MIME parameters to percent encoding
 /// (RFC 2231 §4), and the domains of addresses to A-labels. What has no ASCII form is kept.
 package struct EncodedField {
@@ -188,7 +190,7 @@ package struct EncodedField {
             if isDigit(byte) || isLetter(byte) || byte == 0x2d || byte == 0x2e || byte == 0x5f {
                 rest.append(byte)
             } else {
-                rest += [0x25, hexadecimal(byte >> 4), hexadecimal(byte & 15)]
+                rest += [0x25, hexadecimalDigit(byte >> 4), hexadecimalDigit(byte & 15)]
             }
         }
         let isLong = rest.count > Self.lineLength / 2

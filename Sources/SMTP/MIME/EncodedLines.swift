@@ -1,3 +1,5 @@
+internal import Primitives
+
 /// Base64 (RFC 2045 §6.8) in lines of 76 characters. The last CRLF waits: before a delimiter it belongs to that.
 struct Base64Lines: Hashable, Sendable {
     static let length = 76
@@ -169,8 +171,8 @@ package struct QuotedPrintableLines: Hashable, Sendable {
         (digits, isChanged) = (0, true)
         makeRoom(for: 3, &output)
         output.append(0x3d)
-        output.append(hexadecimal(byte >> 4))
-        output.append(hexadecimal(byte & 15))
+        output.append(hexadecimalDigit(byte >> 4))
+        output.append(hexadecimalDigit(byte & 15))
         column += 3
     }
 

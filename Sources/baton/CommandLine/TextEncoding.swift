@@ -1,3 +1,5 @@
+internal import SMTP
+
 /// Text files as systems save them: UTF-8 with or without its mark, UTF-16, or Windows-1252.
 enum TextEncoding {
     struct Unknown: Error {
@@ -33,28 +35,19 @@ enum TextEncoding {
         return even * 4 > beginning.count && odd == 0 ? false : nil
     }
 
-    /// What is 0x80 to 0x9f there (encoding.spec.whatwg.org, index-windows-1252); 0 where nothing is.
-    private static let high: [UInt32] = [
-        0x20ac, 0, 0x201a, 0x0192, 0x201e, 0x2026, 0x2020, 0x2021, 0x02c6, 0x2030, 0x0160, 0x2039, 0x0152, 0, 0x017d, 0,
-        0, 0x2018, 0x2019, 0x201c, 0x201d, 0x2022, 0x2013, 0x2014, 0x02dc, 0x2122, 0x0161, 0x203a, 0x0153, 0, 0x017e,
-        0x0178,
-    ]
-
-    /// Western text has its accents one by one, among letters; several in a row are another alphabet, or UTF-8 that was cut.
+    /// Western text has isolated accents. Three non-ASCII bytes in a row suggest another alphabet, or truncated UTF-8.
     private static func windows1252(_ bytes: [UInt8]) throws(Unknown) -> [UInt8] {
-        var result: [UInt8] = []
-        result.reserveCapacity(bytes.count + 64)
-        var line = 1
-        var row = 0
-        for byte in bytes {
-            if byte == 0x0a { line += 1 }
-            row = byte < 0x80 ? 0 : row + 1
-            let code = (0x80...0x9f).contains(byte) ? high[Int(byte) - 0x80] : UInt32(byte)
-            guard row < 3, code > 0 || byte == 0, let scalar = Unicode.Scalar(code) else {
-                throw Unknown(line: line, text: "it is neither UTF-8 nor Windows-1252; save the file as UTF-8")
+        var lines: [[UInt8]] = []
+        for line in bytes.split(separator: 0x0a, omittingEmptySubsequences: false) {
+            let runs = line.split { $0 < 0x80 }
+            guard runs.allSatisfy({ $0.count < 3 }),
+                let text = runs.isEmpty ? Array(line) : Charset.convert(Array(line), from: "windows-1252")
+            else {
+                throw Unknown(
+                    line: lines.count + 1, text: "it is neither UTF-8 nor Windows-1252; save the file as UTF-8")
             }
-            result.append(contentsOf: String(scalar).utf8)
+            lines.append(text)
         }
-        return result
+        return Array(lines.joined(separator: [0x0a]))
     }
 }

@@ -4,8 +4,6 @@ internal import Primitives
 enum WrittenDate {
     struct Ambiguous: Error { var text: String }
 
-    private static let months = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"]
-
     /// `2027-03-01` for `2027/03/01`, `1 March 2027`, `1.3.2027` and `13/3/2027`; a time for seconds since 1970. Anything else stays as
     /// it is, for whoever reads it next.
     static func standard(_ text: String) throws(Ambiguous) -> String {
@@ -19,11 +17,11 @@ enum WrittenDate {
         }
         let words = text.lowercased().split { " ,-/.".contains($0) }.map(String.init)
         guard words.count == 3 else { return text }
-        if let month = months.firstIndex(where: { words[1].hasPrefix($0) }) {
-            return date(words[2], month + 1, words[0]) ?? text
+        if let month = CivilTime.month(named: words[1].prefix(3)) {
+            return date(words[2], month, words[0]) ?? text
         }
-        if let month = months.firstIndex(where: { words[0].hasPrefix($0) }) {
-            return date(words[2], month + 1, words[1]) ?? text
+        if let month = CivilTime.month(named: words[0].prefix(3)) {
+            return date(words[2], month, words[1]) ?? text
         }
         guard let first = Int(words[0]), let second = Int(words[1]) else { return text }
         if words[0].count == 4 { return date(words[0], second, words[2]) ?? text }

@@ -1,22 +1,22 @@
 internal import CCrypto
 
-/// A SHA-256 in the making, by OpenSSL; a copy goes on by itself.
+/// An incremental SHA-256 hash, computed by OpenSSL. Copies are independent.
 package struct SHA256: Sendable {
-    // Sendable: changed only by the value that alone refers to it.
+    // Sendable: copied on write.
     private final class Context: @unchecked Sendable {
         let pointer: OpaquePointer
 
         init() {
             guard let pointer = EVP_MD_CTX_new(), EVP_DigestInit_ex(pointer, EVP_sha256(), nil) == 1 else {
                 // Out of memory, or a library without the hash on which all of TLS rests.
-                preconditionFailure("OpenSSL gives no SHA-256")
+                preconditionFailure("OpenSSL cannot start a SHA-256 hash")
             }
             self.pointer = pointer
         }
 
         init(copying other: Context) {
             guard let pointer = EVP_MD_CTX_new(), EVP_MD_CTX_copy_ex(pointer, other.pointer) == 1 else {
-                preconditionFailure("OpenSSL copies no SHA-256")
+                preconditionFailure("OpenSSL cannot copy a SHA-256 hash")
             }
             self.pointer = pointer
         }
@@ -24,7 +24,7 @@ package struct SHA256: Sendable {
         deinit { EVP_MD_CTX_free(pointer) }
     }
 
-    static let size = 32
+    package static let size = 32
 
     private var context = Context()
 
@@ -39,15 +39,14 @@ package struct SHA256: Sendable {
     package mutating func update(_ bytes: UnsafeRawBufferPointer) {
         if !isKnownUniquelyReferenced(&context) { context = Context(copying: context) }
         let result = EVP_DigestUpdate(context.pointer, bytes.baseAddress, bytes.count)
-        precondition(result == 1, "OpenSSL hashes no more")
+        precondition(result == 1, "OpenSSL cannot update a SHA-256 hash")
     }
 
-    /// The 32 bytes; nothing may follow.
     package consuming func finish() -> [UInt8] {
         if !isKnownUniquelyReferenced(&context) { context = Context(copying: context) }
         var digest = [UInt8](repeating: 0, count: SHA256.size)
         let result = EVP_DigestFinal_ex(context.pointer, &digest, nil)
-        precondition(result == 1, "OpenSSL ends no hash")
+        precondition(result == 1, "OpenSSL cannot finish a SHA-256 hash")
         return digest
     }
 }

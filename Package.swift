@@ -86,29 +86,65 @@ let package = Package(
         part("MailHistory", ["Primitives", "Journal", "Routing", "CSQLite"], settings: lesser),
         part("EventLoop", ["Primitives", "CLinux", "CTLS", "CCrypto"]),
         part("DNS", ["Primitives", "EventLoop", "CUnbound"], settings: lesser),
+        part("Platform", ["Primitives", "CLinux"]),
+        part("HTTP", ["Primitives", "Platform", "EventLoop", "CMicroHTTPD", "CCurl", "CZlib"], settings: lesser),
+        part(
+            "Configuration",
+            [
+                "Primitives", "SMTP", "Routing", "Node", "Authentication", "Feedback", "MailHistory", "Platform",
+                "EventLoop", "DNS", "HTTP",
+            ], settings: unoptimised),
+        part("Logging", ["Primitives", "SMTP", "Node", "Platform", "EventLoop", "Configuration"]),
+
+        // Accepting mail. These targets reach the node only through `NodeGateway`: they must not depend on Relay or Admin.
+        part(
+            "Submission",
+            [
+                "Primitives", "SMTP", "Journal", "Cluster", "Routing", "Node", "Authentication", "Platform",
+                "EventLoop",
+                "Configuration", "Logging", "CLinux",
+            ]),
+        part(
+            "SMTPServer",
+            [
+                "Primitives", "SMTP", "Node", "Authentication", "Platform", "EventLoop", "Configuration", "Logging",
+                "Submission",
+            ]),
+        part(
+            "SendingAPI",
+            [
+                "Primitives", "SMTP", "Node", "MailAPI", "MailHistory", "Platform", "EventLoop", "HTTP",
+                "Configuration",
+                "Logging", "Submission",
+            ], settings: lesser),
+
+        // The running node, its admin API, and the program.
         part(
             "Relay",
             [
-                "Primitives", "SMTP", "Journal", "Cluster", "Routing", "Node", "EventLoop", "Authentication", "DNS",
-                "Feedback", "MailHistory", "CLinux", "CCrypto", "CCurl",
+                "Primitives", "SMTP", "Journal", "Cluster", "Routing", "Node", "Authentication", "Feedback",
+                "MailHistory", "Platform", "EventLoop", "DNS", "HTTP", "Configuration", "Logging", "Submission",
+                "SMTPServer", "CLinux", "CCrypto",
             ]),
         part(
             "Admin",
             [
-                "Primitives", "SMTP", "Journal", "Cluster", "Routing", "Node", "EventLoop", "Feedback", "MailHistory",
-                "MailAPI", "Relay", "CMicroHTTPD", "CCurl", "CZlib",
+                "Primitives", "SMTP", "Journal", "Cluster", "Routing", "Node", "Feedback", "MailHistory", "Platform",
+                "EventLoop", "HTTP", "Configuration", "Logging", "Submission", "SMTPServer", "SendingAPI", "Relay",
             ], settings: lesser),
         .executableTarget(
             name: "baton",
             dependencies: [
-                "Primitives", "SMTP", "Journal", "Cluster", "Node", "Routing", "EventLoop", "Authentication", "DNS",
-                "Relay", "Admin", "CJemalloc", "CLinux",
+                "Primitives", "SMTP", "Journal", "Cluster", "Node", "Routing", "Authentication", "Platform",
+                "EventLoop",
+                "DNS", "HTTP", "Configuration", "SendingAPI", "Relay", "Admin", "CJemalloc", "CLinux",
             ],
             swiftSettings: lesser),
 
         // What `ops/fuzz` feeds with hostile bytes, and the tests with what it found.
         .target(
-            name: "Fuzzing", dependencies: ["MailAPI", "Relay", "Cluster", "Journal", "SMTP", "Primitives"],
+            name: "Fuzzing",
+            dependencies: ["MailAPI", "Configuration", "Relay", "Cluster", "Journal", "SMTP", "Primitives"],
             path: "Tests/Fuzzing", exclude: ["Corpora", "words.txt"], swiftSettings: strict),
         tests("FuzzingTests", ["Fuzzing", "Primitives"]),
 
@@ -134,12 +170,8 @@ let package = Package(
         tests("FeedbackTests", ["Feedback", "SMTP", "Primitives"]),
         tests("EventLoopTests", ["EventLoop", "Primitives", "CLinux"]),
         tests("DNSTests", ["DNS", "EventLoop", "Primitives"]),
-        tests(
-            "RelayTests",
-            [
-                "Relay", "Authentication", "Cluster", "DNS", "EventLoop", "Node", "Routing", "Journal", "SMTP",
-                "Primitives",
-            ]),
+        tests("RelayTests", ["Relay"]),
+        tests("HTTPTests", ["HTTP"]),
         tests("AdminTests", ["Admin", "Cluster", "Feedback", "Relay", "Node", "EventLoop", "Primitives"]),
         tests("BatonTests", ["baton", "Admin", "DNS", "EventLoop", "Relay", "SMTP", "Primitives"]),
     ],

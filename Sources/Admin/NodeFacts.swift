@@ -1,6 +1,7 @@
 internal import EventLoop
 package import Primitives
 package import Relay
+package import SMTPServer
 
 /// The shell's own figures.
 package struct NodeFacts: Sendable {

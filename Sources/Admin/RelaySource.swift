@@ -1,18 +1,31 @@
-package import Cluster
+internal import Cluster
 internal import EventLoop
-package import MailHistory
-package import Node
-package import Primitives
+internal import Node
+internal import Primitives
 package import Relay
-package import Routing
+internal import Routing
+internal import SendingAPI
+internal import Submission
 
-/// The running node's answers, through its handle.
-package struct RelaySource: NodeSource {
+extension NodeServices {
+    /// The services of a running node. Create them once, since they open its audit and request databases.
+    package init(_ relay: RelayHandle) {
+        let (source, directory) = (RelaySource(relay), relay.directory.path)
+        self.init(
+            state: source, queue: source, routing: source, records: source, peers: source,
+            audit: AuditStore(path: directory + "/audit.db", log: relay.log),
+            idempotencyLog: IdempotencyLog(path: directory + "/requests.db", log: relay.log), feedback: relay.feedback,
+            follower: relay.mail)
+    }
+}
+
+/// Adapts a running node's handle to the admin API's types.
+private struct RelaySource: NodeState, QueueService, RoutingService, RecordService, PeerTransport {
     private let relay: RelayHandle
 
-    package init(_ relay: RelayHandle) { self.relay = relay }
+    init(_ relay: RelayHandle) { self.relay = relay }
 
-    package func status() async -> NodeStatus {
+    func status() async -> NodeStatus {
         var status = await relay.status()
         // The node may be ready while no listener takes connections.
         if status.isReady { status.isReady = await relay.isReady() }
@@ -20,51 +33,49 @@ package struct RelaySource: NodeSource {
         return status
     }
 
-    package func time() async -> WallTime { Clock.wall() }
+    func time() async -> WallTime { Clock.wall() }
 
-    package func facts() async -> NodeFacts { await NodeFacts(relay) }
+    func facts() async -> NodeFacts { await NodeFacts(relay) }
 
-    package func list(_ filter: QueueFilter, limit: Int) async -> (messages: [MessageStatus], matched: Int) {
+    func list(_ filter: QueueFilter, limit: Int) async -> (messages: [MessageStatus], matched: Int) {
         await relay.list(filter, limit: limit)
     }
 
-    package func message(_ id: MessageID) async -> MessageStatus? {
+    func message(_ id: MessageID) async -> MessageStatus? {
         await relay.read { $0.message(id, at: $1) }
     }
 
-    package func content(of message: MessageStatus) async -> [UInt8]? { await relay.readContent(message.id) }
+    func content(of message: MessageStatus) async -> [UInt8]? { await relay.readContent(message.id) }
 
-    package func perform(_ command: Command) async -> CommandAnswer { await relay.command(command) }
+    func perform(_ command: Command) async -> CommandAnswer { await relay.command(command) }
 
-    package func explain(_ subject: RouteSubject) async -> RouteExplanation { await relay.explain(subject) }
+    func explain(_ subject: RouteSubject) async -> RouteExplanation { await relay.explain(subject) }
 
-    package func rewrite(of subject: RouteSubject) async -> String? {
+    func rewrite(of subject: RouteSubject) async -> String? {
         relay.presentConfiguration.rewrites
             .first(
                 user: subject.facts.user, sender: subject.sender, client: subject.facts.client,
                 recipients: [subject.recipient])?.description
     }
 
-    package func trust(of upstream: String, at provider: String?) async -> UpstreamTrust? {
+    func trust(of upstream: String, at provider: String?) async -> UpstreamTrust? {
         await relay.read { $0.trust(of: upstream, at: provider, $1) }
     }
 
-    package func resetTrust(of upstream: String?, at provider: String?) async {
+    func resetTrust(of upstream: String?, at provider: String?) async {
         await relay.resetTrust(of: upstream, at: provider)
     }
 
-    package func trace(_ id: MessageID) async -> TraceAnswer? {
+    func trace(_ id: MessageID) async -> TraceAnswer? {
         let outcomes = await relay.feedback.outcomes(of: id)
         guard var answer = await ownTrace(id) ?? TraceAnswer(of: id, outcomes: outcomes) else { return nil }
         answer.add(outcomes, heardBy: relay.configuration.node.name)
         return answer
     }
 
-    package func dialogues(of id: MessageID) async -> [Dialogue] { await relay.dialogues(of: id) }
+    func dialogues(of id: MessageID) async -> [Dialogue] { await relay.dialogues(of: id) }
 
-    package func answerFeedback(_ question: [UInt8]) async -> [UInt8]? { await relay.feedback.answer(peer: question) }
-
-    package func sending(of domain: String) async -> SendingAnswer.Node? {
+    func sending(of domain: String) async -> SendingAnswer.Node? {
         SendingAnswer.Node(relay.presentConfiguration, keys: await relay.keys(for: domain))
     }
 
@@ -81,87 +92,53 @@ package struct RelaySource: NodeSource {
         }
     }
 
-    // MARK: The history of mail
-
-    private var mail: HistoryFollower? { relay.mail.flatMap { $0.isKept ? $0 : nil } }
-
-    package func find(_ query: MailQuery) async -> Result<MailFindings, DatabaseError>? { await mail?.find(query) }
-
-    package func report(_ query: ReportQuery) async -> Result<ReportSums, DatabaseError>? { await mail?.report(query) }
-
-    package func find(_ ids: [ULID]) async -> [MailRow] { (try? await mail?.find(ids).get()) ?? [] }
-
-    package func historyPositions(since: WallTime, until: WallTime) async -> [String: MailHistory.Position] {
-        (try? await mail?.positions(since: since, until: until).get()) ?? [:]
-    }
-
-    package func erase(_ address: String) async -> Result<Int, DatabaseError>? { await mail?.erase(address) }
-
-    package func historyExtent() async -> (isKept: Bool, begin: WallTime?, size: ByteCount) {
-        guard let mail else { return (false, nil, 0) }
-        let extent = await mail.extent()
-        return (true, extent.begin, extent.size)
-    }
-
-    package func keep(_ entries: [AuditEntry]) async -> DatabaseError? { await relay.keep(entries) }
-
-    package func audit(_ query: AuditLog.Query) async -> Result<[AuditEntry], DatabaseError> {
-        await relay.audit(query)
-    }
-
-    package func keep(_ requests: [RequestLog.Entry]) async { await relay.keep(requests) }
-
-    package func requests(since: WallTime) async -> [RequestLog.Entry] {
-        (try? await relay.requests.entries(since: since, limit: AdminAPI.maximumRequests).get()) ?? []
-    }
-
     // MARK: The cluster
 
-    package func ask(_ peer: ReplicaID, _ what: [UInt8], timeout: Duration) async -> [UInt8]? {
+    func ask(_ peer: ReplicaID, _ what: [UInt8], timeout: Duration) async -> [UInt8]? {
         await relay.ask(peer, what: what, timeout: timeout)
     }
 
-    package func answerPeers(with answer: @escaping @Sendable ([UInt8]) async -> [UInt8]) async {
+    func answerPeers(with answer: @escaping @Sendable ([UInt8]) async -> [UInt8]) async {
         await relay.answerPeers { what, _ in
-            // It is called on the node's loop, where a long listing's JSON would hold up pulses. The task is waited for.
+            // It is called on the node's loop, where a long listing's JSON would delay heartbeats.
             await Task.detached { await answer(what) }.value
         }
     }
 
-    package func record(_ key: String, _ value: [UInt8]?) async -> RecordOutcome {
+    func record(_ key: String, _ value: [UInt8]?) async -> RecordOutcome {
         await relay.record(key: key, value: value)
     }
 
-    package func write(_ records: [RecordWrite], by: String) async -> RecordOutcome {
+    func write(_ records: [RecordWrite], by: String) async -> RecordOutcome {
         await relay.write(records, by: by)
     }
 
-    package func records(prefix: String) async -> [ClusterRecord] {
+    func records(prefix: String) async -> [ClusterRecord] {
         await relay.read { $0.records(prefix: prefix, at: $1) }
     }
 
-    package func forget(_ node: String) async -> RecordOutcome { await relay.forget(node) }
+    func forget(_ node: String) async -> RecordOutcome { await relay.forget(node) }
 
-    package func giveUp(_ disks: [ReplicaID]) async -> RecordOutcome { await relay.giveUp(disks) }
+    func giveUp(_ disks: [ReplicaID]) async -> RecordOutcome { await relay.giveUp(disks) }
 
-    package func undecidedMessages(in journals: Set<JournalID>) async -> [MessageID] {
+    func undecidedMessages(in journals: Set<JournalID>) async -> [MessageID] {
         await relay.read { node, _ in node.undecidedMessages(in: journals) }
     }
 
-    package func submit(_ imported: ImportedMessage) async -> SubmissionAnswer { await relay.submit(imported) }
+    func submit(_ imported: ImportedMessage) async -> SubmissionAnswer { await relay.submit(imported) }
 
-    package func reload() async -> Result<ReloadOutcome, ReloadRefusal> {
+    func reload() async -> Result<ReloadOutcome, ReloadRefusal> {
         guard let reload = relay.reloading.withLock({ $0 }) else {
             return .failure(ReloadRefusal(text: "the node is starting, try again"))
         }
         return await reload()
     }
 
-    package func finalize(_ version: UInt32, reason: [UInt8]) async -> RecordOutcome {
+    func finalize(_ version: UInt32, reason: [UInt8]) async -> RecordOutcome {
         await relay.finalize(version, reason: reason)
     }
 
-    package func events(after sequence: UInt64) async -> [EventsAnswer.Event] {
+    func events(after sequence: UInt64) async -> [EventsAnswer.Event] {
         relay.events.events(after: sequence).map { event in
             let fields = event.fields.map { (key: $0.key.description, value: $0.value) }
             return EventsAnswer.Event(
@@ -170,7 +147,7 @@ package struct RelaySource: NodeSource {
         }
     }
 
-    package func examine() async -> [ExaminationAnswer.Line] {
+    func examine() async -> [ExaminationAnswer.Line] {
         let node = relay.configuration.node.name
         let connections = await relay.peers().connections
         let peers = connections.map { peer in
@@ -187,7 +164,7 @@ package struct RelaySource: NodeSource {
         switch await relay.examineNames() {
         case nil: []
         case .success(let words): [.init(node, .pass, "mx", words)]
-        case .failure(let failure): [.init(node, .fail, "mx", "no mail goes directly: \(failure.text)")]
+        case .failure(let failure): [.init(node, .fail, "mx", "direct delivery cannot work: \(failure.text)")]
         }
     }
 
@@ -223,11 +200,12 @@ private struct PeerWords {
 
     var text: String {
         let problem = peer.problem.map { ": \($0)" } ?? ""
-        guard let name = peer.id?.node else { return "nobody has answered at \(peer.address)\(problem)" }
+        guard let name = peer.id?.node else { return "no node has responded at \(peer.address)\(problem)" }
         return switch (peer.isReached, peer.isHeard) {
-        case (true, true): "\(name) (\(peer.address)), both ways"
-        case (true, false): "\(name) (\(peer.address)) is reached, but does not reach \(node): a firewall one way?"
-        case (false, true): "\(name) reaches \(node), but is not reached at \(peer.address)\(problem)"
+        case (true, true): "\(name) (\(peer.address)): connected in both directions"
+        case (true, false):
+            "\(name) (\(peer.address)) is reachable, but cannot connect to \(node); check the firewall in that direction"
+        case (false, true): "\(name) can connect to \(node), but is not reachable at \(peer.address)\(problem)"
         case (false, false): "\(name) (\(peer.address)) is not connected\(problem)"
         }
     }

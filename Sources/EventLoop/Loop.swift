@@ -85,6 +85,13 @@ package actor Loop {
         executor.post(work)
     }
 
+    /// Runs `work` on the loop and returns its result to a caller on any thread.
+    package nonisolated func perform<Result: Sendable>(_ work: @escaping @Sendable () async -> Result) async -> Result {
+        await withUnsafeContinuation { continuation in
+            spawn { _ in continuation.resume(returning: await work()) }
+        }
+    }
+
     package nonisolated func now() -> Now { Clock.now() }
 
     // MARK: On the loop

@@ -16,8 +16,8 @@ package struct MailCall: Sendable {
     init(_ message: MailRequest) { messages = [.success(message)] }
 }
 
-/// A message that was taken.
-package struct TakenMail: Codable, Hashable, Sendable {
+/// An accepted message.
+package struct AcceptedMail: Codable, Hashable, Sendable {
     package var id: String
     /// Its `Message-ID`, with angle brackets.
     package var messageID: String
@@ -34,7 +34,7 @@ package struct TakenMail: Codable, Hashable, Sendable {
 package protocol MailAPI: Sendable {
     func read(_ request: MailAPIRequest) throws(RequestError) -> MailCall
     /// A result for each message; at least one was taken.
-    func answer(_ results: [Result<TakenMail, RequestError>], to call: MailCall, _ request: MailAPIRequest)
+    func answer(_ results: [Result<AcceptedMail, RequestError>], to call: MailCall, _ request: MailAPIRequest)
         -> MailAPIAnswer
     func answer(_ error: RequestError) -> MailAPIAnswer
 }

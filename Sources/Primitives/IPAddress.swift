@@ -111,3 +111,10 @@ package struct AddressRange: Hashable, Sendable, CustomStringConvertible {
 
     package var description: String { "\(base)/\(prefixLength)" }
 }
+
+extension [AddressRange] {
+    package func contains(_ address: IPAddress?) -> Bool {
+        guard let address else { return false }
+        return contains { $0.contains(address) }
+    }
+}

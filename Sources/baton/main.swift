@@ -1,6 +1,7 @@
 internal import CJemalloc
 internal import EventLoop
 internal import Glibc
+internal import Platform
 internal import Relay
 
 // Before any thread begins, or a thread without the mask would take the signal (only `serve` reads signals).

@@ -1,8 +1,9 @@
 import FoundationEssentials
 
 @testable import Admin
+@testable import HTTP
 
-func get(_ path: String, _ api: AdminAPI, query: [(String, String)] = []) async -> HTTPResponse {
+func get(_ path: String, _ api: some HTTPService, query: [(String, String)] = []) async -> HTTPResponse {
     var request = HTTPRequest(method: "GET", path: path)
     request.query = query.map { (name: $0.0, value: $0.1) }
     return await api.answer(request)

@@ -1,15 +1,18 @@
 import Cluster
+
+@testable import Admin
+@testable import Logging
 @testable import Node
+@testable import SendingAPI
+@testable import Submission
 import Primitives
 import Relay
 import Routing
 import SMTP
 import Synchronization
 
-@testable import Admin
-
 /// A node that always says the same, and remembers what it was told.
-final class FixedSource: NodeSource {
+final class FixedSource: NodeState, QueueService, RoutingService, RecordService, PeerTransport {
     struct State {
         var status = FixedSource.healthy
         var facts: NodeFacts
@@ -32,6 +35,15 @@ final class FixedSource: NodeSource {
 
     let name: String
     let state: Mutex<State>
+    let audit = AuditStore(path: ":memory:", log: FixedSource.log)
+    private let idempotencyLog = IdempotencyLog(path: ":memory:", log: FixedSource.log)
+    private static let log = LogWriter(level: .error, format: .text, node: "test")
+
+    var services: NodeServices {
+        NodeServices(
+            state: self, queue: self, routing: self, records: self, peers: self, audit: audit,
+            idempotencyLog: idempotencyLog)
+    }
 
     init(_ name: String = "a", messages: [MessageStatus] = []) {
         self.name = name
@@ -119,7 +131,7 @@ final class FixedSource: NodeSource {
             return $0.peers[peer.node]
         }
         guard let other else { return nil }
-        return await AdminAPI(other, scope: .local).answer(peer: what)
+        return await other.services.answer(peer: what)
     }
 
     func answerPeers(with answer: @escaping @Sendable ([UInt8]) async -> [UInt8]) async {}
@@ -183,6 +195,14 @@ final class FixedSource: NodeSource {
     func events(after sequence: UInt64) async -> [EventsAnswer.Event] {
         state.withLock { $0.events.filter { $0.sequence > sequence } }
     }
+
+    func reload() async -> Result<ReloadOutcome, ReloadRefusal> { .failure(ReloadRefusal(text: "no file")) }
+
+    func sending(of domain: String) async -> SendingAnswer.Node? { nil }
+
+    func dialogues(of id: MessageID) async -> [Dialogue] { [] }
+
+    func rewrite(of subject: RouteSubject) async -> String? { nil }
 
     func examine() async -> [ExaminationAnswer.Line] { [.init(name, .pass, "sync", "4 KiB: median 1 ms")] }
 }
@@ -319,7 +339,7 @@ final class FixedCluster: Sendable {
 
     subscript(_ name: String) -> FixedSource { nodes[name] ?? FixedSource(name) }
 
-    func api(_ name: String) -> AdminAPI { AdminAPI(self[name], scope: .local) }
+    func api(_ name: String) -> AdminAPI { AdminAPI(self[name].services, scope: .local) }
 
     /// As if its process had been killed so long ago; its journal was claimed by a.
     func kill(_ name: String, silentFor: Duration = .seconds(8)) {

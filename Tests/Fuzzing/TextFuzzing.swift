@@ -1,3 +1,4 @@
+internal import Configuration
 internal import Primitives
 internal import Relay
 internal import SMTP

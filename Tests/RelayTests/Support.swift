@@ -4,6 +4,7 @@ import Routing
 import Synchronization
 import Testing
 
+@testable import Configuration
 @testable import EventLoop
 @testable import Relay
 

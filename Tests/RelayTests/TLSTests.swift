@@ -4,8 +4,10 @@ import Primitives
 import Routing
 import Testing
 
+@testable import Configuration
 @testable import EventLoop
 @testable import Relay
+@testable import SMTPServer
 
 /// Self-made certificates by the `openssl` command, in a test's directory.
 struct TestCertificates {

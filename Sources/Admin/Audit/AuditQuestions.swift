@@ -1,4 +1,5 @@
 internal import FoundationEssentials
+internal import HTTP
 internal import MailHistory
 internal import Node
 internal import Primitives
@@ -24,8 +25,8 @@ package struct AuditAnswer: Codable, Hashable, Sendable {
     package var silent: [String]
 }
 
-/// Who changed what. Each node keeps all of it: what one is told, it tells the others before it answers, and who was away asks for
-/// what it missed.
+/// The audit log. Every node stores all of it: a node sends each new entry to its peers before it responds, and a node that
+/// was down fetches what it missed.
 extension AdminAPI {
     /// In one answer of another node.
     private static let page = 5000
@@ -36,32 +37,32 @@ extension AdminAPI {
         switch scope {
         case .local: from = "socket"
         case .remote: from = request.client
-        case .health, .peer: return
+        case .peer: return
         }
         let (by, reason) = request.attribution
-        let now = await source.time()
+        let now = await services.state.time()
         let id = ULID(
             high: UInt64(max(0, now.milliseconds)) << 16 | .random(in: 0..<1 << 16), low: .random(in: 0 ... .max))
         let entry = AuditEntry(
-            id: id, by: by, from: from, node: await source.facts().name, action: change.action,
+            id: id, by: by, from: from, node: await services.state.facts().name,
+            action: [request.auditAction, change.verb].compactMap(\.self).joined(separator: " "),
             subject: change.subject, count: change.count, reason: reason)
-        _ = await source.keep([entry])
+        await services.audit.add([entry])
         var question = HTTPRequest(method: "POST", path: "/api/v1/audit")
         question.body = Array((try? JSONEncoder().encode([entry])) ?? Data())
-        _ = await askPeers(question, timeout: PeerTimeout.glance)
+        _ = await services.askPeers(question, timeout: PeerTimeout.glance)
     }
 
-    /// Keeps entries that another node sends.
-    func keepAudit(_ request: HTTPRequest) async throws(BadRequest) -> HTTPResponse {
-        guard case .peer = scope, let entries = try? JSONDecoder().decode([AuditEntry].self, from: Data(request.body))
-        else { throw BadRequest("nothing to post to at \(request.path)", status: 404) }
-        if let error = await source.keep(entries) { throw BadRequest("\(error)", status: 500) }
+    /// Stores entries that another node sends.
+    func storeAudit(_ request: HTTPRequest) async throws -> HTTPResponse {
+        let entries = try JSONDecoder().decode([AuditEntry].self, from: Data(request.body))
+        if let error = await services.audit.add(entries) { throw BadRequest("\(error)", status: 500) }
         return .json(DoneAnswer(done: true, text: "", silent: []))
     }
 
     func auditEntries(_ request: HTTPRequest) async throws(BadRequest) -> AuditAnswer {
         var query = AuditLog.Query()
-        let now = await source.time()
+        let now = await services.state.time()
         for (name, value) in request.query {
             switch name {
             case "since": query.since = try AdminAPI.past(value, name, now)
@@ -73,13 +74,13 @@ extension AdminAPI {
         }
         query.limit = limit(request, otherwise: 100)
         let own: [AuditEntry]
-        switch await source.audit(query) {
+        switch await services.audit.find(query) {
         case .success(let entries): own = entries
         case .failure(let error): throw BadRequest("the audit log can't be read: \(error)", status: 500)
         }
         var answer = AuditAnswer(entries: own.map { AuditAnswer.Entry($0) }, silent: [])
         guard !isLocal(request) else { return answer }
-        var peers = await askPeers(request, timeout: PeerTimeout.listing)
+        var peers = await services.askPeers(request, timeout: PeerTimeout.listing)
         var known = Set(answer.entries.map(\.id))
         for (_, other) in peers.decoded(as: AuditAnswer.self) {
             answer.entries += other.entries.filter { known.insert($0.id).inserted }
@@ -89,19 +90,19 @@ extension AdminAPI {
         return answer
     }
 
-    /// Asks the others for what this node has missed: it was away, or has a new disk.
-    package func completeAudit() async {
+    /// Fetches the entries that this node missed while it was down, or lost with its disk.
+    func catchUpAudit() async {
         var query = AuditLog.Query()
         query.limit = 1
-        guard case .success(let newest) = await source.audit(query) else { return }
+        guard case .success(let newest) = await services.audit.find(query) else { return }
         // Entries that it missed may be older than the newest one that it has.
         let since = newest.first.flatMap { WallTime(rfc3339: $0.time) }.map { $0 + .days(-1) }
         var question = HTTPRequest(method: "GET", path: "/api/v1/audit")
         question.query = [(name: "limit", value: "\(AdminAPI.page)"), (name: "scope", value: "local")]
         if let since { question.query.append((name: "since", value: since.rfc3339)) }
-        var peers = await askPeers(question, timeout: PeerTimeout.listing)
+        var peers = await services.askPeers(question, timeout: PeerTimeout.listing)
         let entries = peers.decoded(as: AuditAnswer.self).flatMap(\.answer.entries).compactMap { AuditEntry($0) }
-        if !entries.isEmpty { _ = await source.keep(entries) }
+        if !entries.isEmpty { await services.audit.add(entries) }
     }
 }
 

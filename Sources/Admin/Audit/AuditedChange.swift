@@ -1,19 +1,20 @@
 internal import FoundationEssentials
+internal import HTTP
 
-/// A change for the audit log, described by the code that made it.
+/// What a request changed, for the audit log. The action's name comes from the route.
 struct AuditedChange {
-    /// The name of the command.
-    let action: String
     var subject: String
     var count: Int?
+    /// Appended to the action of a route that serves several commands: `retry` in `queue retry`.
+    var verb: String?
 
-    init(_ action: String, _ subject: String, count: Int? = nil) {
-        self.action = action
+    init(_ subject: String, count: Int? = nil, verb: String? = nil) {
         self.subject = subject
         self.count = count
+        self.verb = verb
     }
 
-    init(_ action: String, listing names: [String]) { self.init(action, AuditedChange.list(names), count: names.count) }
+    init(listing names: [String]) { self.init(AuditedChange.list(names), count: names.count) }
 
     /// A queue action; nil if it certainly changed nothing.
     init?(_ asked: ActionRequest, _ answer: ActionAnswer) {
@@ -33,7 +34,7 @@ struct AuditedChange {
         if answer.verb == "cancel", asked.now == true { subject += ", permanently" }
         if sum(unknown) > 0 { subject += ", \(sum(unknown)) unconfirmed" }
         if !silent.isEmpty { subject += ", no response from \(AuditedChange.list(silent))" }
-        self.init("queue \(answer.verb)", subject, count: sum(done))
+        self.init(subject, count: sum(done), verb: answer.verb)
     }
 
     private static func list(_ names: [String], of total: Int? = nil) -> String {
@@ -44,6 +45,9 @@ struct AuditedChange {
 }
 
 extension HTTPRequest {
+    /// The authenticated user, or on the Unix socket the name that the request claims.
+    func person(_ claimed: String?) -> String { user ?? claimed ?? "admin" }
+
     /// `by` and `reason` of the body, decoded separately so that no mistyped field hides them.
     var attribution: (by: String, reason: String) {
         struct Author: Decodable { var by: String }

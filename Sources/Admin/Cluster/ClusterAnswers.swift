@@ -141,8 +141,3 @@ package struct UserAnswer: Codable, Hashable, Sendable {
     package var name: String
     package var role: String
 }
-
-/// Every answer with a status of 400 or more.
-package struct ErrorAnswer: Codable, Hashable, Sendable {
-    package var error: String
-}

@@ -1,5 +1,6 @@
 internal import Cluster
 internal import FoundationEssentials
+internal import HTTP
 internal import Primitives
 
 /// `GET /api/v1/salvage`: journals that no majority of copies is left of, and what going on without the lost ones means.
@@ -41,7 +42,7 @@ extension AdminAPI {
         }.sorted { ($0.node, $0.disk) < ($1.node, $1.disk) }
         return SalvageAnswer(
             from: status.from, journals: stuck.count, messages: stuck.reduce(0) { $0 + $1.unfinished }, lost: lost,
-            uncertain: await source.undecidedMessages(in: ids).map(\.description),
+            uncertain: await services.queue.undecidedMessages(in: ids).map(\.description),
             silent: status.silent.filter { name in !lost.contains { $0.node == name } })
     }
 
@@ -58,8 +59,8 @@ extension AdminAPI {
             ULID(text: lost.disk).map { ReplicaID(node: lost.node, disk: DiskID($0)) }
         }
         try await confirm(
-            source.giveUp(disks),
-            as: .init("journal salvage", "without the disks of \(plan.lostNodes.joined(separator: ", "))"), request)
+            services.records.giveUp(disks),
+            as: .init("without the disks of \(plan.lostNodes.joined(separator: ", "))"), request)
         return DoneAnswer(
             done: true, text: "\(plan.messages) messages go on without \(plan.lostNodes.joined(separator: " and "))",
             silent: plan.silent)

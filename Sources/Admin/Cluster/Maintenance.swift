@@ -1,4 +1,5 @@
 internal import FoundationEssentials
+internal import HTTP
 internal import Node
 internal import Primitives
 internal import Relay
@@ -21,7 +22,7 @@ extension AdminAPI {
         guard !status.drainedNodes.contains(node) else {
             return DoneAnswer(done: true, text: "\(node) is \(found.state), as asked before", silent: [])
         }
-        try await confirm(source.record("drain/\(node)", value(request, status)), as: .init("drain", node), request)
+        try await confirm(services.records.record("drain/\(node)", value(request, status)), as: .init(node), request)
         return DoneAnswer(done: true, text: "\(node) hands over its work", silent: [])
     }
 
@@ -32,7 +33,7 @@ extension AdminAPI {
             guard status.nodes.contains(where: { $0.name == node }) else { throw AdminAPI.unknown(node, status) }
             return DoneAnswer(done: true, text: "\(node) is not drained", silent: [])
         }
-        try await confirm(source.record("drain/\(node)", nil), as: .init("resume", node), request)
+        try await confirm(services.records.record("drain/\(node)", nil), as: .init(node), request)
         return DoneAnswer(done: true, text: "\(node) takes part again", silent: [])
     }
 
@@ -48,7 +49,7 @@ extension AdminAPI {
         let only = status.journals.filter { journal in
             journal.unfinished > 0 && journal.copies.allSatisfy { $0.node == node || $0.lost }
         }
-        try await confirm(source.forget(node), as: .init("node forget", node), request)
+        try await confirm(services.records.forget(node), as: .init(node), request)
         let lost = only.isEmpty ? "" : "; \(only.count) journals were on its disk alone"
         return DoneAnswer(done: true, text: "\(node) is forgotten\(lost)", silent: status.silent.filter { $0 != node })
     }
@@ -57,11 +58,11 @@ extension AdminAPI {
 
     /// This node's own file: others have theirs.
     func reload(_ request: HTTPRequest) async throws(BadRequest) -> ReloadAnswer {
-        if case .peer = scope { throw BadRequest("only people ask that of a node", status: 403) }
-        switch await source.reload() {
+        if case .peer = scope { throw BadRequest("a node cannot be reloaded by another node", status: 403) }
+        switch await services.state.reload() {
         case .success(let outcome):
             let keys = outcome.changed.joined(separator: ", ")
-            await audit(.init("reload", keys.isEmpty ? "nothing had changed" : keys), request)
+            await audit(.init(keys.isEmpty ? "nothing had changed" : keys), request)
             return ReloadAnswer(changed: outcome.changed, restart: outcome.restart)
         case .failure(let refusal):
             throw BadRequest("the old configuration stays in force: \(refusal.text)", status: 409)
@@ -78,8 +79,8 @@ extension AdminAPI {
             throw BadRequest("expected {\"version\": NUMBER}")
         }
         try await confirm(
-            source.finalize(version, reason: value(request, await status(request))),
-            as: .init("cluster finalize", "version \(version)"), request)
+            services.records.finalize(version, reason: value(request, await status(request))),
+            as: .init("version \(version)"), request)
         return DoneAnswer(done: true, text: "the cluster writes version \(version) from now on", silent: [])
     }
 
@@ -92,8 +93,8 @@ extension AdminAPI {
         else {
             throw BadRequest("no upstream is named \(name)", status: 404)
         }
-        let outcome = await source.record("upstream/\(name)/off", isOn ? nil : value(request, status))
-        try await confirm(outcome, as: .init(isOn ? "upstreams enable" : "upstreams disable", name), request)
+        let outcome = await services.records.record("upstream/\(name)/off", isOn ? nil : value(request, status))
+        try await confirm(outcome, as: .init(name), request)
         return await upstreams(request)
     }
 

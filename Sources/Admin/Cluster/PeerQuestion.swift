@@ -1,5 +1,6 @@
 internal import EventLoop
 internal import FoundationEssentials
+internal import HTTP
 internal import Node
 internal import Primitives
 
@@ -89,26 +90,21 @@ struct PeerAnswers: Sendable {
     }
 }
 
-extension HTTPResponse {
-    func decode<Answer: Decodable>() -> Answer? { try? JSONDecoder().decode(Answer.self, from: Data(body)) }
-}
-
-extension AdminAPI {
-    /// Answers another node's question, from this node's own knowledge: it asks nobody further.
-    package func answer(peer what: [UInt8]) async -> [UInt8] {
+extension NodeServices {
+    /// Handles another node's request from local data only.
+    func answer(peer what: [UInt8]) async -> [UInt8] {
         guard let request = PeerQuestion.decode(request: what) else {
-            return PeerQuestion.encode(.error(400, "not a question of baton's"))
+            return PeerQuestion.encode(.error(400, "malformed request from a peer"))
         }
-        return PeerQuestion.encode(await AdminAPI(source, scope: .peer).answer(request))
+        return PeerQuestion.encode(await AdminAPI(self, scope: .peer).answer(request))
     }
 
-    /// Asks the other nodes at once; those that are not alive are not waited for.
+    /// Sends a request to all other nodes in parallel. Nodes that are down count as silent at once.
     func askPeers(_ request: HTTPRequest, timeout: Duration) async -> PeerAnswers {
-        await askPeers(request, Membership(await source.status(), me: await source.facts().name).others, timeout)
+        await askPeers(request, Membership(await state.status(), me: await state.facts().name).others, timeout)
     }
 
     func askPeers(_ request: HTTPRequest, _ members: [Membership.Member], _ timeout: Duration) async -> PeerAnswers {
-        let source = source
         let what = PeerQuestion.encode(request)
         var all = PeerAnswers()
         await withTaskGroup(of: (String, HTTPResponse?, Duration).self) { group in
@@ -119,7 +115,7 @@ extension AdminAPI {
                 }
                 group.addTask {
                     let began = Clock.instant()
-                    let answer = await source.ask(member.status.replica, what, timeout: timeout)
+                    let answer = await peers.ask(member.status.replica, what, timeout: timeout)
                     return (
                         member.name, answer.flatMap { PeerQuestion.decode(response: $0) }, Clock.instant() - began
                     )
@@ -138,11 +134,11 @@ extension AdminAPI {
         return all
     }
 
-    /// Asks one node by name, this one included; nil when it did not answer.
+    /// Sends a request to one node, which may be this one; nil if it did not respond.
     func ask(_ node: String, _ request: HTTPRequest, timeout: Duration) async -> HTTPResponse? {
-        let facts = await source.facts()
-        if node == facts.name { return await AdminAPI(source, scope: .peer).answer(request) }
-        let members = Membership(await source.status(), me: facts.name).others.filter { $0.name == node }
+        let facts = await state.facts()
+        if node == facts.name { return await AdminAPI(self, scope: .peer).answer(request) }
+        let members = Membership(await state.status(), me: facts.name).others.filter { $0.name == node }
         return await askPeers(request, members, timeout).answers.first?.response
     }
 }

@@ -1,3 +1,4 @@
+internal import HTTP
 internal import Node
 internal import Primitives
 internal import Routing
@@ -85,7 +86,7 @@ package struct TrustAnswer: Codable, Hashable, Sendable {
 extension AdminAPI {
     func explain(_ request: HTTPRequest) async throws(BadRequest) -> ExplainAnswer {
         let (subject, from) = try AdminAPI.subject(request.query)
-        let found = await source.explain(subject)
+        let found = await services.routing.explain(subject)
         let route =
             switch found.matched {
             case .configured(let number): "routes[\(number)]"
@@ -97,8 +98,8 @@ extension AdminAPI {
             from: from, to: subject.recipient.description, route: route, provider: found.provider, next: found.next,
             upstreams: found.upstreams.map { ExplainAnswer.Upstream($0, at: found.now) },
             mailHosts: found.mailHosts.isEmpty ? nil : found.mailHosts, opensAt: found.opening?.rfc3339,
-            rewrite: await source.rewrite(of: subject),
-            node: await source.facts().name)
+            rewrite: await services.routing.rewrite(of: subject),
+            node: await services.state.facts().name)
     }
 
     /// The message that a query describes, and how the answer names its sender.
@@ -149,26 +150,26 @@ extension AdminAPI {
 
     func trust(_ upstream: String, _ request: HTTPRequest) async throws(BadRequest) -> TrustAnswer {
         let provider = request.value("at")
-        guard let found = await source.trust(of: upstream, at: provider) else {
-            if await source.trust(of: upstream, at: nil) == nil {
+        guard let found = await services.routing.trust(of: upstream, at: provider) else {
+            if await services.routing.trust(of: upstream, at: nil) == nil {
                 throw BadRequest("no upstream is named \(upstream)", status: 404)
             }
             throw BadRequest("at: no mailbox provider is known as \(provider ?? "")", status: 404)
         }
-        return TrustAnswer(found, node: await source.facts().name)
+        return TrustAnswer(found, node: await services.state.facts().name)
     }
 
     /// Answers how far the upstreams are trusted after it.
     func resetTrust(_ upstream: String?, _ request: HTTPRequest) async throws(BadRequest) -> [TrustAnswer] {
         let provider = request.value("at")
         var names = [upstream].compactMap(\.self)
-        if upstream == nil { names = await source.status().upstreams.map(\.name) }
+        if upstream == nil { names = await services.state.status().upstreams.map(\.name) }
         // What does not exist is refused before anything is forgotten.
         for name in names { _ = try await trust(name, request) }
-        await source.resetTrust(of: upstream, at: provider)
+        await services.routing.resetTrust(of: upstream, at: provider)
         // The trust is told to all by gossip; each node's own last results are not.
-        if !isLocal(request) { _ = await askPeers(request, timeout: PeerTimeout.command) }
-        await audit(.init("upstreams reset", (upstream ?? "all") + (provider.map { " at \($0)" } ?? "")), request)
+        if !isLocal(request) { _ = await services.askPeers(request, timeout: PeerTimeout.command) }
+        await audit(.init((upstream ?? "all") + (provider.map { " at \($0)" } ?? "")), request)
         var answers: [TrustAnswer] = []
         for name in names { answers.append(try await trust(name, request)) }
         return answers

@@ -1,3 +1,5 @@
+internal import HTTP
+
 /// The page for people, at `/`: one page with a script and a style sheet of its own, which ask the admin API as any client does.
 enum Dashboard {
     /// Nil for any other path.

@@ -1,3 +1,4 @@
+internal import HTTP
 internal import Node
 internal import Primitives
 
@@ -5,11 +6,11 @@ internal import Primitives
 /// that of the one that is asked.
 extension AdminAPI {
     func examination(_ request: HTTPRequest) async -> ExaminationAnswer {
-        let own = await source.examine()
+        let own = await services.state.examine()
         guard !isLocal(request) else { return ExaminationAnswer(lines: own, silent: []) }
-        let members = Membership(await source.status(), me: await source.facts().name).others
+        let members = Membership(await services.state.status(), me: await services.state.facts().name).others
         let question = HTTPRequest(method: "GET", path: "/api/v1/examination")
-        var peers = await askPeers(question, members, PeerTimeout.examination)
+        var peers = await services.askPeers(question, members, PeerTimeout.examination)
         let others = peers.decoded(as: ExaminationAnswer.self).flatMap(\.answer.lines)
         let all = await self.status(HTTPRequest(method: "GET", path: "/api/v1/status"))
         let lines =

@@ -1,6 +1,8 @@
+internal import Configuration
 internal import EventLoop
 internal import Glibc
 internal import Node
+internal import Platform
 internal import Primitives
 internal import Relay
 internal import Routing

@@ -1,4 +1,6 @@
+internal import Configuration
 internal import EventLoop
+internal import HTTP
 internal import Primitives
 internal import Relay
 internal import SMTP
@@ -85,9 +87,9 @@ extension SendingAnswer.Node {
 extension AdminAPI {
     func sending(_ request: HTTPRequest) async throws(BadRequest) -> SendingAnswer {
         guard let domain = request.value("domain"), !domain.isEmpty else { throw BadRequest("expected domain=DOMAIN") }
-        let own = await source.sending(of: domain.lowercased()).map { [$0] } ?? []
+        let own = await services.state.sending(of: domain.lowercased()).map { [$0] } ?? []
         guard !isLocal(request) else { return SendingAnswer(nodes: own, silent: []) }
-        var peers = await askPeers(request, timeout: PeerTimeout.listing)
+        var peers = await services.askPeers(request, timeout: PeerTimeout.listing)
         let others = peers.decoded(as: SendingAnswer.self).flatMap(\.answer.nodes)
         return SendingAnswer(nodes: (own + others).sorted { $0.name < $1.name }, silent: peers.silent)
     }

@@ -1,8 +1,10 @@
 internal import EventLoop
 internal import Feedback
+package import HTTP
+internal import Logging
+internal import Primitives
 internal import Relay
 internal import Routing
-internal import Primitives
 internal import Synchronization
 
 /// `POST /feedback/UPSTREAM`: what upstreams report of mail that they took. Nothing else is here, and nothing is told to

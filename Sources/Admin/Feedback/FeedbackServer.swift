@@ -1,6 +1,9 @@
+package import Configuration
 internal import EventLoop
 internal import Feedback
 internal import Glibc
+package import HTTP
+internal import Platform
 package import Relay
 internal import Routing
 
@@ -12,19 +15,18 @@ package final class FeedbackServer: Sendable {
 
     /// Listens at once, where that is configured. Call it once other nodes' questions are answered.
     package convenience init(
-        _ configuration: Configuration, _ relay: RelayHandle, source: any NodeSource
+        _ configuration: Configuration, _ relay: RelayHandle, services: NodeServices
     ) throws(HTTPServerError) {
-        try self.init(configuration, relay, source: source, fetch: nil)
+        try self.init(configuration, relay, services: services, fetch: nil)
     }
 
     /// - Parameter fetch: Nil asks the world.
     init(
-        _ configuration: Configuration, _ relay: RelayHandle, source: any NodeSource, fetch: WebFetch?
+        _ configuration: Configuration, _ relay: RelayHandle, services: NodeServices, fetch: WebFetch?
     ) throws(HTTPServerError) {
-        let peers = AdminAPI(source, scope: .peer)
         relay.feedback.connect(
             to: FeedbackDesk.PeerLine(
-                askAll: { await peers.askAllOfFeedback($0) }, ask: { await peers.askOfFeedback($0, $1) }))
+                askAll: { await services.askAllOfFeedback($0) }, ask: { await services.askOfFeedback($0, $1) }))
         api = FeedbackAPI(
             relay.feedback, log: relay.log, proofs: try FeedbackServer.proofs(configuration),
             fetch: fetch ?? WebFetch.curl(on: thread))
@@ -40,10 +42,10 @@ package final class FeedbackServer: Sendable {
         let proofs = try FeedbackServer.proofs(configuration)
         let moved = try server.prepare(configuration.feedback.listen, try FeedbackServer.options(configuration))
         return PreparedChange(
-            take: { [api] in
+            commit: { [api] in
                 api.replace(proofs)
-                await moved.take()
-            }, drop: moved.drop)
+                await moved.commit()
+            }, cancel: moved.cancel)
     }
 
     package func stop() async {
@@ -101,11 +103,11 @@ package final class FeedbackServer: Sendable {
     }
 }
 
-extension AdminAPI {
+extension NodeServices {
     private static let feedbackPath = "/api/v1/feedback"
 
     private func feedbackQuestion(_ body: [UInt8]) -> HTTPRequest {
-        var request = HTTPRequest(method: "POST", path: AdminAPI.feedbackPath)
+        var request = HTTPRequest(method: "POST", path: NodeServices.feedbackPath)
         request.body = body
         return request
     }
@@ -126,8 +128,8 @@ extension AdminAPI {
 
     /// Another node asks whose a message is, or hands over an event.
     func answerFeedback(_ request: HTTPRequest) async throws(BadRequest) -> HTTPResponse {
-        guard case .peer = scope, let answer = await source.answerFeedback(request.body) else {
-            throw BadRequest("nothing to post to at \(request.path)", status: 404)
+        guard let answer = await feedback?.answer(peer: request.body) else {
+            throw BadRequest("this node records no feedback", status: 404)
         }
         return HTTPResponse(contentType: "application/json", body: answer)
     }

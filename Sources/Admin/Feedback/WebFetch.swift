@@ -1,45 +1,29 @@
-internal import CCurl
 internal import EventLoop
+internal import HTTP
+internal import Platform
 internal import Primitives
-internal import Relay
 internal import Synchronization
 
-/// What is asked of somebody else's web server: the certificates that sign SNS messages, and confirmations. A few, and rarely.
+/// Fetches the certificates that sign SNS messages, and confirms subscriptions. Tests replace it.
 struct WebFetch: Sendable {
     struct Failure: Error, Sendable { var text: String }
 
-    /// The body of a 200; the URL was looked at before.
+    /// Returns the body of a 200 response. The caller has validated the URL.
     var get: @Sendable (_ url: String) async throws(Failure) -> [UInt8]
 
-    /// By libcurl, on a thread that may block.
     static func curl(on thread: WorkThread) -> WebFetch {
-        WebFetch { url throws(Failure) in
-            switch await thread.run({ WebFetch.blocking(url) }) {
-            case .success(let body): return body
-            case .failure(let failure): throw failure
+        let client = HTTPClient(timeout: .seconds(10), maximumResponseSize: 64 << 10)
+        return WebFetch { url throws(Failure) in
+            switch await thread.run({ Result { () throws(HTTPClient.Failure) in try client.send(to: url) } }) {
+            case .success((200, let body)): return body
+            case .success((let status, _)): throw Failure(text: "\(url) returned status \(status)")
+            case .failure(let failure): throw Failure(text: "\(url): \(failure.text)")
             }
         }
     }
-
-    private static let limit = 64 << 10
-    private static let timeout = 10_000
-
-    private static func blocking(_ url: String) -> Result<[UInt8], Failure> {
-        var body = [UInt8](repeating: 0, count: limit)
-        var size = body.count
-        var error = [CChar](repeating: 0, count: Int(CURL_ERROR_SIZE))
-        let status = baton_fetch(url, timeout, nil, nil, &body, &size, &error)
-        guard status != 0 else {
-            let words = String(decoding: error.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
-            return .failure(Failure(text: "\(url): \(words)"))
-        }
-        guard status == 200 else { return .failure(Failure(text: "\(url): answered \(status)")) }
-        return .success(Array(body.prefix(size)))
-    }
 }
 
-/// Certificates by their URL, asked for once in a day; one that fails is not asked for again for a minute, so that forged
-/// messages cause no flood of requests.
+/// Caches certificates by URL for a day, and failures for a minute, so that forged messages cause no flood of requests.
 final class CertificateCache: Sendable {
     private struct Entry: Sendable {
         var pem: [UInt8]?
@@ -64,13 +48,13 @@ final class CertificateCache: Sendable {
         }
         if let known {
             if let pem = known.pem { return pem }
-            throw WebFetch.Failure(text: "\(url): failed a moment ago")
+            throw WebFetch.Failure(text: "\(url): a request in the last minute failed")
         }
         let hasRoom = entries.withLock { entries in
             entries = entries.filter { now - $0.value.at < CertificateCache.age }
             if entries.count >= CertificateCache.limit { entries = entries.filter { $0.value.pem != nil } }
             guard entries.count < CertificateCache.limit else { return false }
-            // Whoever comes meanwhile waits for the next time rather than asks too.
+            // Concurrent callers fail instead of sending a second request.
             entries[url] = Entry(pem: nil, at: now)
             return true
         }

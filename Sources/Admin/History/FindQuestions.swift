@@ -1,29 +1,45 @@
 internal import FoundationEssentials
+internal import HTTP
 internal import MailHistory
 internal import Node
 internal import Primitives
+internal import Relay
 
-/// What became of mail, asked of the history on every node's disk.
-extension AdminAPI {
-    private static let isOff = "no history is kept: history.retention is \"off\""
+extension NodeServices {
+    func requireHistory() throws(BadRequest) -> HistoryFollower {
+        guard let history else {
+            throw BadRequest("message history is disabled: history.retention is \"off\"", status: 404)
+        }
+        return history
+    }
+}
 
-    func findMail(_ request: HTTPRequest) async throws(BadRequest) -> FindAnswer {
-        if let ids = request.value("ids"), isLocal(request) {
-            let rows = await source.find(ids.split(separator: ",").compactMap { ULID(text: String($0)) })
-            return FindAnswer(mail: rows.map { FindAnswer.Mail($0) }, since: nil, endedAt: nil, silent: [])
-        }
-        let query = try await mailQuery(request)
-        guard let found = await source.find(query) else { throw BadRequest(AdminAPI.isOff, status: 404) }
-        let own: MailFindings
-        switch found {
-        case .success(let findings): own = findings
-        case .failure(let error): throw BadRequest("the history can't be read: \(error)", status: 500)
-        }
-        let begin = await source.historyExtent().begin?.rfc3339
+extension Result where Failure == DatabaseError {
+    /// The value, or an error response for a history that cannot be read.
+    func fromHistory() throws(BadRequest) -> Success {
+        try mapError { BadRequest("the history cannot be read: \($0)", status: 500) }.get()
+    }
+}
+
+extension ClusterQueries {
+    /// The history's rows for the messages whose id has this prefix.
+    func mail(id prefix: String, limit: Int) async throws(BadRequest) -> FindAnswer {
+        var query = MailQuery()
+        query.ids = try AdminAPI.idRange(prefix)
+        query.limit = limit
+        return try await mail(query, parameters: [("id", prefix), ("limit", "\(limit)")])
+    }
+
+    /// - Parameter parameters: The same query as it is sent to peers.
+    func mail(_ query: MailQuery, parameters: [(name: String, value: String)]) async throws(BadRequest) -> FindAnswer {
+        let history = try services.requireHistory()
+        let own = try await history.find(query).fromHistory()
+        let begin = await history.extent().begin?.rfc3339
         var answer = FindAnswer(
             mail: own.rows.map { FindAnswer.Mail($0) }, since: begin, endedAt: own.endedAt?.rfc3339, silent: [])
-        guard !isLocal(request) else { return answer }
-        var peers = await askPeers(request, timeout: PeerTimeout.command)
+        guard reach == .cluster else { return answer }
+        let request = HTTPRequest(method: "GET", path: "/api/v1/mail", query: parameters)
+        var peers = await services.askPeers(request, timeout: PeerTimeout.command)
         for (_, other) in peers.decoded(as: FindAnswer.self) {
             answer.mail += other.mail
             answer.since = [answer.since, other.since].compactMap { $0 }.min()
@@ -31,21 +47,23 @@ extension AdminAPI {
         }
         answer.silent = peers.silent
         answer.mail = FindAnswer.merged(answer.mail, limit: query.limit)
-        await update(&answer, query)
+        try await update(&answer, query, history)
         return answer
     }
 
     /// A node that was away when a message ended may still call it unfinished, and the others, asked for such mail, had nothing to say.
-    private func update(_ answer: inout FindAnswer, _ query: MailQuery) async {
+    private func update(_ answer: inout FindAnswer, _ query: MailQuery, _ history: HistoryFollower)
+        async throws(BadRequest)
+    {
         let open: Set<String> = ["waiting", "deferred", "held"]
         let ids = Set(answer.mail.filter { open.contains($0.state) }.map(\.id)).sorted()
         guard !ids.isEmpty else { return }
-        var newest = await source.find(ids.compactMap { ULID(text: $0) }).map { FindAnswer.Mail($0) }
-        for start in stride(from: 0, to: ids.count, by: AdminAPI.idsAtOnce) {
+        var newest = try await history.find(ids.compactMap { ULID(text: $0) }).fromHistory().map { FindAnswer.Mail($0) }
+        for start in stride(from: 0, to: ids.count, by: ClusterQueries.idsAtOnce) {
             var question = HTTPRequest(method: "GET", path: "/api/v1/mail")
-            let some = ids[start..<min(start + AdminAPI.idsAtOnce, ids.count)]
+            let some = ids[start..<min(start + ClusterQueries.idsAtOnce, ids.count)]
             question.query = [(name: "ids", value: some.joined(separator: ","))]
-            var peers = await askPeers(question, timeout: PeerTimeout.command)
+            var peers = await services.askPeers(question, timeout: PeerTimeout.command)
             newest += peers.decoded(as: FindAnswer.self).flatMap(\.answer.mail)
         }
         let known = Set(answer.mail.map { "\($0.id) \($0.index)" })
@@ -56,10 +74,28 @@ extension AdminAPI {
     }
 
     private static let idsAtOnce = 1000
+}
+
+extension AdminAPI {
+    func findMail(_ request: HTTPRequest) async throws(BadRequest) -> FindAnswer {
+        if let list = request.value("ids"), isLocal(request) {
+            let ids = list.split(separator: ",").compactMap { ULID(text: String($0)) }
+            let rows = try await services.history?.find(ids).fromHistory() ?? []
+            return FindAnswer(mail: rows.map { FindAnswer.Mail($0) }, since: nil, endedAt: nil, silent: [])
+        }
+        return try await queries(request).mail(mailQuery(request), parameters: request.query)
+    }
+
+    static func idRange(_ prefix: String) throws(BadRequest) -> ClosedRange<ULID> {
+        guard let range = ULID.range(prefix: prefix) else {
+            throw BadRequest("\(prefix) is not the beginning of a message id")
+        }
+        return range
+    }
 
     private func mailQuery(_ request: HTTPRequest) async throws(BadRequest) -> MailQuery {
         var query = MailQuery()
-        let now = await source.time()
+        let now = await services.state.time()
         for (name, value) in request.query {
             switch name {
             case "to": query.to = value
@@ -83,11 +119,7 @@ extension AdminAPI {
                 query.laterThan = duration
             case "since": query.since = try AdminAPI.past(value, name, now)
             case "until": query.until = try AdminAPI.past(value, name, now)
-            case "id":
-                guard let range = ULID.range(prefix: value) else {
-                    throw BadRequest("\(value) is not the beginning of a message id")
-                }
-                query.ids = range
+            case "id": query.ids = try AdminAPI.idRange(value)
             case "limit", "scope": break
             default: throw BadRequest("unknown parameter \(name)")
             }
@@ -106,23 +138,21 @@ extension AdminAPI {
 
     /// The one finished message whose id begins so; nil when none is remembered.
     func findFinished(_ prefix: String, _ request: HTTPRequest) async throws(BadRequest) -> ULID? {
-        var question = HTTPRequest(method: "GET", path: "/api/v1/mail")
-        question.query = [(name: "id", value: prefix)]
-        if isLocal(request) { question.query.append((name: "scope", value: "local")) }
-        guard await source.historyExtent().isKept else { return nil }
-        let ids = Set(try await findMail(question).mail.map(\.id))
+        guard services.history != nil else { return nil }
+        let ids = Set(try await queries(request).mail(id: prefix, limit: 100).mail.map(\.id))
         guard ids.count <= 1 else { throw BadRequest("\(prefix) begins several ids: give more of it", status: 409) }
         return ids.first.flatMap { ULID(text: $0) }
     }
 
-    func historyHere(_ request: HTTPRequest? = nil) async -> HistoryAnswer {
-        let extent = await source.historyExtent()
+    func historyHere(_ request: HTTPRequest) async -> HistoryAnswer {
+        let extent = await services.history?.extent()
         var answer = HistoryAnswer(
-            node: await source.facts().name, since: extent.begin?.rfc3339, bytes: extent.size.bytes)
-        if let since = request?.value("since").flatMap({ WallTime(rfc3339: $0) }),
-            let until = request?.value("until").flatMap({ WallTime(rfc3339: $0) })
+            node: await services.state.facts().name, since: extent?.begin?.rfc3339, bytes: extent?.size.bytes ?? 0)
+        if let since = request.value("since").flatMap({ WallTime(rfc3339: $0) }),
+            let until = request.value("until").flatMap({ WallTime(rfc3339: $0) })
         {
-            answer.positions = await source.historyPositions(since: since, until: until)
+            // Without positions the report still works; it then relies on the order of the nodes.
+            answer.positions = (try? await services.history?.positions(since: since, until: until).get()) ?? [:]
         }
         return answer
     }
@@ -135,13 +165,13 @@ extension AdminAPI {
         }
         let address = try AdminAPI.mailbox(asked.address, "address")
         var answer = EraseAnswer(removed: 0, remains: [], silent: [])
-        switch await source.erase(address) {
+        switch await services.history?.erase(address) {
         case nil: break
         case .success(let count): answer.removed = count
         case .failure(let error): throw BadRequest("the history can't be changed: \(error)", status: 500)
         }
         if !isLocal(request) {
-            var peers = await askPeers(request, timeout: PeerTimeout.command)
+            var peers = await services.askPeers(request, timeout: PeerTimeout.command)
             for (_, other) in peers.decoded(as: EraseAnswer.self) {
                 answer.removed = max(answer.removed, other.removed)
             }
@@ -150,7 +180,7 @@ extension AdminAPI {
         }
         // The audit log must not keep the erased address.
         let domain = address.utf8.split(separator: UInt8(ascii: "@")).last.map { String(decoding: $0, as: UTF8.self) }
-        await audit(.init("erase", "an address @\(domain ?? "")", count: answer.removed), request)
+        await audit(.init("an address @\(domain ?? "")", count: answer.removed), request)
         return answer
     }
 

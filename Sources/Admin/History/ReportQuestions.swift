@@ -1,3 +1,4 @@
+internal import HTTP
 internal import MailHistory
 internal import Node
 internal import Primitives
@@ -8,13 +9,13 @@ extension AdminAPI {
     func report(_ request: HTTPRequest) async throws(BadRequest) -> ReportAnswer {
         var query = try await reportQuery(request)
         if isLocal(request) { return try await reportHere(query, request) }
-        let me = await source.facts().name
+        let me = await services.state.facts().name
         // A node whose history begins after `since` can't count for those whose history is longer.
         var question = HTTPRequest(method: "GET", path: "/api/v1/history")
         let length = query.until - query.since
         let earliest = request.value("compare") == nil ? query.since : query.since + (Duration.zero - length)
         question.query = [(name: "since", value: earliest.rfc3339), (name: "until", value: query.until.rfc3339)]
-        var extents = await askPeers(question, timeout: PeerTimeout.command)
+        var extents = await services.askPeers(question, timeout: PeerTimeout.command)
         let others = extents.decoded(as: HistoryAnswer.self).map(\.answer)
         let known = ([await historyHere(question)] + others).filter { $0.since != nil }
         let start = max(query.since.rfc3339, known.compactMap(\.since).min() ?? "")
@@ -53,7 +54,7 @@ extension AdminAPI {
     }
 
     private func reportQuery(_ request: HTTPRequest) async throws(BadRequest) -> ReportQuery {
-        let now = await source.time()
+        let now = await services.state.time()
         var query = ReportQuery(since: now + .days(-30), until: now)
         for (name, value) in request.query {
             switch name {
@@ -99,7 +100,7 @@ extension AdminAPI {
             if let value { question.query.append((name: name, value: value)) }
         }
         let own = try await reportHere(query, request, isShared: true)
-        var peers = await askPeers(question, timeout: PeerTimeout.command)
+        var peers = await services.askPeers(question, timeout: PeerTimeout.command)
         let all = [own] + peers.decoded(as: ReportAnswer.self).map(\.answer)
         var sums = ReportSums()
         for answer in all {
@@ -118,11 +119,8 @@ extension AdminAPI {
     private func reportHere(
         _ query: ReportQuery, _ request: HTTPRequest, isShared: Bool = false
     ) async throws(BadRequest) -> ReportAnswer {
-        switch await source.report(query) {
-        case nil: throw BadRequest("no history is kept: history.retention is \"off\"", status: 404)
-        case .success(let sums): return ReportAnswer(query, sums, isShared: isShared || isLocal(request))
-        case .failure(let error): throw BadRequest("the history can't be read: \(error)", status: 500)
-        }
+        let sums = try await services.requireHistory().report(query).fromHistory()
+        return ReportAnswer(query, sums, isShared: isShared || isLocal(request))
     }
 }
 

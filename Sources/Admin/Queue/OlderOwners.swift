@@ -5,7 +5,9 @@ internal import Node
 extension AdminAPI {
     func act(_ asked: ActionRequest, atOlder node: String) async -> ActionAnswer? {
         let (filter, ids) = (asked.filter ?? .init(), asked.ids ?? [])
-        guard let response = await ask(node, AdminAPI.question(ids, filter), timeout: PeerTimeout.command),
+        guard
+            let response = await services.ask(
+                node, filter.listing(ids: ids, limit: AdminAPI.maximumListed), timeout: PeerTimeout.command),
             let listed: QueueListAnswer = response.decode()
         else { return nil }
         let skipsScheduled = ["retry", "release"].contains(asked.verb) && ids.isEmpty && filter.state == nil

@@ -1,4 +1,5 @@
 internal import FoundationEssentials
+internal import HTTP
 internal import Node
 internal import Primitives
 
@@ -43,7 +44,7 @@ extension AdminAPI {
             asked.filter?.state = MessageStatus.State.cancelled.rawValue
         }
         if verb == .redirect {
-            let names = await source.status().upstreams.map(\.name)
+            let names = await services.state.status().upstreams.map(\.name)
             guard let upstream = asked.upstream, names.contains(upstream) else {
                 throw BadRequest(
                     "upstream: expected one of \(names.joined(separator: ", ")), got \(asked.upstream ?? "nothing")")
@@ -68,10 +69,10 @@ extension AdminAPI {
         filter.withoutScheduled =
             (verb == .retry || verb == .release) && filter.ids.isEmpty && filter.state == nil
         filter.unfinishedOnly = filter.ids.isEmpty
-        let (messages, matched) = await find(
+        let (messages, matched) = await queries(.local).find(
             filter, isOnlyIDs: (asked.filter ?? .init()).isEmpty, limit: AdminAPI.maximumActed)
-        let status = await source.status()
-        let me = await source.facts().name
+        let status = await services.state.status()
+        let me = await services.state.facts().name
         let owners = Owners(status, me: me)
         let counted = messages.filter(owners.countsHere)
         let samples = counted.prefix(3).map { message in
@@ -106,7 +107,7 @@ extension AdminAPI {
     }
 
     private func actOnPeers(_ asked: ActionRequest) async -> [(String, ActionAnswer?)] {
-        let nodes = Membership(await source.status(), me: await source.facts().name).others.map(\.name)
+        let nodes = Membership(await services.state.status(), me: await services.state.facts().name).others.map(\.name)
         return await withTaskGroup(of: (String, ActionAnswer?).self) { group in
             for node in nodes { group.addTask { (node, await act(asked, at: node)) } }
             var answers: [(String, ActionAnswer?)] = []
@@ -120,7 +121,7 @@ extension AdminAPI {
         let isExact = asked.filter?.needsExactMatching == true
         var request = HTTPRequest(method: "POST", path: isExact ? ActionRequest.exactPath : "/api/v1/queue/actions")
         request.body = Array((try? JSONEncoder().encode(asked)) ?? Data())
-        guard let response = await ask(node, request, timeout: PeerTimeout.command) else { return nil }
+        guard let response = await services.ask(node, request, timeout: PeerTimeout.command) else { return nil }
         if isExact, response.status == 404 { return await act(asked, atOlder: node) }
         return response.status == 200 ? response.decode() : nil
     }
@@ -169,7 +170,7 @@ extension AdminAPI {
     private func resolve(_ ids: [String], _ filter: ActionRequest.Filter) async throws(BadRequest) -> QueueListAnswer {
         var all = QueueListAnswer(matched: 0, messages: [], silent: [])
         for part in AdminAPI.parts(ids) {
-            let found = try await list(AdminAPI.question(part, .init()))
+            let found = try await queries(.cluster).list(.init(), ids: part, limit: AdminAPI.maximumListed)
             all.matched += found.matched
             all.messages += found.messages
             all.silent = found.silent
@@ -192,18 +193,11 @@ extension AdminAPI {
         // Those of them that the filter means too.
         var both = QueueListAnswer(matched: 0, messages: [], silent: all.silent)
         for part in AdminAPI.parts(all.messages.map(\.id)) {
-            let found = try await list(AdminAPI.question(part, filter))
+            let found = try await queries(.cluster).list(filter, ids: part, limit: AdminAPI.maximumListed)
             both.matched += found.matched
             both.messages += found.messages
         }
         return both
-    }
-
-    static func question(_ ids: [String], _ filter: ActionRequest.Filter) -> HTTPRequest {
-        var question = HTTPRequest(method: "GET", path: "/api/v1/queue")
-        question.query = ids.map { (name: "id", value: $0) } + filter.query
-        question.query.append((name: "limit", value: "\(AdminAPI.maximumListed)"))
-        return question
     }
 
     /// A question to another node is at most 256 KiB.
@@ -215,7 +209,6 @@ extension AdminAPI {
     private func perform(
         _ verb: Command.Verb, _ messages: [MessageStatus], _ asked: ActionRequest
     ) async -> [(MessageID, CommandAnswer)] {
-        let source = source
         let commands = messages.map { message in
             var command = Command(
                 verb, message.id, by: asked.by ?? "admin", reason: asked.reason ?? "", upstream: asked.upstream ?? "")
@@ -230,7 +223,7 @@ extension AdminAPI {
                 guard next < commands.count else { return }
                 let index = next
                 next += 1
-                group.addTask { (index, await source.perform(commands[index])) }
+                group.addTask { (index, await services.queue.perform(commands[index])) }
             }
             for _ in 0..<AdminAPI.inFlight { begin() }
             for await (index, answer) in group {

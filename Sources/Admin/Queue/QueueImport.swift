@@ -1,6 +1,8 @@
 package import FoundationEssentials
+internal import HTTP
 internal import Node
 internal import Relay
+internal import Submission
 
 /// `POST /api/v1/queue/import`: one message of a directory that `baton journal export` or `baton queue export` wrote.
 package struct ImportRequest: Codable, Hashable, Sendable {
@@ -36,9 +38,9 @@ extension AdminAPI {
         let message = ImportedMessage(
             id: asked.id, sender: asked.sender, recipients: asked.recipients, user: asked.user ?? "",
             content: Array(asked.content), holdReason: asked.hold)
-        switch await source.submit(message) {
+        switch await services.queue.submit(message) {
         case .queued(let id):
-            await audit(.init("journal import", id.description, count: 1), request)
+            await audit(.init(id.description, count: 1), request)
             return ImportAnswer(id: id.description)
         case .refused(let reply):
             throw BadRequest("the node refuses it: \(reply)", status: reply.isTransient ? 503 : 409)

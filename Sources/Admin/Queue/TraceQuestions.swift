@@ -1,25 +1,29 @@
+internal import HTTP
 internal import Node
 internal import Primitives
 internal import Relay
 
-extension AdminAPI {
-    /// The history of one message: each node reports what its disk holds, and an event that several report is one.
-    func trace(_ prefix: String, _ request: HTTPRequest) async throws(BadRequest) -> TraceAnswer {
-        let (id, message) = try await identify(prefix, request)
-        let me = await source.facts().name
+extension ClusterQueries {
+    /// A message's events from each node's disk, merged. `trace` is nil if no node knows the message.
+    func trace(_ id: MessageID) async -> (trace: TraceAnswer?, silent: [String]) {
         var traces: [TraceAnswer] = []
-        if var own = await source.trace(MessageID(id)) {
-            own.knownBy = [me]
+        if var own = await services.queue.trace(id) {
+            own.knownBy = [await services.state.facts().name]
             traces.append(own)
         }
-        var silent: [String] = []
-        if !isLocal(request) {
-            let question = HTTPRequest(method: "GET", path: "/api/v1/trace/\(id)")
-            var peers = await askPeers(question, timeout: PeerTimeout.listing)
-            traces += peers.decoded(as: TraceAnswer.self).map(\.answer)
-            silent = peers.silent
-        }
-        guard var all = TraceAnswer.merged(traces) else {
+        guard reach == .cluster else { return (TraceAnswer.merged(traces), []) }
+        let request = HTTPRequest(method: "GET", path: "/api/v1/trace/\(id)")
+        var peers = await services.askPeers(request, timeout: PeerTimeout.listing)
+        traces += peers.decoded(as: TraceAnswer.self).map(\.answer)
+        return (TraceAnswer.merged(traces), peers.silent)
+    }
+}
+
+extension AdminAPI {
+    func trace(_ prefix: String, _ request: HTTPRequest) async throws(BadRequest) -> TraceAnswer {
+        let (id, message) = try await identify(prefix, request)
+        let (trace, silent) = await queries(request).trace(MessageID(id))
+        guard var all = trace else {
             throw BadRequest(
                 "nothing is known of \(prefix): not in the queue, and no longer in the history"
                     + AdminAPI.missing(silent), status: 404)
@@ -32,12 +36,12 @@ extension AdminAPI {
     /// The SMTP dialogues about a message, verbatim, from the nodes that had them.
     func dialogue(_ prefix: String, _ request: HTTPRequest) async throws(BadRequest) -> DialogueAnswer {
         let (id, _) = try await identify(prefix, request)
-        let me = await source.facts().name
-        let own = await source.dialogues(of: MessageID(id)).map { DialogueAnswer.Transaction($0, node: me) }
+        let me = await services.state.facts().name
+        let own = await services.queue.dialogues(of: MessageID(id)).map { DialogueAnswer.Transaction($0, node: me) }
         var answer = DialogueAnswer(id: id.description, transactions: own, silent: [])
         if !isLocal(request) {
             let question = HTTPRequest(method: "GET", path: "/api/v1/trace/\(id)/dialogue")
-            var peers = await askPeers(question, timeout: PeerTimeout.listing)
+            var peers = await services.askPeers(question, timeout: PeerTimeout.listing)
             answer.transactions += peers.decoded(as: DialogueAnswer.self).flatMap(\.answer.transactions)
             answer.silent = peers.silent
         }
@@ -52,7 +56,7 @@ extension AdminAPI {
         var whole = ULID(text: prefix)
         var message: MessageAnswer?
         do throws(BadRequest) {
-            message = try await find(prefix, request)
+            message = try await queries(request).message(prefix)
         } catch {
             guard error.status == 404 else { throw error }
             if whole == nil { whole = try await findFinished(prefix, request) }

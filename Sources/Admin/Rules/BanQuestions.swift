@@ -1,5 +1,6 @@
 internal import Cluster
 internal import FoundationEssentials
+internal import HTTP
 package import Node
 internal import Primitives
 
@@ -37,7 +38,7 @@ package struct BansRequest: Codable, Hashable, Sendable {
 /// Every node has all bans, so nobody else is asked.
 extension AdminAPI {
     func bans() async -> BansAnswer {
-        let bans = await source.records(prefix: Ban.prefix).compactMap { Ban($0) }
+        let bans = await services.records.records(prefix: Ban.prefix).compactMap { Ban($0) }
         return BansAnswer(bans: bans.sorted { ($0.at, $0.address) < ($1.at, $1.address) }.map { BansAnswer.One($0) })
     }
 
@@ -54,7 +55,7 @@ extension AdminAPI {
         let addresses = Set(asked.addresses).sorted()
         let writes = addresses.map { RecordWrite(key: Ban.prefix + $0, value: nil) }
         try await confirm(
-            source.write(writes, by: request.person(asked.by)), as: .init("bans lift", listing: addresses), request)
+            services.records.write(writes, by: request.person(asked.by)), as: .init(listing: addresses), request)
         return DoneAnswer(
             done: true, text: "logins are taken again from \(asked.addresses.joined(separator: ", "))", silent: [])
     }

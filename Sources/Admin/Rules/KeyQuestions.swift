@@ -1,8 +1,11 @@
 internal import Cluster
+internal import Configuration
 internal import EventLoop
 internal import FoundationEssentials
+internal import HTTP
 internal import Primitives
 internal import Relay
+internal import Submission
 
 /// `GET /api/v1/keys`: the keys of applications that send over HTTP, without their secrets.
 package struct KeysAnswer: Codable, Hashable, Sendable {
@@ -57,7 +60,7 @@ extension AdminAPI {
 
     /// Every node has all keys, so nobody else is asked.
     func keys() async -> KeysAnswer {
-        let keys = await source.records(prefix: SendingKey.prefix).compactMap { SendingKey($0) }
+        let keys = await services.records.records(prefix: SendingKey.prefix).compactMap { SendingKey($0) }
         return KeysAnswer(keys: keys.sorted { $0.name < $1.name }.map { KeysAnswer.One($0) })
     }
 
@@ -73,7 +76,7 @@ extension AdminAPI {
         if let wrong = senders.first(where: { !UsersFile.isSender($0) }) {
             throw BadRequest("senders: expected addresses, domains or *, got \(wrong)")
         }
-        let known = await source.records(prefix: SendingKey.prefix).compactMap { SendingKey($0) }
+        let known = await services.records.records(prefix: SendingKey.prefix).compactMap { SendingKey($0) }
         if known.contains(where: { $0.name == asked.name }) {
             throw BadRequest("a key is named \(asked.name) already; remove it first, or take another name", status: 409)
         }
@@ -95,13 +98,13 @@ extension AdminAPI {
         }
         var key = SendingKey(
             name: asked.name, secret: secret, accessKeyID: id, senders: senders, by: request.person(asked.by),
-            at: await source.time())
+            at: await services.state.time())
         key.messagesPerHour = asked.messagesPerHour
         key.recipientsPerHour = asked.recipientsPerHour
         if let other = known.first(where: { $0.hash == key.hash || (id != nil && $0.accessKeyID == id) }) {
             throw BadRequest("\(other.name) has this key already", status: 409)
         }
-        try await confirm(source.write([key.write], by: key.by), as: .init("key add", key.name), request)
+        try await confirm(services.records.write([key.write], by: key.by), as: .init(key.name), request)
         // Whoever reads the answer may use the key at once, on any node.
         try? await Task.sleep(for: SendingKeys.delay)
         return KeyAnswer(name: key.name, key: secret, accessKeyId: id)
@@ -116,7 +119,7 @@ extension AdminAPI {
         }
         let write = RecordWrite(key: SendingKey.prefix + asked.name, value: nil)
         try await confirm(
-            source.write([write], by: request.person(asked.by)), as: .init("key remove", asked.name), request)
+            services.records.write([write], by: request.person(asked.by)), as: .init(asked.name), request)
         return DoneAnswer(done: true, text: "the key \(asked.name) ends within a second, on every node", silent: [])
     }
 

@@ -1,16 +1,17 @@
 internal import Cluster
 internal import FoundationEssentials
+internal import HTTP
 internal import Node
 internal import Primitives
 internal import SMTP
 
 /// Administrative rules for future mail: who is suspended, which destinations are held or redirected. Every node has all of them.
 extension AdminAPI {
-    func rules() async -> RulesAnswer { RulesAnswer(rules: await source.status().rules.map(RuleAnswer.init)) }
+    func rules() async -> RulesAnswer { RulesAnswer(rules: await services.state.status().rules.map(RuleAnswer.init)) }
 
     func setRule(_ request: HTTPRequest) async throws(BadRequest) -> DoneAnswer {
         let asked = try AdminAPI.rule(request)
-        let status = await source.status()
+        let status = await services.state.status()
         let subject = try AdminAPI.subject(asked)
         var action: MailRule.Action
         switch (asked.action, subject) {
@@ -40,10 +41,10 @@ extension AdminAPI {
             throw BadRequest("there are \(MailRule.maximumCount) rules already, the most there may be", status: 409)
         }
         var change = AuditedChange(
-            asked.action == "redirect" ? "queue redirect" : "queue suspend", "\(asked.auditSubject) \(asked.action)")
+            "\(asked.auditSubject) \(asked.action)", verb: asked.action == "redirect" ? "redirect" : "suspend")
         if case .redirect(let upstream) = action { change.subject += " by \(upstream)" }
         if let until { change.subject += " until \(until.rfc3339)" }
-        try await confirm(source.write([rule.write], by: rule.by), as: change, request)
+        try await confirm(services.records.write([rule.write], by: rule.by), as: change, request)
         return DoneAnswer(done: true, text: AdminAPI.words(rule), silent: [])
     }
 
@@ -53,12 +54,12 @@ extension AdminAPI {
         let isRedirect = asked.action == "redirect"
         let key = isRedirect ? MailRule.key(redirecting: subject) : MailRule.key(suspending: subject)
         let what = "mail \(subject.words)"
-        guard await source.status().rules.contains(where: { $0.key == key }) else {
+        guard await services.state.status().rules.contains(where: { $0.key == key }) else {
             throw BadRequest("\(what) is not \(isRedirect ? "redirected" : "suspended or held")", status: 404)
         }
         try await confirm(
-            source.write([RecordWrite(key: key, value: nil)], by: request.person(asked.by)),
-            as: .init("queue resume", asked.auditSubject), request)
+            services.records.write([RecordWrite(key: key, value: nil)], by: request.person(asked.by)),
+            as: .init(asked.auditSubject), request)
         return DoneAnswer(
             done: true, text: isRedirect ? "\(what) takes its route again" : "\(what) is taken again", silent: [])
     }

@@ -1,5 +1,6 @@
 internal import Cluster
 internal import FoundationEssentials
+internal import HTTP
 internal import Node
 internal import Primitives
 internal import SMTP
@@ -10,12 +11,12 @@ extension AdminAPI {
     static let maximumSuppressions = 10_000
 
     private func entries() async -> [Suppression] {
-        await source.records(prefix: Suppression.prefix).compactMap { Suppression($0) }
+        await services.records.records(prefix: Suppression.prefix).compactMap { Suppression($0) }
     }
 
     func suppressions(_ request: HTTPRequest) async throws(BadRequest) -> SuppressionsAnswer {
         var wanted = await entries()
-        let now = await source.time()
+        let now = await services.state.time()
         var after = ""
         for (name, value) in request.query {
             switch name {
@@ -58,7 +59,7 @@ extension AdminAPI {
 
     func addSuppressions(_ request: HTTPRequest) async throws(BadRequest) -> SuppressionsChange {
         let asked = try AdminAPI.list(request)
-        let now = await source.time()
+        let now = await services.state.time()
         let end = try AdminAPI.end(asked.until, from: now)
         let known = Set(await entries().map { Suppression.key($0.address) })
         var change = SuppressionsChange(dryRun: asked.dryRun ?? false, added: 0, changed: 0, removed: 0, refused: [])
@@ -76,8 +77,8 @@ extension AdminAPI {
         guard !change.dryRun, !writes.isEmpty else { return change }
         let sorted = writes.values.sorted { $0.key < $1.key }
         try await confirm(
-            source.write(sorted, by: request.person(asked.by)),
-            as: .init("suppressions add", listing: AdminAPI.addresses(of: sorted)), request)
+            services.records.write(sorted, by: request.person(asked.by)),
+            as: .init(listing: AdminAPI.addresses(of: sorted)), request)
         return change
     }
 
@@ -98,8 +99,8 @@ extension AdminAPI {
         guard !change.dryRun, !keys.isEmpty else { return change }
         let writes = keys.sorted().map { RecordWrite(key: $0, value: nil) }
         try await confirm(
-            source.write(writes, by: request.person(asked.by)),
-            as: .init("suppressions remove", listing: AdminAPI.addresses(of: writes)), request)
+            services.records.write(writes, by: request.person(asked.by)),
+            as: .init(listing: AdminAPI.addresses(of: writes)), request)
         return change
     }
 

@@ -1,3 +1,4 @@
+internal import HTTP
 internal import Node
 internal import Primitives
 
@@ -5,13 +6,13 @@ internal import Primitives
 extension AdminAPI {
     /// Of all nodes, within a second (`commands.md`, 'baton status'). To another node: this one's own report, to be put together there.
     func status(_ request: HTTPRequest) async -> StatusAnswer {
-        let (status, facts) = await (source.status(), source.facts())
+        let (status, facts) = await (services.state.status(), services.state.facts())
         let own = StatusAnswer(status, facts)
         if case .peer = scope { return own }
         guard !isLocal(request) else { return StatusMerge(own).answer }
         let question = HTTPRequest(method: "GET", path: "/api/v1/status")
-        let now = await source.time()
-        let peers = await askPeers(question, Membership(status, me: facts.name).others, PeerTimeout.glance)
+        let now = await services.state.time()
+        let peers = await services.askPeers(question, Membership(status, me: facts.name).others, PeerTimeout.glance)
         var answered = peers
         let reports = answered.decoded(as: StatusAnswer.self)
         var offsets: [String: Double] = [:]
@@ -33,35 +34,26 @@ extension AdminAPI {
         StatusMerge(StatusAnswer(status, facts)).answer
     }
 
-    /// By how much others' clocks are ahead; asked for with each scrape, and never waited for long.
-    func clockOffsets(_ status: NodeStatus, _ facts: NodeFacts) async -> [String: Double] {
-        guard !status.peers.isEmpty else { return [:] }
-        let question = HTTPRequest(method: "GET", path: "/api/v1/time")
-        // The clock that the others' are held against is read now: what went before took its time.
-        let now = await source.time()
-        let peers = await askPeers(question, Membership(status, me: facts.name).others, .milliseconds(300))
-        var offsets: [String: Double] = [:]
-        for one in peers.answers where one.response.status == 200 {
-            let text = String(decoding: one.response.body, as: UTF8.self).filter { $0 != "\n" }
-            guard let time = WallTime(rfc3339: text) else { continue }
-            offsets[one.node] = (time - (now + one.took / 2)).inSeconds
-        }
-        return offsets
-    }
-
     func upstreams(_ request: HTTPRequest) async -> UpstreamsAnswer {
         let status = await status(request)
         return UpstreamsAnswer(upstreams: status.upstreams, silent: status.silent)
     }
 
+    func upstream(_ name: String, _ request: HTTPRequest) async throws(BadRequest) -> UpstreamStatus {
+        guard let found = await upstreams(request).upstreams.first(where: { $0.name == name }) else {
+            throw BadRequest("no upstream is named \(name)", status: 404)
+        }
+        return found
+    }
+
     /// What happened, by time; `after` is an earlier answer's cursor.
     func events(_ request: HTTPRequest) async throws(BadRequest) -> EventsAnswer {
-        let me = await source.facts().name
+        let me = await services.state.facts().name
         let after = try AdminAPI.cursor(request.value("after") ?? "")
-        let own = await source.events(after: after[me] ?? 0)
+        let own = await services.state.events(after: after[me] ?? 0)
         var all = EventsAnswer(events: own, cursor: "", silent: [])
         if !isLocal(request) {
-            var peers = await askPeers(request, timeout: PeerTimeout.glance)
+            var peers = await services.askPeers(request, timeout: PeerTimeout.glance)
             for (_, answer) in peers.decoded(as: EventsAnswer.self) { all.events += answer.events }
             all.silent = peers.silent
         }
@@ -85,6 +77,24 @@ extension AdminAPI {
             result[String(words[0])] = number
         }
         return result
+    }
+}
+
+extension NodeServices {
+    /// How far each peer's clock is ahead, in seconds. Measured at each scrape, with a short timeout.
+    func clockOffsets(_ status: NodeStatus, _ facts: NodeFacts) async -> [String: Double] {
+        guard !status.peers.isEmpty else { return [:] }
+        let question = HTTPRequest(method: "GET", path: "/api/v1/time")
+        // The clock that the others' are held against is read now: what went before took its time.
+        let now = await state.time()
+        let peers = await askPeers(question, Membership(status, me: facts.name).others, .milliseconds(300))
+        var offsets: [String: Double] = [:]
+        for one in peers.answers where one.response.status == 200 {
+            let text = String(decoding: one.response.body, as: UTF8.self).filter { $0 != "\n" }
+            guard let time = WallTime(rfc3339: text) else { continue }
+            offsets[one.node] = (time - (now + one.took / 2)).inSeconds
+        }
+        return offsets
     }
 }
 

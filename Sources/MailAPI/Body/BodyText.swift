@@ -1,3 +1,5 @@
+internal import Primitives
+
 /// A text within a body, as it came. It is decoded piece by piece: a long one is never there as a whole.
 package struct BodyText: Sendable {
     enum Form: Sendable {

@@ -1,4 +1,5 @@
 internal import Glibc
+internal import Primitives
 
 /// A value of a JSON text (RFC 8259). What is long stays where it is in the body; Foundation's reader would hold it three times.
 enum JSONNode: Sendable {

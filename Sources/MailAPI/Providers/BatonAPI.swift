@@ -96,7 +96,7 @@ struct BatonAPI: MailAPI {
 
     private struct Batch: Encodable { var messages: [Taken] }
 
-    func answer(_ results: [Result<TakenMail, RequestError>], to call: MailCall, _ request: MailAPIRequest)
+    func answer(_ results: [Result<AcceptedMail, RequestError>], to call: MailCall, _ request: MailAPIRequest)
         -> MailAPIAnswer
     {
         let taken = results.map { result in

@@ -152,7 +152,7 @@ struct MailgunAPI: MailAPI {
 
     private struct Failure: Encodable { var message: String }
 
-    func answer(_ results: [Result<TakenMail, RequestError>], to call: MailCall, _ request: MailAPIRequest)
+    func answer(_ results: [Result<AcceptedMail, RequestError>], to call: MailCall, _ request: MailAPIRequest)
         -> MailAPIAnswer
     {
         let first = results.lazy.compactMap { try? $0.get() }.first

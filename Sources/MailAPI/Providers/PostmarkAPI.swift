@@ -86,7 +86,7 @@ struct PostmarkAPI: MailAPI {
         }
     }
 
-    func answer(_ results: [Result<TakenMail, RequestError>], to call: MailCall, _ request: MailAPIRequest)
+    func answer(_ results: [Result<AcceptedMail, RequestError>], to call: MailCall, _ request: MailAPIRequest)
         -> MailAPIAnswer
     {
         let answers = results.map { result in

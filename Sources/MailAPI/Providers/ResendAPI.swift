@@ -118,7 +118,7 @@ struct ResendAPI: MailAPI {
         var message: String
     }
 
-    func answer(_ results: [Result<TakenMail, RequestError>], to call: MailCall, _ request: MailAPIRequest)
+    func answer(_ results: [Result<AcceptedMail, RequestError>], to call: MailCall, _ request: MailAPIRequest)
         -> MailAPIAnswer
     {
         let taken = results.compactMap { try? $0.get() }.map { Taken(id: $0.id) }

@@ -198,7 +198,7 @@ struct SESAPI: MailAPI {
 
     private struct Failure: Encodable { var message: String }
 
-    func answer(_ results: [Result<TakenMail, RequestError>], to call: MailCall, _ request: MailAPIRequest)
+    func answer(_ results: [Result<AcceptedMail, RequestError>], to call: MailCall, _ request: MailAPIRequest)
         -> MailAPIAnswer
     {
         guard request.path.hasSuffix("outbound-bulk-emails") else {

@@ -49,7 +49,7 @@ struct SESQueryAPI: MailAPI {
         }
     }
 
-    func answer(_ results: [Result<TakenMail, RequestError>], to call: MailCall, _ request: MailAPIRequest)
+    func answer(_ results: [Result<AcceptedMail, RequestError>], to call: MailCall, _ request: MailAPIRequest)
         -> MailAPIAnswer
     {
         let isRaw = request.body.withBytes(0..<min(request.body.count, 4096)) { bytes in

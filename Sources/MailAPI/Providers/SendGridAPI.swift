@@ -141,7 +141,7 @@ struct SendGridAPI: MailAPI {
         var errors: [One]
     }
 
-    func answer(_ results: [Result<TakenMail, RequestError>], to call: MailCall, _ request: MailAPIRequest)
+    func answer(_ results: [Result<AcceptedMail, RequestError>], to call: MailCall, _ request: MailAPIRequest)
         -> MailAPIAnswer
     {
         let first = results.lazy.compactMap { try? $0.get() }.first

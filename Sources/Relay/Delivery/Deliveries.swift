@@ -1,7 +1,9 @@
 internal import Authentication
+internal import Configuration
 internal import DNS
 internal import EventLoop
 internal import Node
+internal import Platform
 internal import Primitives
 internal import Routing
 internal import SMTP

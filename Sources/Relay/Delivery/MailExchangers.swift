@@ -1,6 +1,8 @@
+internal import Configuration
 internal import DNS
 internal import EventLoop
 internal import Node
+internal import Platform
 internal import Primitives
 internal import Routing
 internal import SMTP
@@ -307,5 +309,14 @@ extension DomainFailure {
     init(_ error: DNSError) {
         let isSilent = if case .bogus = error { false } else { true }
         self.init(Reply(451, 4, 4, 3, error.description), isSilent: isSilent)
+    }
+}
+
+extension MailExchangers.Settings {
+    init(_ configuration: Configuration) {
+        let names = [configuration.smtp.hostname] + configuration.upstreams.compactMap(\.helo)
+        self.init(
+            dns: configuration.dns, own: Set(names.map { $0.lowercased() }),
+            ports: Set(configuration.smtp.listeners.map(\.address.port)))
     }
 }

@@ -1,5 +1,6 @@
 internal import DNS
 internal import EventLoop
+internal import Platform
 internal import Primitives
 internal import SMTP
 

@@ -1,5 +1,5 @@
-internal import CCurl
 internal import EventLoop
+internal import HTTP
 package import Primitives
 package import SMTP
 
@@ -11,31 +11,29 @@ package enum STSPolicyFile {
         package init(text: String) { self.text = text }
     }
 
-    /// In bytes; §3.3 suggests so much.
+    /// In bytes, as §3.3 suggests.
     private static let maximumSize = 64 << 10
-    /// Of the whole answer, in milliseconds.
-    private static let timeout = 10_000
+    private static let timeout = Duration.seconds(10)
 
-    /// Asks the server, which stands at this address, and must prove that it is the domain's. Blocks.
+    /// Requests the policy from the server at this address, whose certificate must match the domain. Blocks.
     ///
-    /// - Parameter caFile: Whom to trust in place of the system's authorities.
+    /// - Parameter caFile: Replaces the system's certificate authorities.
     package static func fetch(
         _ domain: String, at address: IPAddress, caFile: String? = nil
     ) -> Result<STSPolicy, Failure> {
-        let host = "mta-sts.\(domain)"
-        var body = [UInt8](repeating: 0, count: maximumSize)
-        var size = body.count
-        var error = [CChar](repeating: 0, count: Int(CURL_ERROR_SIZE))
-        let url = "https://\(host)/.well-known/mta-sts.txt"
-        let place = "\(host):443:\(SocketAddress.ip(address, port: 443))"
-        let status = baton_fetch(url, timeout, place, caFile, &body, &size, &error)
-        guard status == 200 else {
-            let reason = String(decoding: error.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
-            return .failure(Failure(text: reason.isEmpty ? "\(url) answers \(status)" : "\(url): \(reason)"))
+        let url = "https://mta-sts.\(domain)/.well-known/mta-sts.txt"
+        var client = HTTPClient(timeout: timeout, maximumResponseSize: maximumSize)
+        client.address = SocketAddress.ip(address, port: 443).description
+        client.caFile = caFile
+        do throws(HTTPClient.Failure) {
+            let (status, body) = try client.send(to: url)
+            guard status == 200 else { return .failure(Failure(text: "\(url) returned status \(status)")) }
+            guard let policy = STSPolicy(file: body) else {
+                return .failure(Failure(text: "\(url) is not a valid policy (RFC 8461 §3.2)"))
+            }
+            return .success(policy)
+        } catch {
+            return .failure(Failure(text: "\(url): \(error.text)"))
         }
-        guard let policy = STSPolicy(file: Array(body.prefix(size))) else {
-            return .failure(Failure(text: "\(url) is no policy (RFC 8461 §3.2)"))
-        }
-        return .success(policy)
     }
 }

@@ -2,6 +2,7 @@ internal import Authentication
 internal import EventLoop
 internal import Journal
 internal import Node
+internal import Platform
 internal import Primitives
 internal import Routing
 internal import SMTP

@@ -34,10 +34,3 @@ struct UpstreamTLS: Sendable {
         return words.compactMap { $0 }.joined(separator: ", ")
     }
 }
-
-extension Upstream {
-    var ownCertificate: CertificateFiles? {
-        guard let certificateFile, let privateKeyFile else { return nil }
-        return CertificateFiles(certificate: certificateFile, key: privateKeyFile)
-    }
-}

@@ -1,7 +1,9 @@
+internal import Configuration
 internal import EventLoop
 package import Feedback
 internal import Journal
 internal import Node
+internal import Platform
 package import Primitives
 internal import Routing
 internal import SMTP

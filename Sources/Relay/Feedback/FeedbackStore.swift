@@ -1,6 +1,7 @@
 internal import EventLoop
 internal import Feedback
 internal import Glibc
+internal import Platform
 internal import Primitives
 internal import SMTP
 internal import Synchronization

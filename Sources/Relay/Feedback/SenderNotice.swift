@@ -1,8 +1,10 @@
 internal import EventLoop
 internal import Feedback
+internal import Logging
 internal import Node
 internal import Primitives
 internal import SMTP
+internal import Submission
 
 /// A failure after the 250, of a message whose sender's address was replaced: only this node can tell the sender.
 struct SenderNotice: Sendable {
@@ -53,7 +55,7 @@ struct SenderNotice: Sendable {
 
 extension FeedbackDesk {
     /// Ties the desk to the node, before the first session.
-    func start(with host: NodeHost) {
+    func start(with host: NodeHost, _ pipeline: Pipeline) {
         let loop = host.loop
         start(
             Outlets(
@@ -62,8 +64,8 @@ extension FeedbackDesk {
                     let settings = settings.withLock { $0 }
                     return await withUnsafeContinuation { continuation in
                         loop.spawn { _ in
-                            let report = notice.report(host.allotMessageID(), settings, host.signer)
-                            if case .queued = await report.submit(to: host, at: Clock.wall()) {
+                            let report = notice.report(host.allotMessageID(), settings, pipeline.signer)
+                            if case .queued = await report.submit(to: pipeline, at: Clock.wall()) {
                                 continuation.resume(returning: true)
                             } else {
                                 continuation.resume(returning: false)

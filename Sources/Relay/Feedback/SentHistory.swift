@@ -1,5 +1,6 @@
 internal import Feedback
 internal import Journal
+internal import Platform
 internal import Primitives
 internal import Routing
 internal import SMTP

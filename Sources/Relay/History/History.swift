@@ -1,6 +1,7 @@
 internal import EventLoop
 internal import Glibc
 internal import Journal
+internal import Platform
 package import Primitives
 
 /// What finished messages went through, kept when their journal is deleted: for each journal a file of the same frames

@@ -1,9 +1,12 @@
 internal import CLinux
+internal import Configuration
 internal import EventLoop
 internal import Glibc
 internal import Journal
+internal import Logging
 package import MailHistory
 internal import Node
+internal import Platform
 package import Primitives
 internal import Routing
 internal import SMTP

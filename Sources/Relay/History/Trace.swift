@@ -1,5 +1,6 @@
 internal import Journal
 package import Primitives
+internal import Submission
 
 /// One message's life, in order of time (`commands.md`, 'baton trace').
 package struct Trace: Sendable {

@@ -1,5 +1,6 @@
 internal import Cluster
 internal import EventLoop
+package import Logging
 internal import Node
 package import Primitives
 internal import Synchronization

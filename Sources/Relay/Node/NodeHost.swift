@@ -1,10 +1,14 @@
 internal import Cluster
 package import EventLoop
-internal import Journal
+package import Journal
+internal import Logging
 package import Node
+internal import Platform
 internal import Primitives
 internal import Routing
 internal import SMTP
+internal import SMTPServer
+internal import Submission
 
 /// Runs a `Node` on its loop: feeds it what happens, carries out what it decides, in order.
 ///
@@ -43,12 +47,9 @@ package final class NodeHost: @unchecked Sendable {
     private(set) var feedback: FeedbackDesk?
     /// What became of mail.
     var mail: HistoryFollower?
-    /// Nil as long as `smtp.usersFile` was never set.
-    private(set) var logins: Logins?
     var hourly: HourlyLimits?
     /// Of applications that send over HTTP.
     let keys = SendingKeys()
-    let signer: Signer
     lazy var questions = PeerQuestions(self)
 
     private var effects: [NodeEffect] = []
@@ -79,7 +80,6 @@ package final class NodeHost: @unchecked Sendable {
         reader = surroundings.reader
         loginWorker = surroundings.loginWorker
         log = surroundings.log
-        signer = Signer(log: surroundings.log)
         events = surroundings.events
         mustEnd = surroundings.mustEnd
         draining = Draining(timeout: surroundings.drainTimeout)
@@ -97,17 +97,10 @@ package final class NodeHost: @unchecked Sendable {
     }
 
     /// From now on something is said of mail after its 250.
-    func begin(_ desk: FeedbackDesk) {
+    func begin(_ desk: FeedbackDesk, _ pipeline: Pipeline) {
         guard feedback == nil else { return }
         feedback = desk
-        desk.start(with: self)
-    }
-
-    /// Without their file there are no users any more, also for sessions in which somebody has logged in.
-    func reloadLogins(_ smtp: Configuration.SMTP, secret: [UInt8]) {
-        if let logins { return logins.reload(smtp.users) }
-        guard smtp.usersFile != nil else { return }
-        logins = Logins(smtp.users, secret: secret, host: self)
+        desk.start(with: self, pipeline)
     }
 
     /// Nothing that happens reaches the node any more.
@@ -266,30 +259,14 @@ package final class NodeHost: @unchecked Sendable {
     }
 }
 
-// MARK: - What sessions, deliveries and people ask, on the loop
+// MARK: - Requests from sessions, deliveries and operators, on the loop
 
 extension NodeHost {
-    func admission() -> Reply? { borrow { $0.admission(at: Clock.now()) } }
-
-    /// Whether senders hear of what becomes of their mail.
-    func sendsReports() -> Bool { borrow { $0.sendsReports } }
-
-    func suspensionReply(forSender sender: Address?, user: String) -> Reply? {
-        borrow { $0.suspensionReply(forSender: sender, user: user, at: Clock.now()) }
-    }
-
-    func blockedRecipientReply(for address: Address) -> Reply? {
-        borrow { $0.blockedRecipientReply(for: address, at: Clock.now()) }
-    }
-
-    func allotMessageID() -> MessageID { node.allotMessageID(at: Clock.now()) }
-
-    /// Hands a message in; returns once it is committed or refused. The node learns of a client that hangs up until then.
-    func submit(_ submission: Submission, from client: Connection? = nil) async -> SubmissionAnswer {
-        guard !isStopped else { return .refused(Reply(421, 4, 3, 2, "Shutting down, try again later")) }
+    package func submit(_ submission: Submission, from client: Connection?) async -> SubmissionAnswer {
+        guard !isStopped else { return .refused(.shuttingDown) }
         let ticket = takeTicket()
         let id = submission.id
-        // Others can't be told from an equal message, or always are.
+        // Only a fingerprint of the content depends on whether the client received the reply.
         let isWatched = client != nil && submission.fingerprint?.kind == .content
         let answer = await withUnsafeContinuation { continuation in
             submissions[ticket.number] = continuation
@@ -301,15 +278,17 @@ extension NodeHost {
         return answer
     }
 
-    /// Begins a long message; nil when none can be taken now.
-    func beginStream() -> StreamFlow? {
+    package func beginStream() -> StreamID? {
         guard let stream = node.beginStream(at: Clock.now()) else { return nil }
-        let flow = StreamFlow(id: stream, host: self)
-        streams[stream] = flow
-        return flow
+        streams[stream] = StreamFlow(id: stream, host: self)
+        return stream
     }
 
-    func abortStream(_ stream: StreamID) {
+    package func append(_ piece: [UInt8], to stream: StreamID) async -> Bool {
+        await streams[stream]?.send(piece) ?? false
+    }
+
+    package func abortStream(_ stream: StreamID) {
         guard streams.removeValue(forKey: stream) != nil else { return }
         feed(.streamAborted(stream))
     }
@@ -357,5 +336,4 @@ extension NodeHost {
     private static let placesPerTurn = 5000
     private static let countedPerTurn = 20_000
 
-    func logRejection(_ rejection: Rejection) { note(.refused(rejection, Clock.wall())) }
 }

@@ -1,10 +1,15 @@
+package import Configuration
 internal import DNS
 package import EventLoop
 internal import Glibc
+internal import Logging
 internal import Node
+package import Platform
 package import Primitives
 internal import Routing
 internal import SMTP
+internal import SMTPServer
+internal import Submission
 internal import Synchronization
 
 /// Why a node doesn't start, in one line that says what to do.
@@ -58,9 +63,7 @@ package final class NodeRunner: Sendable {
         let background = WorkThread("background")
         let loginWorker = WorkThread("logins")
         let tracer = WorkThread("traces")
-        let auditor = WorkThread("audit")
-        let spool = ContentSpool(directory: directory.path)
-        workers = [reader, background, loginWorker, tracer, auditor, spool.repairThread, spool.thread]
+        workers = [reader, background, loginWorker, tracer]
         let history = History(directory: directory, limits: options.history)
         var node = Node(configuration: configuration.nodeConfiguration(in: directory), at: Clock.now())
         let found = try NodeRunner.recover(directory, into: &node, log)
@@ -79,28 +82,25 @@ package final class NodeRunner: Sendable {
                 disk: disk, reader: reader, loginWorker: loginWorker, log: log,
                 events: EventRing(node: configuration.node.name),
                 drainTimeout: configuration.delivery.drainTimeout, mustEnd: options.mustEnd))
-        host.signer.keys = configuration.domainKeys
         relay.value = host
         let resolver = try Resolver(on: loop)
+        let pipeline = Pipeline(configuration, node: host, loop: loop, log: log, composer: reader)
         let server = SMTPServer(
-            host: host, settings: configuration.smtp, headerFields: Route.headerFields(of: configuration.routes),
-            tls: try ClientTLS(configuration.smtp), room: configuration.roomForClients, spool: spool)
-        server.rewrites = configuration.rewrites
+            pipeline, tls: try ClientTLS(configuration.smtp), room: configuration.roomForClients,
+            loginSecret: try loginSecret(configuration, directory), loginWorker: loginWorker)
         let deliveries = try Deliveries(
             host: host, upstreams: configuration.upstreams, hostname: configuration.smtp.hostname,
             resolver: resolver, reader: reader, files: disk.files)
         host.peers = try makePeers(configuration, directory, resolver, host)
         mail = HistoryFollower(configuration, directory, log)
         host.mail = mail
-        host.reloadLogins(configuration.smtp, secret: try loginSecret(configuration, directory))
         host.hourly = HourlyLimits(host, me: directory.replica)
         handle = RelayHandle(
             host: host,
             RelayHandle.Parts(
-                server: server, deliveries: deliveries,
+                pipeline: pipeline, server: server, deliveries: deliveries,
                 feedback: FeedbackDesk(try feedbackSettings(configuration), directory: directory), tracer: tracer,
-                auditor: auditor,
-                requests: NamedRequests(path: directory.path + "/requests.db"), history: history,
+                history: history,
                 configuration: configuration, directory: directory))
         try loop.start()
         if let failure = directory.writeFailure {
@@ -144,10 +144,10 @@ package final class NodeRunner: Sendable {
             }
             host.peers?.listenerFailed = { [weak host] in host?.mustEnd($0) }
             host.recall(acquainted)
-            if handle.feedback.isNeeded { host.begin(handle.feedback) }
+            if handle.feedback.isNeeded { host.begin(handle.feedback, handle.pipeline) }
             host.hourly?.start()
             host.start()
-            host.keys.follow(host)
+            host.followKeys()
             host.mail?.start(with: host)
             host.lookAround()
             host.describeItself(configuration, version: options.version)
@@ -219,10 +219,9 @@ package final class NodeRunner: Sendable {
         loop.stop()
         for worker in workers { worker.stop() }
         handle.deliveries.exchangers?.stop()
-        handle.host.signer.stop()
+        handle.pipeline.stop()
         handle.feedback.stop()
         mail.stop()
-        handle.requests.stop()
         log.stop()
         directory.unlock()
     }
@@ -246,17 +245,5 @@ func feedbackSettings(_ configuration: Configuration) throws(StartError) -> Feed
         return try FeedbackSettings(configuration)
     } catch {
         throw StartError("feedback.secretFile: \(error.text)")
-    }
-}
-
-extension LogWriter.Level {
-    init(_ level: Configuration.Log.Level) {
-        self =
-            switch level {
-            case .debug: .debug
-            case .info: .info
-            case .warning: .warning
-            case .error: .error
-            }
     }
 }

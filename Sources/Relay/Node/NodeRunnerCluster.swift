@@ -1,6 +1,8 @@
 internal import Cluster
+internal import Configuration
 internal import EventLoop
 internal import Node
+internal import Platform
 internal import Primitives
 
 /// The peers of a node whose configuration says where it listens for them; nil for a cluster of one.
@@ -74,4 +76,14 @@ extension NodeHost {
         ]
         for (key, value) in said.sorted(by: { $0.key < $1.key }) { feed(.describe(key, Array(value.utf8))) }
     }
+}
+
+/// The secret from which decoy passwords are derived: the cluster's, or for a single node one in its data directory.
+func loginSecret(_ configuration: Configuration, _ directory: DataDirectory) throws -> [UInt8] {
+    if let secret = try configuration.cluster.readSecrets().first { return secret }
+    let name = "login.secret"
+    if let secret = try readFile("\(directory.path)/\(name)"), !secret.isEmpty { return secret }
+    let secret = randomBytes(32)
+    if directory.writeFailure == nil { try writeFile(name, in: directory.path, secret) }
+    return secret
 }

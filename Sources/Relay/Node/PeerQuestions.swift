@@ -1,6 +1,7 @@
 internal import Cluster
 internal import EventLoop
 internal import Node
+internal import Platform
 internal import Primitives
 
 /// Questions and commands between nodes: `Ask` and `Answer` (`queue.md`, 'Commands'). Confined to the loop.

@@ -1,10 +1,14 @@
+package import Configuration
 internal import DNS
 package import EventLoop
-package import MailHistory
+package import Logging
 package import Node
+internal import Platform
 package import Primitives
 package import Routing
 package import SMTP
+package import SMTPServer
+package import Submission
 package import Synchronization
 
 /// What the admin API and `baton serve` may ask of a running node, from any thread or task.
@@ -16,6 +20,8 @@ package final class RelayHandle: @unchecked Sendable {
     package let configuration: Configuration
     package let directory: DataDirectory
     let host: NodeHost
+    package let pipeline: Pipeline
+    package let keys: SendingKeys
     let server: SMTPServer
     let deliveries: Deliveries
     package let events: EventRing
@@ -26,10 +32,6 @@ package final class RelayHandle: @unchecked Sendable {
     private let disk: DiskThread
     /// Reads all history for a message that nobody knows: on a thread of its own, one question after the other.
     private let tracer: WorkThread
-    /// What people did, written and read by a thread of its own.
-    private let auditLog: AuditLog
-    private let auditor: WorkThread
-    package let requests: NamedRequests
     /// Nobody waits longer for an answer.
     private static let traceTimeout = Duration.seconds(25)
     private let history: History
@@ -45,12 +47,11 @@ package final class RelayHandle: @unchecked Sendable {
     private let pendingChanges = Mutex<[String]>([])
 
     struct Parts {
+        var pipeline: Pipeline
         var server: SMTPServer
         var deliveries: Deliveries
         var feedback: FeedbackDesk
         var tracer: WorkThread
-        var auditor: WorkThread
-        var requests: NamedRequests
         var history: History
         var configuration: Configuration
         var directory: DataDirectory
@@ -64,12 +65,11 @@ package final class RelayHandle: @unchecked Sendable {
         feedback = parts.feedback
         mail = host.mail
         disk = host.disk
+        pipeline = parts.pipeline
+        keys = host.keys
         server = parts.server
         deliveries = parts.deliveries
         tracer = parts.tracer
-        auditor = parts.auditor
-        requests = parts.requests
-        auditLog = AuditLog(path: parts.directory.path + "/audit.db")
         history = parts.history
         configuration = parts.configuration
         inForce = Mutex(parts.configuration)
@@ -88,10 +88,7 @@ package final class RelayHandle: @unchecked Sendable {
     }
 
     func onLoopAsync<Result: Sendable>(_ work: @escaping @Sendable (NodeHost) async -> Result) async -> Result {
-        let host = host
-        return await withUnsafeContinuation { continuation in
-            loop.spawn { _ in continuation.resume(returning: await work(host)) }
-        }
+        await loop.perform { [host] in await work(host) }
     }
 
     /// A line of the log, and an event for whoever follows them.
@@ -109,7 +106,7 @@ package final class RelayHandle: @unchecked Sendable {
             status.problems.append(.diskBroken(failure))
         }
         status.problems += await certificateProblems() + secretFileProblems()
-        status.problems += await onLoop { [server] in server.foreignAuthors.problems(at: Clock.instant()) }
+        status.problems += await onLoop { [pipeline] in pipeline.problems }
         if let reason = refusedReload.withLock({ $0 }) { status.problems.append(.reloadRefused(reason)) }
         let pending = pendingChanges.withLock { $0 }
         if !pending.isEmpty { status.problems.append(.restartNeeded(pending)) }
@@ -179,7 +176,7 @@ package final class RelayHandle: @unchecked Sendable {
     package func examine(upstream: String) async -> Result<String, UpstreamFailure> {
         await onLoopAsync { host in
             guard let result = await host.deliveries?.examine(upstream) else {
-                return .failure(UpstreamFailure(stage: .connect, text: "no upstream is called \(upstream)"))
+                return .failure(UpstreamFailure(stage: .connect, text: "no upstream is named \(upstream)"))
             }
             return result.map { $0.tls.isEmpty ? "\($0.remote), without TLS" : "\($0.remote), \($0.tls)" }
         }
@@ -190,8 +187,8 @@ package final class RelayHandle: @unchecked Sendable {
         await onLoopAsync { host in
             switch await host.deliveries?.exchangers?.examine() {
             case nil: nil
-            case .success(true): .success("names are found, and signatures prove them")
-            case .success(false): .success("names are found, without signatures that prove them: no DANE")
+            case .success(true): .success("DNS lookups work and are validated with DNSSEC")
+            case .success(false): .success("DNS lookups work, but without DNSSEC validation, so DANE is not used")
             case .failure(let error): .failure(UpstreamFailure(stage: .connect, text: error.description))
             }
         }
@@ -199,26 +196,7 @@ package final class RelayHandle: @unchecked Sendable {
 
     /// Those that sign mail of an author's domain now.
     package func keys(for domain: String) async -> [DomainKey] {
-        await onLoop { [host] in host.signer.keys.keys(for: domain) }
-    }
-
-    // MARK: What people did
-
-    /// Nil once it is on the disk.
-    package func keep(_ entries: [AuditEntry]) async -> DatabaseError? {
-        await auditor.run { [auditLog, log] in
-            do throws(DatabaseError) {
-                try auditLog.add(entries, now: Clock.wall())
-                return nil
-            } catch {
-                log.log("audit-failed", .error, [.init("reason", error.description)])
-                return error
-            }
-        }
-    }
-
-    package func audit(_ query: AuditLog.Query) async -> Result<[AuditEntry], DatabaseError> {
-        await auditor.run { [auditLog] in Result { () throws(DatabaseError) in try auditLog.find(query) } }
+        await onLoop { [pipeline] in pipeline.signer.keys.keys(for: domain) }
     }
 
     // MARK: Commands
@@ -226,6 +204,17 @@ package final class RelayHandle: @unchecked Sendable {
     package func command(_ command: Command) async -> CommandAnswer {
         guard directory.writeFailure == nil else { return .tryAgain }
         return await onLoopAsync { await $0.command(command) }
+    }
+
+    /// Queues a message from another data directory.
+    package func submit(_ imported: ImportedMessage) async -> SubmissionAnswer {
+        await onLoopAsync { [pipeline] host in
+            let answer = await pipeline.submit(imported)
+            if case .queued(let id) = answer, let reason = imported.holdReason {
+                _ = await host.command(Command(.hold, id, by: "import", reason: reason))
+            }
+            return answer
+        }
     }
 
     /// Forgets, on all nodes, what is held against an upstream (nil: all) at a provider (nil: everywhere).
@@ -247,21 +236,17 @@ package final class RelayHandle: @unchecked Sendable {
         let node = new.nodeConfiguration(in: directory)
         let reports = try feedbackSettings(new)
         let loginSecret = try Relay.loginSecret(new, directory)
-        try await onLoop { [host, server, directory, feedback] in
+        try await onLoop { [host, pipeline, server, directory, feedback] in
             Result {
                 let names = try host.deliveries?.prepareNames(new, directory)
                 let places = try server.newPlaces(new.smtp)
                 // From here on nothing fails.
                 feedback.reload(reports)
-                if feedback.isNeeded { host.begin(feedback) }
+                if feedback.isNeeded { host.begin(feedback, pipeline) }
                 host.deliveries?.take(names)
                 host.deliveries?.reload(new.upstreams, upstreams, hostname: new.smtp.hostname)
-                host.reloadLogins(new.smtp, secret: loginSecret)
-                server.reload(
-                    new.smtp, headerFields: Route.headerFields(of: new.routes), tls: tls, room: new.roomForClients,
-                    new: places)
-                server.rewrites = new.rewrites
-                host.signer.keys = new.domainKeys
+                pipeline.reload(new)
+                server.reload(tls: tls, room: new.roomForClients, loginSecret: loginSecret, new: places)
                 if let secrets { host.peers?.replaceSecrets(secrets) }
                 host.peers?.reload(seeds: new.cluster.peers, lease: new.cluster.lease)
                 host.draining.timeout = new.delivery.drainTimeout
@@ -328,26 +313,26 @@ package struct ReloadRefusal: Error, Hashable, Sendable {
 extension Problem {
     fileprivate static func reloadRefused(_ reason: String) -> Problem {
         Problem(
-            .reloadRefused, severity: .warning, summary: "the configuration was not taken over: \(reason)",
-            effect: "the node runs with what it had before", baton: "keeps the old one in force",
-            you: "mend it (baton config check FILE), then: baton reload")
+            .reloadRefused, severity: .warning, summary: "the new configuration was rejected: \(reason)",
+            effect: "the changes are not in effect", baton: "keeps the previous configuration",
+            you: "fix the errors that baton config check FILE lists, then run: baton reload")
     }
 
     fileprivate static func restartNeeded(_ changes: [String]) -> Problem {
         let names = changes.joined(separator: ", ")
         return Problem(
             .restartNeeded, severity: .warning,
-            summary: "changed in the configuration, takes effect at the next start: \(names)",
-            effect: "the node runs with what it had before; all else was taken over",
-            baton: "names them until then", you: "restart the nodes one after another: systemctl restart baton")
+            summary: "these changed settings take effect at the next start: \(names)",
+            effect: "the node uses their previous values; all other changes were applied",
+            baton: "lists them until the restart", you: "restart the nodes one after another: systemctl restart baton")
     }
 
     fileprivate static func diskBroken(_ failure: FileError) -> Problem {
         Problem(
             .diskBroken, severity: .degraded,
-            summary: "the data directory can't be written: \(failure)",
-            effect: "no mail is taken and none is delivered; what was accepted waits on the disk",
-            baton: "wrote a test file at its start, which failed; claims nothing and stays up",
-            you: "repair the disk, then restart baton; baton journal export DIR reads what is there")
+            summary: "the data directory cannot be written: \(failure)",
+            effect: "the node neither accepts nor delivers mail; accepted mail is still on the disk",
+            baton: "keeps running after its write test at start-up failed, but takes over no journals",
+            you: "repair the disk, then restart baton; baton journal export DIR recovers the queued mail")
     }
 }

@@ -1,6 +1,7 @@
 package import EventLoop
 internal import Node
 internal import Primitives
+package import SMTPServer
 
 /// A certificate that is in force here: shown to clients, or to an upstream.
 package struct ShownCertificate: Hashable, Sendable {
@@ -40,9 +41,9 @@ extension RelayHandle {
             return Problem(
                 .certificateExpiry, severity: .warning,
                 summary: left > .zero ? "\(file) expires in \(left.short)" : "\(file) has expired",
-                effect: shown.upstream.map { "after that \($0) may refuse this relay" }
-                    ?? "after that clients that verify it send no mail here",
-                baton: "goes on showing it", you: "renew it, then: systemctl reload baton")
+                effect: shown.upstream.map { "once it has expired, \($0) may reject connections from this relay" }
+                    ?? "once it has expired, clients that verify it cannot send mail",
+                baton: "keeps using the certificate", you: "renew it, then run: systemctl reload baton")
         }
     }
 }

@@ -1,4 +1,5 @@
 internal import Node
+internal import Platform
 internal import Routing
 
 extension RelayHandle {

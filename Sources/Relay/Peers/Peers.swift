@@ -1,5 +1,6 @@
 package import Cluster
 package import EventLoop
+package import Logging
 package import Primitives
 
 /// The connections of this node with the others (`protocol.md`, 'Addressed' and 'Process death'). Confined to its loop.

@@ -1,6 +1,7 @@
 internal import Glibc
 internal import Journal
 internal import Node
+internal import Platform
 internal import Primitives
 
 extension ContentReference {

@@ -3,6 +3,7 @@ package import Cluster
 internal import EventLoop
 internal import FoundationEssentials
 internal import Glibc
+package import Platform
 package import Primitives
 
 /// Why a node can't run on a directory, in one line that says what to do.
@@ -278,11 +279,4 @@ private struct Identity: Codable {
         guard let data = try? encoder.encode(self) else { preconditionFailure("texts and a number can be written") }
         return Array(data) + [0x0a]
     }
-}
-
-/// From the system's generator.
-package func randomBits() -> UInt64 {
-    var bits: UInt64 = 0
-    while getrandom(&bits, 8, 0) != 8 {}
-    return bits
 }

@@ -2,6 +2,7 @@ internal import Cluster
 internal import Glibc
 internal import Journal
 internal import Node
+internal import Platform
 internal import Primitives
 
 /// What the disk thread does besides writing frames.

@@ -2,6 +2,7 @@ internal import Cluster
 internal import EventLoop
 internal import Glibc
 internal import Node
+internal import Platform
 internal import Primitives
 internal import Synchronization
 

@@ -1,6 +1,7 @@
 internal import Cluster
 internal import EventLoop
 internal import Glibc
+internal import Platform
 internal import Primitives
 
 /// How frames get into the journals' files: those of a step that follow each other are written and synced at once.

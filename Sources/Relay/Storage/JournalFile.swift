@@ -1,3 +1,4 @@
+internal import Platform
 internal import Primitives
 
 /// One journal's file, on the disk thread: zeroed ahead of where it is written, so that a synced write changes no

@@ -2,6 +2,7 @@ internal import Cluster
 internal import EventLoop
 internal import Journal
 internal import Node
+internal import Platform
 internal import Primitives
 
 /// Start-up's reading of the data directory: each journal is synced and read from the disk itself, not from what a killed

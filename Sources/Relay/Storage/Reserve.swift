@@ -1,5 +1,6 @@
 internal import CLinux
 internal import Glibc
+internal import Platform
 internal import Primitives
 
 /// Bytes kept free on the disk, so that attempts and outcomes can be written when nothing else can (architecture.md,

@@ -24,7 +24,8 @@ package struct ReplyClassifier: Sendable {
     /// With a user's rules, which come before our own; `file` is its name, for errors and for `Classification.rule`.
     package init(extending rules: String, named file: String) throws(ReplyRuleError) {
         try self.init(
-            files: [(rules, file), (String(cString: baton_reply_rules()), "reply-rules.tsv")], words: String(cString: baton_reply_words())
+            files: [(rules, file), (String(cString: baton_reply_rules()), "reply-rules.tsv")],
+            words: String(cString: baton_reply_words())
         )
     }
 

@@ -1,3 +1,6 @@
+internal import Configuration
+internal import EventLoop
+internal import Platform
 internal import Primitives
 internal import Relay
 
@@ -33,10 +36,7 @@ extension AdminClient {
         guard let tokenFile else { throw UsageError("--node needs --token-file FILE") }
         do throws(SecretFile.Refusal) {
             let token = String(decoding: try SecretFile.read(tokenFile), as: UTF8.self)
-            let port = String(address.port)
-            return isTLS
-                ? .tls(host: address.host, port: port, token: token, authorities: caFile)
-                : .tcp(host: address.host, port: port, token: token)
+            return .remote(url: "\(isTLS ? "https" : "http")://\(address)", token: token, caFile: caFile)
         } catch {
             throw UsageError("--token-file: \(error.text)")
         }

@@ -1,3 +1,4 @@
+internal import Configuration
 internal import Relay
 
 /// One command of `baton`: the table of them makes the help, the completions and the dispatch.

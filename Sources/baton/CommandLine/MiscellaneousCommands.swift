@@ -1,4 +1,5 @@
 internal import Admin
+internal import Configuration
 internal import FoundationEssentials
 internal import Relay
 

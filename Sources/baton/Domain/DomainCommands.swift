@@ -1,6 +1,8 @@
 internal import Admin
+internal import Configuration
 internal import DNS
 internal import EventLoop
+internal import Platform
 internal import Primitives
 internal import Relay
 

@@ -1,6 +1,7 @@
 internal import EventLoop
 internal import FoundationEssentials
 internal import Glibc
+internal import Platform
 internal import Primitives
 internal import Relay
 

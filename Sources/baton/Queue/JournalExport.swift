@@ -3,6 +3,7 @@ internal import Cluster
 internal import Glibc
 internal import Journal
 internal import Node
+internal import Platform
 internal import Primitives
 internal import Relay
 internal import Routing

@@ -1,6 +1,7 @@
 internal import Admin
 internal import FoundationEssentials
 internal import Glibc
+internal import Platform
 internal import Relay
 
 let importCommand = CommandSpec(

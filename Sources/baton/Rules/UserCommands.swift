@@ -1,5 +1,6 @@
 internal import Admin
 internal import Authentication
+internal import Configuration
 internal import Glibc
 internal import Primitives
 internal import Relay

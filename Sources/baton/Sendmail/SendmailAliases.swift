@@ -1,3 +1,4 @@
+internal import Platform
 internal import SMTP
 
 /// An aliases(5) file: `root: ann@example.com, bob`. Baton is a relay, so it delivers to no program or file.

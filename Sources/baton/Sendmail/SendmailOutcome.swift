@@ -1,4 +1,6 @@
 internal import CLinux
+internal import EventLoop
+internal import Logging
 internal import Relay
 internal import SMTP
 

@@ -1,6 +1,7 @@
 internal import CLinux
 internal import EventLoop
 internal import Glibc
+internal import Platform
 internal import Primitives
 internal import Relay
 

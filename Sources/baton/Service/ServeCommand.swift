@@ -1,8 +1,11 @@
-internal import Primitives
 internal import Admin
+internal import Configuration
 internal import EventLoop
 internal import Glibc
+internal import HTTP
+internal import Primitives
 internal import Relay
+internal import SendingAPI
 
 let serveCommands = [
     CommandSpec(
@@ -56,10 +59,12 @@ private func serve(_ arguments: Arguments) async throws -> Int32 {
     let feedback: FeedbackServer
     let sending: SendingServer
     do {
-        let source = RelaySource(runner.handle)
-        admin = try await AdminServer(configuration, source: source)
-        feedback = try FeedbackServer(configuration, runner.handle, source: source)
-        sending = try SendingServer(configuration, runner.handle, source: source)
+        let services = NodeServices(runner.handle)
+        admin = try await AdminServer(configuration, services: services)
+        feedback = try FeedbackServer(configuration, runner.handle, services: services)
+        sending = try SendingServer(
+            configuration, pipeline: runner.handle.pipeline, keys: runner.handle.keys,
+            idempotencyLog: services.idempotencyLog, cluster: services)
     } catch {
         runner.kill()
         throw error
@@ -145,10 +150,10 @@ private func reload(
         changes.append(try servers.sending.prepareReload(configuration))
         return .success(
             try await handle.reload(configuration) {
-                for change in changes { await change.take() }
+                for change in changes { await change.commit() }
             })
     } catch {
-        for change in changes { await change.drop() }
+        for change in changes { await change.cancel() }
         let refusal = error as? ReloadRefusal ?? ReloadRefusal(text: "\(error)")
         handle.reloadRefused(refusal.text)
         return .failure(refusal)

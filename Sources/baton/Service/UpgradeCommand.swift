@@ -1,5 +1,6 @@
 internal import Admin
 internal import Cluster
+internal import Configuration
 internal import Glibc
 internal import Relay
 

@@ -44,7 +44,7 @@ struct MaintenanceTests {
         #expect(!check.safe)
         #expect(check.reasons.first == "1 of 3 nodes would be left, 2 are needed")
         #expect(check.reasons.last == "3 messages would wait: 3 journals have no majority of copies without b")
-        let alone = AdminAPI(FixedSource(), scope: .local)
+        let alone = AdminAPI(FixedSource().services, scope: .local)
         check = try await get("/api/v1/nodes/a/drain", alone).decoded()
         #expect(check.reasons == ["no other node is serving: nobody would take mail"])
         #expect(await get("/api/v1/nodes/moon/drain", alone).status == 404)

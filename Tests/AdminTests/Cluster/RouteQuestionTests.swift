@@ -1,6 +1,7 @@
 import Testing
 
 @testable import Admin
+@testable import HTTP
 
 @Suite("Why mail goes where it goes, and how far upstreams are trusted")
 struct RouteQuestionTests {
@@ -13,7 +14,7 @@ struct RouteQuestionTests {
     }
 
     private func ask(_ method: String, _ path: String, _ query: [(String, String)] = []) async -> HTTPResponse {
-        await AdminAPI(source, scope: .local).answer(request(method, path, query))
+        await AdminAPI(source.services, scope: .local).answer(request(method, path, query))
     }
 
     @Test("explain tells the route, each factor and the share")

@@ -2,11 +2,12 @@ import Node
 import Testing
 
 @testable import Admin
+@testable import HTTP
 
 @Suite("The health listener")
 struct HealthTests {
     private func answer(_ method: String, _ path: String, _ source: FixedSource = FixedSource()) async -> HTTPResponse {
-        await HealthAPI(source).answer(HTTPRequest(method: method, path: path))
+        await HealthAPI(source.services).answer(HTTPRequest(method: method, path: path))
     }
 
     @Test("health, readiness and metrics need no token")

@@ -82,7 +82,7 @@ struct ClusterStatusTests {
             $0.facts.replicas = 3
             $0.status.isReady = false
         }
-        let status: StatusAnswer = try await get("/api/v1/status", AdminAPI(source, scope: .local)).decoded()
+        let status: StatusAnswer = try await get("/api/v1/status", AdminAPI(source.services, scope: .local)).decoded()
         #expect(status.summary.hasSuffix("1 of 3 nodes known"))
         #expect(status.problems.map(\.name) == ["too-few-nodes"])
         #expect(status.problems[0].effect.hasPrefix("no mail is accepted (451) until this node has met 2 more"))
@@ -123,7 +123,7 @@ struct ClusterStatusTests {
         let peers = PeerQuestion.decode(response: Array("{\"status\":200}".utf8))
         #expect(peers == nil)
         #expect(PeerQuestion.decode(request: []) == nil)
-        let answer = await AdminAPI(FixedSource(), scope: .local).answer(peer: Array("rubbish".utf8))
+        let answer = await FixedSource().services.answer(peer: Array("rubbish".utf8))
         #expect(PeerQuestion.decode(response: answer)?.status == 400)
     }
 

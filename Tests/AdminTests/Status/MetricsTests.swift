@@ -68,5 +68,5 @@ struct MetricsTests {
 }
 
 private func rendered(_ source: FixedSource) async -> String {
-    await get("/metrics", AdminAPI(source, scope: .local)).text
+    await get("/metrics", AdminAPI(source.services, scope: .local)).text
 }

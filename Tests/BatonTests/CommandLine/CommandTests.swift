@@ -61,12 +61,8 @@ struct CommandTests {
         #expect(await Baton.run(["version"]) == 0)
     }
 
-    @Test("an HTTP answer is whole or nothing")
-    func parsing() {
-        let whole = Array("HTTP/1.1 200 OK\r\nContent-Length: 2\r\nX: y\r\n\r\nok".utf8)
-        #expect(AdminClient.parse(whole)?.status == 200)
-        #expect(AdminClient.parse(whole)?.body == Array("ok".utf8))
-        for end in 0..<whole.count { #expect(AdminClient.parse(Array(whole[..<end])) == nil) }
+    @Test("path segments are percent-encoded")
+    func encoding() {
         #expect(encoded("a b@é/+") == "a%20b%40%C3%A9%2F%2B")
     }
 }

@@ -1,6 +1,7 @@
 import Relay
 import Testing
 
+@testable import Configuration
 @testable import baton
 
 @Suite("baton setup")

@@ -1,7 +1,7 @@
 import Foundation
 import Testing
 
-@testable import Relay
+@testable import Configuration
 
 @Suite("The example configurations")
 struct ClusterExampleTests {

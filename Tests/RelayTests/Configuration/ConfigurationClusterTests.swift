@@ -1,6 +1,7 @@
 import Testing
 
-@testable import Relay
+@testable import Configuration
+@testable import EventLoop
 
 /// A complete file with this `cluster` section, on line 1, and these listeners.
 private func file(_ cluster: String, listener: String = "", relayFrom: String = #""::1""#, rest: String = "") -> String

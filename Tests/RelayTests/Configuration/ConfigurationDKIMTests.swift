@@ -2,7 +2,7 @@ import Foundation
 import SMTP
 import Testing
 
-@testable import Relay
+@testable import Configuration
 
 private func read(_ dkim: String, upstream: String = "10.0.1.5:25") -> Configuration.Reading {
     let text = """

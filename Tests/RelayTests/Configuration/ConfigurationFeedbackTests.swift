@@ -1,7 +1,7 @@
 import Routing
 import Testing
 
-@testable import Relay
+@testable import Configuration
 
 @Suite("Configuration of feedback")
 struct ConfigurationFeedbackTests {

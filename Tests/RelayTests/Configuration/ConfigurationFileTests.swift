@@ -1,7 +1,8 @@
 import Glibc
 import Testing
 
-@testable import Relay
+@testable import Configuration
+@testable import Platform
 
 /// A directory that is gone afterwards.
 private func withDirectory(_ body: (String) throws -> Void) throws {

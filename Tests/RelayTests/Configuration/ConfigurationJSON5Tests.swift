@@ -1,6 +1,6 @@
 import Testing
 
-@testable import Relay
+@testable import Configuration
 
 private func read(_ text: String) throws(JSON5Error) -> JSON5 { try JSON5Reader.read(Array(text.utf8)) }
 

@@ -4,7 +4,8 @@ import Routing
 import SMTP
 import Testing
 
-@testable import Relay
+@testable import Configuration
+@testable import Submission
 
 private let hash = StoredPassword("pencil", salt: Array("0123456789abcdef".utf8), iterations: 4096)?.text ?? ""
 
@@ -85,14 +86,16 @@ struct ConfigurationLoginTests {
         #expect(report.errors == [])
         let ann = try #require(users["ann"])
         #expect(ann.limits == HourlyUse.Limits(messages: 5))
-        func owns(_ user: User, _ address: String) -> Bool { user.owns(Address(parsed: Array(address.utf8))) }
+        func owns(_ user: User, _ address: String) -> Bool {
+            PermittedSenders(user.senders).contains(Address(parsed: Array(address.utf8)))
+        }
         for own in ["ann@example.com", "Ann@Example.com", "x@example.org", "x@a.example.net"] {
             #expect(owns(ann, own))
         }
         for other in ["bob@example.com", "x@a.example.org", "x@example.net", "ann@example.com@evil.example"] {
             #expect(!owns(ann, other))
         }
-        #expect(ann.owns(nil))
+        #expect(PermittedSenders(ann.senders).contains(nil))
         #expect(owns(try #require(users["app"]), "anybody@anywhere.example"))
     }
 

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import Relay
+@testable import Configuration
 
 @Suite("What a reload leaves for the next start")
 struct ConfigurationRestartTests {

@@ -3,7 +3,7 @@ import Primitives
 import Routing
 import Testing
 
-@testable import Relay
+@testable import Configuration
 
 @Suite("Configuration of routes, limits and costs")
 struct ConfigurationRoutingTests {

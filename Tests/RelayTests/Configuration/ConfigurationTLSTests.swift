@@ -1,7 +1,7 @@
 import EventLoop
 import Testing
 
-@testable import Relay
+@testable import Configuration
 
 @Suite("Configuration of TLS")
 struct ConfigurationTLSTests {

@@ -3,7 +3,7 @@ import Primitives
 import Routing
 import Testing
 
-@testable import Relay
+@testable import Configuration
 
 /// A complete file with one piece exchanged.
 private func file(

@@ -3,7 +3,8 @@ import Routing
 import SMTP
 import Testing
 
-@testable import Relay
+@testable import Configuration
+@testable import Submission
 
 @Suite("Configuration of delivery windows and rewriting")
 struct ConfigurationWindowTests {

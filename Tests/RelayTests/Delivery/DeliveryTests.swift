@@ -6,6 +6,7 @@ import SMTP
 import Synchronization
 import Testing
 
+@testable import Configuration
 @testable import EventLoop
 @testable import Relay
 

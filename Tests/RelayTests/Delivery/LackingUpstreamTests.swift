@@ -1,6 +1,7 @@
 import Primitives
 import Testing
 
+@testable import Configuration
 @testable import EventLoop
 @testable import Relay
 @testable import SMTP

@@ -3,6 +3,7 @@ import Primitives
 import SMTP
 import Testing
 
+@testable import Configuration
 @testable import Node
 @testable import Relay
 

@@ -5,6 +5,7 @@ import SMTP
 import Synchronization
 import Testing
 
+@testable import Platform
 @testable import Relay
 
 @Suite("MTA-STS policies")

@@ -6,6 +6,7 @@ import Synchronization
 import Testing
 
 @testable import Cluster
+@testable import Configuration
 @testable import EventLoop
 @testable import Relay
 

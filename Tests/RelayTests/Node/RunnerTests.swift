@@ -5,6 +5,7 @@ import Primitives
 import Synchronization
 import Testing
 
+@testable import Configuration
 @testable import EventLoop
 @testable import Relay
 

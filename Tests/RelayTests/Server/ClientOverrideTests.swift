@@ -2,6 +2,7 @@ import Node
 import Primitives
 import Testing
 
+@testable import Configuration
 @testable import EventLoop
 @testable import Relay
 

@@ -3,6 +3,7 @@ import Testing
 
 @testable import EventLoop
 @testable import Relay
+@testable import SMTPServer
 
 @Suite("How long a session waits for its client")
 struct ClientPaceTests {

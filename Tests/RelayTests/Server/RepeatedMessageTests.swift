@@ -6,6 +6,7 @@ import Testing
 
 @testable import EventLoop
 @testable import Relay
+@testable import Submission
 
 @Suite("Messages that are sent again")
 struct RepeatedMessageTests {

@@ -5,8 +5,10 @@ import SMTP
 import Synchronization
 import Testing
 
+@testable import Configuration
 @testable import EventLoop
 @testable import Relay
+@testable import Submission
 
 /// Mail that applications hand in by HTTP, from where it leaves HTTP.
 @Suite("Requested mail")
@@ -14,7 +16,7 @@ struct RequestedMailTests {
     private static let text = "From: a@example.com\r\nBcc: secret@example.net\r\nSubject: x\r\n\r\nHello\r\n"
 
     private func mail(
-        _ sign: RequestedMail.Sign, senders: [String] = ["example.com"], to: [String] = ["b@example.net"],
+        _ identity: RequestedMail.Identity, senders: [String] = ["example.com"], to: [String] = ["b@example.net"],
         text: String = RequestedMailTests.text, messagesPerHour: Int? = nil
     ) -> RequestedMail {
         let ann = Address(parsed: Array("a@example.com".utf8))
@@ -24,18 +26,18 @@ struct RequestedMailTests {
         key.messagesPerHour = messagesPerHour
         let pieces = PieceSource(text)
         return RequestedMail(
-            envelope, key: key, originators: Originators(ofStuffed: []), client: "127.0.0.1", sign: sign
+            envelope, key: key, originators: Originators(ofStuffed: []), client: "127.0.0.1", identity: identity
         ) { pieces.next() }
     }
 
     @Test("it is delivered without its Bcc field, and a request that names itself is answered again")
     func named() async throws {
         try await withNode { _, _, runner, sink in
-            let first = await runner.handle.submit(mail(.named([1], digest: [1])))
+            let first = await runner.handle.pipeline.submit(mail(.idempotencyKey([1], digest: [1])))
             guard case .queued(let id) = first.answer else { throw TestFailure("\(first.answer)") }
             #expect(first.messageID == "<\(id)@example.com>")
-            let again = await runner.handle.submit(
-                mail(.named([1], digest: [1]), text: "From: a@example.com\r\n\r\nother\r\n"))
+            let again = await runner.handle.pipeline.submit(
+                mail(.idempotencyKey([1], digest: [1]), text: "From: a@example.com\r\n\r\nother\r\n"))
             #expect(again.answer.id == id && again.messageID == first.messageID)
             try await until("it arrives") { sink.count == 1 }
             let message = try #require(sink.messages.first)
@@ -47,12 +49,12 @@ struct RequestedMailTests {
     @Test("of two equal requests without a name both are sent, unless the first answer was lost")
     func unnamed() async throws {
         try await withNode { _, _, runner, sink in
-            let first = await runner.handle.submit(mail(.digest([1])))
-            let second = await runner.handle.submit(mail(.digest([1])))
+            let first = await runner.handle.pipeline.submit(mail(.digest([1])))
+            let second = await runner.handle.pipeline.submit(mail(.digest([1])))
             #expect(first.answer.id != second.answer.id)
             guard case .queued(let id) = second.answer else { throw TestFailure("\(second.answer)") }
-            await runner.handle.answerWasLost(for: [id])
-            #expect(await runner.handle.submit(mail(.digest([1]))).answer.id == id)
+            await runner.handle.pipeline.responseWasLost(for: [id])
+            #expect(await runner.handle.pipeline.submit(mail(.digest([1]))).answer.id == id)
             try await until("both arrive") { sink.count == 2 }
         }
     }
@@ -63,20 +65,20 @@ struct RequestedMailTests {
     func countedOnce() async throws {
         try await withNode { _, _, runner, sink in
             func submit(_ number: UInt8) async -> SubmissionAnswer {
-                await runner.handle.submit(mail(.digest([number]), messagesPerHour: 4)).answer
+                await runner.handle.pipeline.submit(mail(.digest([number]), messagesPerHour: 4)).answer
             }
             let first = try #require(await submit(1).id)
-            await runner.handle.answerWasLost(for: [first])
+            await runner.handle.pipeline.responseWasLost(for: [first])
             #expect(await submit(1).id == first)
             // All of these or none: the first of them is known.
             var all = [1, 2, 3].map { mail(.digest([$0]), messagesPerHour: 4) }
-            #expect(await runner.handle.admit(&all) == nil)
+            #expect(await runner.handle.pipeline.admit(&all) == nil)
             var ids: [MessageID?] = []
-            for mail in all { ids.append(await runner.handle.submit(mail).answer.id) }
+            for mail in all { ids.append(await runner.handle.pipeline.submit(mail).answer.id) }
             #expect(ids[0] == first && Set(ids).count == 3 && !ids.contains(nil))
             let last = try #require(await submit(4).id)
             #expect(await submit(4).id == nil, "a fifth message")
-            await runner.handle.answerWasLost(for: [last])
+            await runner.handle.pipeline.responseWasLost(for: [last])
             #expect(await submit(4).id == last)
             #expect(await submit(5).id == nil)
             try await until("each arrives once") { sink.count == 4 }
@@ -87,7 +89,7 @@ struct RequestedMailTests {
     func refusals() async throws {
         try await withNode({ $0.smtp.maximumRecipients = 2 }) { _, _, runner, sink in
             func reply(_ mail: RequestedMail) async -> Int? {
-                guard case .refused(let reply) = await runner.handle.submit(mail).answer else { return nil }
+                guard case .refused(let reply) = await runner.handle.pipeline.submit(mail).answer else { return nil }
                 return reply.code
             }
             #expect(await reply(mail(.digest([1]), senders: ["other.example"])) == 553)
@@ -112,7 +114,7 @@ struct RequestedMailTests {
         let rewrites = try #require(Configuration.read(Array(text.utf8)).configuration).rewrites
         let body = String(repeating: "0123456789\r\n", count: 100_000)
         try await withNode({ $0.rewrites = rewrites }) { loop, address, runner, sink in
-            _ = await runner.handle.submit(mail(.digest([1])))
+            _ = await runner.handle.pipeline.submit(mail(.digest([1])))
             let client = try await TestClient(address, on: loop)
             try await client.begin()
             let content = "From: a@example.com\r\nX-Mailer: y\r\n\r\n\(body)"

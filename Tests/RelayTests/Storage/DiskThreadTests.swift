@@ -6,6 +6,7 @@ import Synchronization
 import Testing
 
 @testable import Cluster
+@testable import Platform
 @testable import Relay
 
 @Suite("The disk thread")

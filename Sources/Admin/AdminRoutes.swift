@@ -1,0 +1,93 @@
+internal import HTTP
+internal import Primitives
+
+/// Every route of the admin API with its role, audit action and dry-run support (`http.md`).
+extension AdminAPI {
+    private typealias Routes = [HTTPRoute<AdminAPI>]
+
+    static let routes = RouteTable(prefix: "/api/v1/", cluster + upstreams + queue + history + policy + replication)
+
+    private static let cluster: Routes = [
+        .get("me", .read) { try $0.currentUser($1) },
+        .get("time", .read, response: { api, _ in await .text(api.services.state.time().rfc3339 + "\n") }),
+        .get("status", .read) { await $0.status($1) },
+        .get("nodes", .read) { await NodesAnswer($0.status($1)) },
+        .get("leases", .read) { await LeasesAnswer($0.status($1)) },
+        .get("journals", .read) { await JournalsAnswer($0.status($1)) },
+        .get("events", .read) { try await $0.events($1) },
+        .get("examination", .read) { await $0.examination($1) },
+        .get("sending", .read) { try await $0.sending($1) },
+        .get("salvage", .read) { await $0.salvagePlan($1) },
+        .get("nodes/{name}/drain", .read) { try await $0.drainCheck($1.parameter, $1) },
+        .post("nodes/{name}/drain", .operate, audit: "drain") { try await $0.drain($1.parameter, $1) },
+        .post("nodes/{name}/resume", .operate, audit: "resume") { try await $0.resume($1.parameter, $1) },
+        .post("nodes/{name}/forget", .administer, audit: "node forget") { try await $0.forget($1.parameter, $1) },
+        .post("salvage", .administer, audit: "journal salvage") { try await $0.salvage($1) },
+        .post("reload", .administer, audit: "reload") { try await $0.reload($1) },
+        .post("cluster/finalize", .administer, audit: "cluster finalize") { try await $0.finalize($1) },
+    ]
+
+    private static let upstreams: Routes = [
+        .get("upstreams", .read) { await $0.upstreams($1) },
+        .get("upstreams/explain", .read) { try await $0.explain($1) },
+        .get("upstreams/{name}", .read) { try await $0.upstream($1.parameter, $1) },
+        .get("upstreams/{name}/trust", .read) { try await $0.trust($1.parameter, $1) },
+        .post("upstreams/reset", .operate, audit: "upstreams reset") { try await $0.resetTrust(nil, $1) },
+        .post("upstreams/{name}/reset", .operate, audit: "upstreams reset") {
+            try await $0.resetTrust($1.parameter, $1)
+        },
+        .post("upstreams/{name}/enable", .operate, audit: "upstreams enable") {
+            try await $0.switchUpstream($1.parameter, isOn: true, $1)
+        },
+        .post("upstreams/{name}/disable", .operate, audit: "upstreams disable") {
+            try await $0.switchUpstream($1.parameter, isOn: false, $1)
+        },
+    ]
+
+    private static let queue: Routes = [
+        .get("queue", .read) { try await $0.list($1) },
+        .get("queue/summary", .read) { try await $0.summary($1) },
+        .get("queue/{id}", .read) { try await $0.queries($1).message($1.parameter) },
+        // The role `read` gives no access to the content of mail.
+        .get("queue/{id}/raw", .operate, response: { try await $0.raw($1.parameter, $1) }),
+        .get("trace/{id}", .read) { try await $0.trace($1.parameter, $1) },
+        .get("trace/{id}/dialogue", .read) { try await $0.dialogue($1.parameter, $1) },
+        .post("queue/actions", .operate, audit: "queue", dryRun: .supported) { try await $0.act($1) },
+        .post("queue/exact-actions", .operate, audit: "queue", dryRun: .supported) { try await $0.act($1) },
+        .post("queue/import", .administer, audit: "journal import") { try await $0.importMessage($1) },
+    ]
+
+    private static let history: Routes = [
+        .get("mail", .read) { try await $0.findMail($1) },
+        .get("report", .read) { try await $0.report($1) },
+        .get("history", .read) { await $0.historyHere($1) },
+        .get("audit", .read) { try await $0.auditEntries($1) },
+        .post("mail/erase", .administer, audit: "erase") { try await $0.eraseMail($1) },
+    ]
+
+    private static let policy: Routes = [
+        .get("rules", .read) { api, _ in await api.rules() },
+        .post("rules", .operate, audit: "queue") { try await $0.setRule($1) },
+        .post("rules/remove", .operate, audit: "queue resume") { try await $0.removeRule($1) },
+        .get("bans", .read) { api, _ in await api.bans() },
+        .post("bans/lift", .operate, audit: "bans lift") { try await $0.liftBans($1) },
+        .get("keys", .read) { api, _ in await api.keys() },
+        .post("keys", .administer, audit: "key add") { try await $0.addKey($1) },
+        .post("keys/remove", .administer, audit: "key remove") { try await $0.removeKey($1) },
+        .get("suppressions", .read) { try await $0.suppressions($1) },
+        .get("suppressions/{address}", .read) { try await $0.suppression($1.parameter) },
+        .post("suppressions", .operate, audit: "suppressions add", dryRun: .supported) {
+            try await $0.addSuppressions($1)
+        },
+        .post("suppressions/remove", .operate, audit: "suppressions remove", dryRun: .supported) {
+            try await $0.removeSuppressions($1)
+        },
+    ]
+
+    private static let replication: Routes = [
+        .peer("POST", "audit") { try await $0.storeAudit($1) },
+        .peer("GET", "requests") { try await $0.services.listRequests($1) },
+        .peer("POST", "requests") { try await $0.services.storeRequests($1) },
+        .peer("POST", "feedback") { try await $0.services.answerFeedback($1) },
+    ]
+}

@@ -1,0 +1,135 @@
+package import Configuration
+internal import Glibc
+package import HTTP
+internal import Platform
+internal import Relay
+
+/// The whole admin API of one node: the Unix socket in its data directory and, where configured, TCP and health.
+package struct AdminServer: Sendable {
+    package let local: HTTPServer
+    /// Where `local` listens.
+    package let localPath: String
+    package let remote: ReloadableServer
+    package let health: ReloadableServer
+    private let users: AdminUsers
+    /// Periodically fetches the audit and idempotency entries that this node missed.
+    private let catchUp: Task<Void, Never>
+
+    /// A quarter of the connections that a server takes.
+    private static let connectionsOfAddress: UInt32 = 64
+    private static let catchUpInterval = Duration.seconds(600)
+
+    /// Listens at once. Call it when the data directory is locked.
+    package init(_ configuration: Configuration, services: NodeServices) async throws(HTTPServerError) {
+        await services.peers.answerPeers(with: { await services.answer(peer: $0) })
+        var stops: [() async -> Void] = []
+        users = AdminUsers([])
+        do throws(HTTPServerError) {
+            localPath = AdminServer.socketPath(configuration)
+            let unix = try HTTPListener.unix(localPath)
+            var options = HTTPServer.Options()
+            options.maximumBody = AdminServer.maximumLocalBody(configuration)
+            let local = try HTTPServer(unix, AdminAPI(services, scope: .local), options)
+            self.local = local
+            stops.append { await local.stop() }
+            users.replace(by: try AdminServer.users(configuration))
+            let remote = try ReloadableServer(
+                "admin.listen", on: configuration.admin.listen, try AdminServer.options(configuration),
+                AdminAPI(services, scope: .remote(users: users)))
+            self.remote = remote
+            stops.append { await remote.stop() }
+            health = try ReloadableServer(
+                "health.listen", on: configuration.health.listen, AdminServer.healthOptions, HealthAPI(services))
+        } catch {
+            for stop in stops { await stop() }
+            throw error
+        }
+        catchUp = Task {
+            // At first the node is still connecting to its peers.
+            var pause = Duration.seconds(10)
+            while (try? await Task.sleep(for: pause)) != nil {
+                await AdminAPI(services, scope: .peer).catchUpAudit()
+                await services.catchUpRequests()
+                pause = AdminServer.catchUpInterval
+            }
+        }
+    }
+
+    /// An imported message arrives in one request, in base64.
+    private static func maximumLocalBody(_ configuration: Configuration) -> Int {
+        HTTPServer.Options().maximumBody + Int(configuration.smtp.maximumMessageSize.bytes) * 3 / 2
+    }
+
+    /// In the data directory, or in /tmp if that is read-only, so that the node can still report the problem.
+    private static func socketPath(_ configuration: Configuration) -> String {
+        let isReadOnly = access(configuration.node.dataDirectory, W_OK) != 0 && errno == EROFS
+        return isReadOnly ? "/tmp/baton-\(configuration.node.name).sock" : configuration.adminSocketPath
+    }
+
+    private static func options(_ configuration: Configuration) throws(HTTPServerError) -> HTTPServer.Options {
+        var options = HTTPServer.Options()
+        guard configuration.admin.listen != nil else { return options }
+        options.connectionsOfAddress = connectionsOfAddress
+        options.wantsHeaders = true
+        try options.readCertificate(configuration.admin.certificateFile, configuration.admin.privateKeyFile, "admin")
+        return options
+    }
+
+    private static var healthOptions: HTTPServer.Options {
+        var options = HTTPServer.Options()
+        options.maximumBody = 0
+        options.connectionsOfAddress = connectionsOfAddress
+        return options
+    }
+
+    /// Rereads the tokens and the certificate, and binds changed addresses.
+    package func prepareReload(_ configuration: Configuration) async throws(HTTPServerError) -> PreparedChange {
+        let new = try AdminServer.users(configuration)
+        let moved = try remote.prepare(configuration.admin.listen, try AdminServer.options(configuration))
+        do throws(HTTPServerError) {
+            let checked = try health.prepare(configuration.health.listen, AdminServer.healthOptions)
+            return PreparedChange(
+                commit: { [users, local] in
+                    users.replace(by: new)
+                    local.limitBody(to: AdminServer.maximumLocalBody(configuration))
+                    await moved.commit()
+                    await checked.commit()
+                },
+                cancel: {
+                    await moved.cancel()
+                    await checked.cancel()
+                })
+        } catch {
+            await moved.cancel()
+            throw error
+        }
+    }
+
+    /// Empty without a TCP listener.
+    private static func users(_ configuration: Configuration) throws(HTTPServerError) -> [AdminUsers.User] {
+        guard configuration.admin.listen != nil else { return [] }
+        var users: [AdminUsers.User] = []
+        if let file = configuration.admin.tokenFile {
+            users.append(.init(name: "admin", role: .administer, token: try secret(file, "admin.tokenFile")))
+        }
+        for user in configuration.admin.users {
+            let token = try secret(user.tokenFile, "admin.users: \(user.name)")
+            users.append(.init(name: user.name, role: user.role, token: token))
+        }
+        return users
+    }
+
+    private static func secret(_ file: String, _ name: String) throws(HTTPServerError) -> [UInt8] {
+        do throws(SecretFile.Refusal) { return try SecretFile.read(file) } catch {
+            throw HTTPServerError(text: "\(name): \(error.text)")
+        }
+    }
+
+    /// Completes the requests in flight, then closes all sockets.
+    package func stop() async {
+        catchUp.cancel()
+        await local.stop()
+        await remote.stop()
+        await health.stop()
+    }
+}

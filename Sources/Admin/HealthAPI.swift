@@ -1,0 +1,52 @@
+package import HTTP
+internal import Node
+
+/// Health checks and metrics, which need no token. On `health.listen` every other request gets an empty 404.
+package struct HealthAPI: HTTPService {
+    private static let paths: Set<String> = ["/healthz", "/readyz", "/metrics"]
+
+    private let services: NodeServices
+
+    package init(_ services: NodeServices) { self.services = services }
+
+    package func refusal(of head: HTTPRequest) -> HTTPResponse? {
+        head.method == "GET" && HealthAPI.paths.contains(head.path) ? nil : .text("", status: 404)
+    }
+
+    package func answer(_ request: HTTPRequest) async -> HTTPResponse {
+        if let refusal = refusal(of: request) { return refusal }
+        return await response(at: request.path) ?? .text("", status: 404)
+    }
+
+    /// Nil for other paths.
+    func response(at path: String) async -> HTTPResponse? {
+        switch path {
+        case "/healthz": .text("ok\n")
+        case "/readyz": await readiness()
+        case "/metrics": await metrics()
+        default: nil
+        }
+    }
+
+    /// 200 while the node accepts mail, 404 while it drains (HAProxy then sends no new sessions), otherwise 503. Balancers
+    /// call it twice a second, so it contacts no other node.
+    private func readiness() async -> HTTPResponse {
+        let status = await services.state.status()
+        let isDraining = status.state == .draining || status.state == .drained
+        var text = isDraining ? "draining\n" : status.isReady ? "ready\n" : "not ready\n"
+        for problem in await AdminAPI.ownView(status, services.state.facts()).problems {
+            text += "\(problem.name)  \(problem.summary)\n"
+            if let says = problem.says { text += "  it says \(says)\n" }
+            text += "  effect  \(problem.effect)\n"
+            text += "  baton   \(problem.baton)\n  you     \(problem.you)\n"
+        }
+        return .text(text, status: isDraining ? 404 : status.isReady ? 200 : 503)
+    }
+
+    private func metrics() async -> HTTPResponse {
+        let (status, facts) = await (services.state.status(), services.state.facts())
+        let text = await Metrics.render(
+            status, facts, AdminAPI.ownView(status, facts), clocks: services.clockOffsets(status, facts))
+        return HTTPResponse(contentType: "text/plain; version=0.0.4; charset=utf-8", body: Array(text.utf8))
+    }
+}

@@ -1,0 +1,41 @@
+internal import HTTP
+import Primitives
+
+extension Configuration {
+    private static let adminKeys = ["listen", "tokenFile", "users", "certificateFile", "privateKeyFile"]
+
+    mutating func readAdmin(_ file: ConfigurationSection, _ directory: String) {
+        guard let section = file.section("admin", keys: Configuration.adminKeys) else { return }
+        admin.listen = section.hostPort("listen")
+        admin.tokenFile = section.string("tokenFile").map { resolve($0, directory) }
+        admin.certificateFile = section.string("certificateFile").map { resolve($0, directory) }
+        admin.privateKeyFile = section.string("privateKeyFile").map { resolve($0, directory) }
+        readAdminUsers(section, directory)
+        section.checkCertificatePair()
+        guard let listen = admin.listen else { return }
+        if section.value("tokenFile") == nil, section.value("users") == nil {
+            section.error(
+                "tokenFile", "missing: admin.listen needs a token; try: (umask 077; openssl rand -hex 32 > FILE)")
+        }
+        if !listen.isLoopback, admin.certificateFile == nil {
+            section.warning(
+                "listen", "\(listen) is not a loopback address, and the token travels unencrypted: set certificateFile")
+        }
+    }
+
+    private mutating func readAdminUsers(_ section: ConfigurationSection, _ directory: String) {
+        for (value, path) in section.list("users") ?? [] {
+            guard
+                let entry = ConfigurationSection(value, at: path, keys: ["name", "role", "tokenFile"], section.report)
+            else { continue }
+            for key in ["name", "role", "tokenFile"] where entry.value(key) == nil {
+                entry.error(key, "missing: a user has a name, a role and a tokenFile")
+            }
+            guard let name = entry.string("name"), let role = entry.choice("role", of: Role.allCases),
+                let file = entry.string("tokenFile")
+            else { continue }
+            if admin.users.contains(where: { $0.name == name }) { entry.error("name", "\"\(name)\" is there twice") }
+            admin.users.append(Admin.User(name: name, role: role, tokenFile: resolve(file, directory)))
+        }
+    }
+}

@@ -1,0 +1,122 @@
+internal import Platform
+import Primitives
+import Routing
+import SMTP
+
+extension Configuration {
+    /// One key that signs mail, as the file names it.
+    package struct DKIM: Hashable, Sendable {
+        /// In lower case.
+        package var domain: String
+        package var selector: String
+        package var keyFile: String
+        package var signsSubdomains = false
+        /// In lower case.
+        package var unsignedFields: [String] = []
+    }
+
+    /// Each signature of a message costs its receivers a look into the DNS, and some stop after a few.
+    private static let maximumKeysPerDomain = 4
+
+    mutating func readDKIM(_ file: ConfigurationSection, _ directory: String) {
+        guard let items = file.list("dkim") else { return }
+        let keys = ["domain", "selector", "keyFile", "subdomains", "unsignedFields"]
+        for item in items {
+            guard let entry = ConfigurationSection(item.value, at: item.path, keys: keys, file.report) else { continue }
+            readDKIM(entry: entry, directory)
+        }
+    }
+
+    private mutating func readDKIM(entry: ConfigurationSection, _ directory: String) {
+        let name = "the domain of the From addresses that it signs, such as \"example.net\""
+        let selector = "a name of your choice, such as \"baton1\": the key is published at SELECTOR._domainkey.DOMAIN"
+        for (key, meaning) in [
+            ("domain", name), ("selector", selector), ("keyFile", "make one with: baton dkim keygen"),
+        ] where entry.value(key) == nil {
+            entry.error(key, "missing: \(meaning)")
+        }
+        let given = (entry.string("domain", name), entry.string("selector", selector), entry.string("keyFile"))
+        guard let domain = given.0?.lowercased(), let selector = given.1, let file = given.2 else { return }
+        if !isDomainName(domain) {
+            entry.error("domain", "expected \(name), got \"\(domain)\"; international names in their form xn--…")
+        }
+        if !isDomainName(selector) {
+            entry.error("selector", "expected letters, digits, hyphens and dots, got \"\(selector)\"")
+        }
+        if dkim.contains(where: { $0.domain == domain && $0.selector == selector }) {
+            entry.error("selector", "\"\(selector)\" is listed twice for \(domain): each key has a selector of its own")
+        }
+        if dkim.count(where: { $0.domain == domain }) == Configuration.maximumKeysPerDomain {
+            entry.error("domain", "\(domain) has more than \(Configuration.maximumKeysPerDomain) keys, which all sign")
+        }
+        var result = DKIM(domain: domain, selector: selector, keyFile: resolve(file, directory))
+        result.signsSubdomains = entry.boolean("subdomains") ?? false
+        for field in entry.strings("unsignedFields", "the name of a header field such as \"Date\"") ?? [] {
+            let name = field.text.lowercased()
+            if name == "from" {
+                entry.report.error(field.path, field.value.place, "a signature without From counts for nothing")
+            } else if !SignedFields.names.contains(name) {
+                let known = SignedFields.names.dropFirst().joined(separator: ", ")
+                entry.report.error(
+                    field.path, field.value.place, "\"\(field.text)\" is not signed anyway; signed are: \(known)")
+            }
+            result.unsignedFields.append(name)
+        }
+        warnOfReplacedFields(result, entry)
+        dkim.append(result)
+    }
+
+    /// Amazon SES puts its own Date and Message-ID into every message, behind our signature.
+    private func warnOfReplacedFields(_ key: DKIM, _ entry: ConfigurationSection) {
+        let replaced = ["date", "message-id"]
+        guard !replaced.allSatisfy(key.unsignedFields.contains) else { return }
+        let upstream = upstreams.first {
+            $0.addresses.contains { $0.contains("email-smtp.") && $0.contains(".amazonaws.com") }
+        }
+        guard let upstream else { return }
+        entry.warning(
+            "unsignedFields",
+            "\(upstream.name) is Amazon SES, which replaces Date and Message-ID and so breaks the signature: set "
+                + "unsignedFields: [\"Date\", \"Message-ID\"]")
+    }
+
+    /// Reads the keys. One that can't be used is an error: mail would go out unsigned, and land among the spam.
+    mutating func readDomainKeys() -> (errors: [ConfigurationProblem], warnings: [ConfigurationProblem]) {
+        var keys: [DomainKey] = []
+        var errors: [ConfigurationProblem] = []
+        var warnings: [ConfigurationProblem] = []
+        for (index, entry) in dkim.enumerated() {
+            let place = "dkim[\(index)].keyFile"
+            do throws(SecretFile.Refusal) {
+                let key = try entry.readKey()
+                if key.kind == .rsa, key.bits < 2048 {
+                    let text =
+                        "\(entry.keyFile) is an RSA key of \(key.bits) bits: 2048 are usual, and some receivers trust no less"
+                    warnings.append(ConfigurationProblem(path: place, line: 0, text: text))
+                }
+                var domainKey = DomainKey(domain: entry.domain, selector: entry.selector, key: key)
+                domainKey.signsSubdomains = entry.signsSubdomains
+                domainKey.unsignedFields = entry.unsignedFields
+                keys.append(domainKey)
+            } catch {
+                errors.append(ConfigurationProblem(path: place, line: 0, text: error.text))
+            }
+        }
+        domainKeys = DomainKeys(keys)
+        return (errors, warnings)
+    }
+}
+
+extension Configuration.DKIM {
+    fileprivate func readKey() throws(SecretFile.Refusal) -> SigningKey {
+        if let problem = SecretFile.problem(of: keyFile) { throw SecretFile.Refusal(text: problem) }
+        guard let pem = SmallFile.read(keyFile) else {
+            throw SecretFile.Refusal(text: "\(keyFile) is larger than \(SmallFile.limit) bytes: expected a private key")
+        }
+        do throws(SigningKey.Refusal) {
+            return try SigningKey(pem: pem)
+        } catch {
+            throw SecretFile.Refusal(text: "\(keyFile) \(error)")
+        }
+    }
+}

@@ -1,0 +1,15 @@
+internal import Platform
+internal import Routing
+
+extension Configuration {
+    /// The maximum number of connections to the sending API.
+    package static let apiConnections = 2000
+
+    /// File descriptors reserved for upstreams, journals, peers and HTTP connections.
+    package var filesBesideClients: Int {
+        upstreams.reduce(api.listen == nil ? 500 : 500 + Configuration.apiConnections) { $0 + $1.maximumConnections }
+    }
+
+    /// How many SMTP clients the remaining descriptors allow.
+    package var roomForClients: Int { max(100, OpenFiles.limit - filesBesideClients) }
+}

@@ -1,0 +1,206 @@
+package import EventLoop
+internal import Platform
+import Routing
+
+/// Certificates and what they are good for: of listeners, of their clients, and towards upstreams.
+extension Configuration {
+    static let smtpTLSKeys = ["certificateFile", "privateKeyFile", "certificates", "relayFromCertificates"]
+    static let listenerTLSKeys = ["tls", "minimumTlsVersion", "clientCertificate", "clientCaFile"]
+    static let upstreamTLSKeys = [
+        "tls", "implicitTls", "serverName", "caFile", "certificateFile", "privateKeyFile", "publicKeyPins",
+    ]
+
+    /// Each is read and checked with its key at every start and reload: 100 take some 50 ms.
+    private static let maximumCertificates = 1000
+
+    // MARK: Listeners
+
+    func readTLS(_ entry: ConfigurationSection, into listener: inout Listener, _ directory: String) {
+        listener.tls = entry.choice("tls", of: Listener.TLSMode.allCases) ?? .off
+        listener.minimumTLSVersion = entry.choice("minimumTlsVersion", of: TLSServerProfile.Version.allCases) ?? .tls12
+        if listener.minimumTLSVersion != .tls12, listener.tls != .optional {
+            entry.error(
+                "minimumTlsVersion", "a version below 1.2 needs tls: \"optional\"; give old devices their own listener")
+        }
+        listener.clientCAFile = entry.string("clientCaFile").map { resolve($0, directory) }
+        let asks = entry.choice("clientCertificate", of: Listener.ClientCertificate.allCases)
+        listener.clientCertificate = asks ?? (listener.clientCAFile == nil ? .off : .optional)
+        switch listener.clientCertificate {
+        case .off:
+            if listener.clientCAFile != nil { entry.error("clientCaFile", "of no use with clientCertificate: \"off\"") }
+        case .optional, .required:
+            if listener.tls == .off {
+                let key = asks == nil ? "clientCaFile" : "clientCertificate"
+                entry.error(key, "needs TLS: set tls to \"optional\", \"required\" or \"implicit\"")
+            }
+            if listener.clientCertificate == .required, entry.value("clientCaFile") == nil {
+                entry.error("clientCaFile", "missing: expected the authorities (PEM) whose clients may connect")
+            }
+        }
+    }
+
+    mutating func readCertificates(_ section: ConfigurationSection, _ directory: String) {
+        smtp.certificateFile = section.string("certificateFile").map { resolve($0, directory) }
+        smtp.privateKeyFile = section.string("privateKeyFile").map { resolve($0, directory) }
+        switch (smtp.certificateFile, smtp.privateKeyFile) {
+        case (.some, nil) where section.value("privateKeyFile") == nil:
+            section.error("privateKeyFile", "missing: certificateFile needs its private key")
+        case (nil, .some) where section.value("certificateFile") == nil:
+            section.error("certificateFile", "missing: privateKeyFile needs its certificate")
+        default: break
+        }
+        let items = section.list("certificates") ?? []
+        if items.count > Configuration.maximumCertificates {
+            section.error(
+                "certificates", "expected at most \(Configuration.maximumCertificates) certificates, got \(items.count)"
+            )
+        }
+        for item in items.prefix(Configuration.maximumCertificates) {
+            let keys = ["certificateFile", "privateKeyFile"]
+            guard let entry = ConfigurationSection(item.value, at: item.path, keys: keys, section.report) else {
+                continue
+            }
+            let found = keys.map { key in
+                if entry.value(key) == nil {
+                    entry.error(key, "missing: a certificate and its private key go together")
+                }
+                return entry.string(key).map { resolve($0, directory) }
+            }
+            guard let certificate = found[0], let key = found[1] else { continue }
+            smtp.otherCertificates.append(CertificateFiles(certificate: certificate, key: key))
+        }
+        if smtp.allCertificates.isEmpty, section.value("certificateFile") == nil, section.value("certificates") == nil,
+            smtp.listeners.contains(where: { $0.tls != .off })
+        {
+            section.error(
+                "certificateFile",
+                "missing: a listener with TLS needs certificateFile and privateKeyFile, or tls: \"off\"")
+        }
+    }
+
+    mutating func readRelayFromCertificates(_ section: ConfigurationSection) {
+        let expectation = "a name in clients' certificates, \"*\" for each that is verified, or a SHA-256 fingerprint"
+        for item in section.strings("relayFromCertificates", expectation) ?? [] {
+            if let digest = TLSCertificate.digest(item.text) {
+                smtp.relayFromCertificates.digests.insert(digest)
+            } else if item.text == "*" || isDomainName(item.text) {
+                smtp.relayFromCertificates.names.insert(item.text.lowercased())
+            } else {
+                section.report.error(item.path, item.value.place, "expected \(expectation), got \"\(item.text)\"")
+            }
+        }
+        guard !smtp.relayFromCertificates.isEmpty else { return }
+        if !smtp.listeners.contains(where: { $0.clientCertificate != .off }) {
+            section.error(
+                "relayFromCertificates",
+                "no listener asks for certificates: set clientCertificate: \"optional\", and clientCaFile for names")
+        } else if !smtp.relayFromCertificates.names.isEmpty,
+            !smtp.listeners.contains(where: { $0.clientCAFile != nil })
+        {
+            section.error(
+                "relayFromCertificates", "names prove nothing without an authority: set clientCaFile of the listener")
+        }
+    }
+
+    // MARK: Upstreams
+
+    func readTLS(_ section: ConfigurationSection, into upstream: inout Upstream, _ directory: String) {
+        upstream.tls = section.choice("tls", of: Upstream.TLSMode.allCases) ?? upstream.tls
+        // Port 465 starts with the TLS handshake (RFC 8314 §3.3).
+        let isPort465 = !upstream.addresses.isEmpty && upstream.addresses.allSatisfy { $0.hasSuffix(":465") }
+        upstream.implicitTLS = section.boolean("implicitTls") ?? (isPort465 && upstream.tls != .off)
+        if upstream.implicitTLS, upstream.tls == .off {
+            section.error("implicitTls", "contradicts tls: \"off\"; use tls: \"required\" or \"verify\"")
+        }
+        upstream.serverName = section.string("serverName")
+        if let name = upstream.serverName, !isDomainName(name) {
+            section.error("serverName", "expected a host name, got \"\(name)\"")
+        }
+        upstream.caFile = section.string("caFile").map { resolve($0, directory) }
+        upstream.certificateFile = section.string("certificateFile").map { resolve($0, directory) }
+        upstream.privateKeyFile = section.string("privateKeyFile").map { resolve($0, directory) }
+        if (section.value("certificateFile") == nil) != (section.value("privateKeyFile") == nil) {
+            let missing = section.value("certificateFile") == nil ? "certificateFile" : "privateKeyFile"
+            section.error(missing, "missing: a certificate and its private key go together")
+        }
+        readPins(section, into: &upstream)
+        if upstream.tls == .verify, upstream.serverName == nil,
+            let numeric = upstream.addresses.first(where: { HostPort(text: $0)?.isNumeric == true })
+        {
+            section.error(
+                "serverName", "missing: tls \"verify\" with \(numeric) needs the name that its certificate bears")
+        }
+    }
+
+    private func readPins(_ section: ConfigurationSection, into upstream: inout Upstream) {
+        let expectation = "the SHA-256 of a public key, in hexadecimal or base64"
+        for item in section.strings("publicKeyPins", expectation) ?? [] {
+            if let digest = TLSCertificate.digest(item.text) {
+                upstream.publicKeyPins.insert(digest)
+            } else {
+                section.report.error(item.path, item.value.place, "expected \(expectation), got \"\(item.text)\"")
+            }
+        }
+        if !upstream.publicKeyPins.isEmpty, upstream.tls == .off || upstream.tls == .opportunistic {
+            section.error(
+                "publicKeyPins",
+                "proves nothing with tls: \"\(upstream.tls.rawValue)\", which may send in the clear; use \"required\" or \"verify\""
+            )
+        }
+    }
+}
+
+extension Configuration.Listener {
+    /// Where a client may send in the clear, an old cipher suite is better than none (RFC 7435 §3).
+    package var tlsProfile: TLSServerProfile { tls == .optional ? .compatible(minimum: minimumTLSVersion) : .strict }
+}
+
+// MARK: - The files
+
+extension Configuration {
+    /// What is wrong with the certificates, keys and authorities that it names, each with its place.
+    var certificateProblems: [ConfigurationProblem] {
+        var problems: [ConfigurationProblem] = []
+        func check(_ path: String, _ make: () throws(TLSConfigurationError) -> Void) {
+            do throws(TLSConfigurationError) {
+                try make()
+            } catch {
+                problems.append(ConfigurationProblem(path: path, line: 0, text: error.description))
+            }
+        }
+        func check(_ files: CertificateFiles, in path: String) {
+            if let problem = SecretFile.problem(of: files.key) {
+                problems.append(ConfigurationProblem(path: "\(path).privateKeyFile", line: 0, text: problem))
+            } else {
+                check("\(path).certificateFile") { () throws(TLSConfigurationError) in _ = try TLSServerContext([files])
+                }
+            }
+        }
+        let others = smtp.otherCertificates.count
+        for (index, files) in smtp.allCertificates.enumerated() {
+            let place = index - (smtp.allCertificates.count - others)
+            check(files, in: place < 0 ? "smtp" : "smtp.certificates[\(place)]")
+        }
+        for (index, listener) in smtp.listeners.enumerated() {
+            guard let file = listener.clientCAFile else { continue }
+            check("smtp.listeners[\(index)].clientCaFile") { () throws(TLSConfigurationError) in
+                _ = try TLSClientCheck(.optional, authorityFile: file)
+            }
+        }
+        for (index, upstream) in upstreams.enumerated() {
+            if let files = upstream.ownCertificate { check(files, in: "upstreams[\(index)]") }
+            guard let file = upstream.caFile else { continue }
+            check("upstreams[\(index)].caFile") { () throws(TLSConfigurationError) in
+                _ = try TLSClientContext(authorityFile: file)
+            }
+        }
+        return problems
+    }
+}
+
+extension Upstream {
+    package var ownCertificate: CertificateFiles? {
+        guard let certificateFile, let privateKeyFile else { return nil }
+        return CertificateFiles(certificate: certificateFile, key: privateKeyFile)
+    }
+}

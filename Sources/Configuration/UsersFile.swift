@@ -1,0 +1,90 @@
+package import Authentication
+package import Primitives
+internal import SMTP
+
+/// One who may log in.
+package struct User: Hashable, Sendable {
+    package var name: String
+    package var password: StoredPassword
+    /// As written: addresses, domains, or patterns of either with `*`.
+    package var senders: [String]
+    package var limits = HourlyUse.Limits()
+    package var maximumMessageSize: ByteCount?
+}
+
+/// `smtp.usersFile`: JSON5, an object with a key for each user.
+///
+///     { ann: { password: "SCRAM-SHA-256$…", senders: ["ann@example.com", "example.org"], messagesPerHour: 100 } }
+package enum UsersFile {
+    static let maximumSize = 16 << 20
+    private static let maximumUsers = 100_000
+    private static let keys = ["password", "senders", "messagesPerHour", "recipientsPerHour", "maximumMessageSize"]
+
+    static func read(_ text: [UInt8], _ report: ConfigurationReport) -> [String: User] {
+        let root: JSON5
+        do throws(JSON5Error) {
+            root = try JSON5Reader.read(text)
+        } catch {
+            report.error("", error.place, error.text)
+            return [:]
+        }
+        guard let file = ConfigurationSection(anyKeysOf: root, at: "", report) else { return [:] }
+        if file.keys.isEmpty {
+            report.error("", file.place, "nobody: expected a line for each user; baton user hash NAME")
+        }
+        if file.keys.count > maximumUsers {
+            report.error("", file.place, "expected at most \(maximumUsers) users, got \(file.keys.count)")
+        }
+        var users: [String: User] = [:]
+        for name in file.keys.prefix(maximumUsers) {
+            guard let section = file.section(name, keys: keys) else { continue }
+            if let problem = problem(of: name) { file.error(name, problem) }
+            if users[name] != nil { file.error(name, "this user stands here twice") }
+            if let user = read(name, section) { users[name] = user }
+        }
+        return users
+    }
+
+    /// What is wrong with a name; nil when it will do.
+    package static func problem(of name: String) -> String? {
+        let isFit = name.unicodeScalars.allSatisfy { $0.value > 0x20 && $0.value != 0x7f && $0 != "," }
+        return isFit && (1...128).contains(name.utf8.count)
+            ? nil : "expected a name of up to 128 bytes without spaces, commas and control characters"
+    }
+
+    private static func read(_ name: String, _ section: ConfigurationSection) -> User? {
+        var user: User?
+        if section.value("password") == nil {
+            section.error("password", "missing: baton user hash \(name.shellQuoted)")
+        } else if let text = section.string("password") {
+            if let password = StoredPassword(text: text) {
+                user = User(name: name, password: password, senders: [])
+            } else {
+                section.error(
+                    "password",
+                    "expected the hash of a password, \"SCRAM-SHA-256$…\"; to make one: baton user hash \(name.shellQuoted)"
+                )
+            }
+        }
+        let expectation = "an address, a domain, or \"*\" for any"
+        if section.value("senders") == nil { section.error("senders", "missing: expected \(expectation)") }
+        for item in section.strings("senders", expectation) ?? [] {
+            if isSender(item.text) {
+                user?.senders.append(item.text)
+            } else {
+                section.report.error(item.path, item.value.place, "expected \(expectation), got \"\(item.text)\"")
+            }
+        }
+        user?.limits.messages = section.integer("messagesPerHour", in: 1...1_000_000_000)
+        user?.limits.recipients = section.integer("recipientsPerHour", in: 1...1_000_000_000)
+        user?.maximumMessageSize = section.size("maximumMessageSize", in: .kibibytes(1)...ByteCount.gibibytes(1))
+        return user
+    }
+
+    /// `*` stands for any part of either; the rest must make an address or a domain.
+    package static func isSender(_ text: String) -> Bool {
+        if text == "*" { return true }
+        let plain = text.replacing(bytes: "*", with: "x")
+        return plain.contains(bytes: "@") ? (try? Address(path: plain.utf8)) != nil : isDomainName(plain)
+    }
+}

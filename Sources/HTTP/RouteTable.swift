@@ -1,0 +1,120 @@
+internal import Primitives
+
+/// One endpoint and its policy. `Context` is what its handler works with.
+package struct HTTPRoute<Context: Sendable>: Sendable {
+    package enum Access: Hashable, Sendable {
+        /// Users with at least this role.
+        case role(Role)
+        /// Other nodes of the cluster only. For everyone else the route does not exist.
+        case peers
+    }
+
+    package enum DryRun: Hashable, Sendable {
+        /// The handler honours `"dryRun": true`.
+        case supported
+        /// A request for a dry run is rejected before it reaches the handler.
+        case rejected
+    }
+
+    package typealias Handler<Body> = @Sendable (Context, HTTPRequest) async throws -> Body
+
+    package let method: String
+    /// Relative to the table's prefix. One segment may be a `{placeholder}`.
+    package let path: String
+    package let access: Access
+    /// The action that the audit log records. Nil for routes by which no user changes anything.
+    package let audit: String?
+    /// Nil for the same routes.
+    package let dryRun: DryRun?
+    fileprivate let handler: Handler<HTTPResponse>
+
+    /// A query with a JSON response.
+    package static func get(_ path: String, _ role: Role, _ handler: @escaping Handler<any Encodable>) -> Self {
+        get(path, role, response: { .json(try await handler($0, $1)) })
+    }
+
+    package static func get(_ path: String, _ role: Role, response: @escaping Handler<HTTPResponse>) -> Self {
+        Self(method: "GET", path: path, access: .role(role), audit: nil, dryRun: nil, handler: response)
+    }
+
+    /// A change. It cannot be declared without an audit action.
+    package static func post(
+        _ path: String, _ role: Role, audit: String, dryRun: DryRun = .rejected,
+        _ handler: @escaping Handler<any Encodable>
+    ) -> Self {
+        Self(method: "POST", path: path, access: .role(role), audit: audit, dryRun: dryRun) {
+            .json(try await handler($0, $1))
+        }
+    }
+
+    /// Replication between nodes.
+    package static func peer(_ method: String, _ path: String, _ handler: @escaping Handler<HTTPResponse>) -> Self {
+        Self(method: method, path: path, access: .peers, audit: nil, dryRun: nil, handler: handler)
+    }
+}
+
+/// Finds a request's route, enforces the route's policy, and runs its handler.
+package struct RouteTable<Context: Sendable>: Sendable {
+    /// Who sent a request.
+    package enum Caller: Sendable {
+        case user(name: String, role: Role)
+        /// Another node, which has already authorized its own user.
+        case peer
+    }
+
+    package let prefix: String
+    /// The first match wins, so literal paths come before placeholders.
+    package let routes: [HTTPRoute<Context>]
+    private let patterns: [[String]]
+
+    package init(prefix: String, _ routes: [HTTPRoute<Context>]) {
+        self.prefix = prefix
+        self.routes = routes
+        patterns = routes.map { $0.path.split(bytes: "/") }
+    }
+
+    /// Needs only the request's head. Throws if there is no such route, or the caller may not use it.
+    package func route(
+        for head: HTTPRequest, from caller: Caller
+    ) throws(BadRequest) -> (route: HTTPRoute<Context>, parameter: String) {
+        guard ["GET", "POST"].contains(head.method) else {
+            throw BadRequest("expected GET or POST, got \(head.method)", status: 405)
+        }
+        let segments = head.path.removing(prefix: prefix)?.split(bytes: "/") ?? []
+        for (route, pattern) in zip(routes, patterns) where route.method == head.method {
+            guard let parameter = RouteTable.match(segments, pattern) else { continue }
+            switch (route.access, caller) {
+            case (.peers, .user): continue
+            case (.role(let needed), .user(let name, let role)) where role < needed:
+                throw BadRequest("\(name) has the role \(role); this needs \(needed)", status: 403)
+            default: return (route, parameter)
+            }
+        }
+        throw BadRequest("no such route: \(head.method) \(head.path)", status: 404)
+    }
+
+    package func respond(to request: HTTPRequest, from caller: Caller, in context: Context) async -> HTTPResponse {
+        do {
+            let (route, parameter) = try route(for: request, from: caller)
+            if let dryRun = route.dryRun, try request.isDryRun(), dryRun == .rejected {
+                throw BadRequest(
+                    "dryRun: \(request.path) has no dry run, so nothing was done; omit it to make the change")
+            }
+            var request = request
+            (request.parameter, request.auditAction) = (parameter, route.audit)
+            return try await route.handler(context, request)
+        } catch {
+            return (error as? BadRequest)?.response ?? .error(500, "\(error)")
+        }
+    }
+
+    /// The placeholder's value, empty if the pattern has none; nil if the path does not match.
+    private static func match(_ segments: [String], _ pattern: [String]) -> String? {
+        guard segments.count == pattern.count else { return nil }
+        var parameter = ""
+        for (segment, expected) in zip(segments, pattern) {
+            if expected.hasPrefix(bytes: "{") { parameter = segment } else if segment != expected { return nil }
+        }
+        return parameter
+    }
+}

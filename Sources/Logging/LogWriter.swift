@@ -1,0 +1,118 @@
+package import Configuration
+internal import EventLoop
+internal import Glibc
+package import Node
+internal import Platform
+package import Primitives
+internal import Synchronization
+
+/// Writes the log to a descriptor on a thread of its own: a reader of our output that stops reading stops no mail.
+///
+/// Whoever logs hands over values; they become text on the thread (`logs.md`, 'Log lines').
+package final class LogWriter: Sendable {
+    package enum Level: Int, Hashable, Comparable, Sendable {
+        case debug, info, warning, error
+        package static func < (a: Level, b: Level) -> Bool { a.rawValue < b.rawValue }
+    }
+
+    package enum Entry: Sendable {
+        case note(Note, WallTime)
+        indirect case refused(Rejection, WallTime)
+        /// Something that happened to the node, in words.
+        indirect case event(StaticString, Level, [Field], WallTime)
+    }
+
+    package struct Field: Sendable {
+        package var key: StaticString
+        package var value: String
+        package init(_ key: StaticString, _ value: String) {
+            self.key = key
+            self.value = value
+        }
+    }
+
+    /// What waits for a reader that does not read is dropped beyond so many entries.
+    private static let limit = 200_000
+    /// In one piece, in bytes.
+    private static let written = 256 << 10
+    /// In microseconds. Lines that come so soon after others go out together, and wake this thread once.
+    private static let pause: UInt32 = 5000
+
+    private let settings: LogSettings
+    private let inbox = Mailbox<Entry>(limit: LogWriter.limit)
+    private let thread: SystemThread
+
+    package init(level: Level, format: LogText.Format, node: String, descriptor: CInt = STDOUT_FILENO) {
+        let settings = LogSettings(level, format)
+        self.settings = settings
+        let inbox = inbox
+        thread = SystemThread("log") {
+            var batch: [Entry] = []
+            var text = LogText(format)
+            while inbox.receive(into: &batch) {
+                let (level, format) = settings.now
+                if format != text.format { text = LogText(format) }
+                let formatter = LogFormatter(node: node, level: level)
+                for index in batch.indices {
+                    formatter.append(batch[index], to: &text)
+                    guard text.size >= LogWriter.written || index == batch.count - 1 else { continue }
+                    text.withBytes { writeAll($0, to: descriptor) }
+                    text.clear()
+                }
+                usleep(LogWriter.pause)
+            }
+        }
+    }
+
+    /// From the next lines on.
+    package func reload(_ log: Configuration.Log) { settings.set(Level(log.level), log.format) }
+
+    package func log(_ event: StaticString, _ level: Level = .info, _ fields: [Field] = []) {
+        guard level >= settings.now.level else { return }
+        inbox.put(.event(event, level, fields, Clock.wall()))
+    }
+
+    package func log(_ entry: Entry) { inbox.put(entry) }
+
+    package func log(all batch: inout [Entry]) { inbox.put(all: &batch) }
+
+    /// Writes what was logged before, and ends; a reader that does not read holds it up for two seconds.
+    package func stop() {
+        inbox.close()
+        thread.join(within: .seconds(2))
+    }
+}
+
+/// What of the log may change while the node runs.
+private final class LogSettings: Sendable {
+    private let state: Mutex<(level: LogWriter.Level, format: LogText.Format)>
+
+    init(_ level: LogWriter.Level, _ format: LogText.Format) { state = Mutex((level, format)) }
+
+    var now: (level: LogWriter.Level, format: LogText.Format) { state.withLock { $0 } }
+
+    func set(_ level: LogWriter.Level, _ format: LogText.Format) { state.withLock { $0 = (level, format) } }
+}
+
+private func writeAll(_ text: UnsafeRawBufferPointer, to descriptor: CInt) {
+    var done = 0
+    while done < text.count {
+        let count = write(descriptor, text.baseAddress.map { $0 + done }, text.count - done)
+        if count < 0, errno == EINTR { continue }
+        // Nobody listens any more: there is no one to tell.
+        if count <= 0 { return }
+        done += count
+    }
+}
+
+extension LogWriter.Level {
+    package init(_ level: Configuration.Log.Level) {
+        self =
+            switch level {
+            case .debug: .debug
+            case .info: .info
+            case .warning: .warning
+            case .error: .error
+            }
+    }
+}

@@ -1,0 +1,65 @@
+internal import Glibc
+internal import Primitives
+
+/// Small files that are replaced as a whole: whatever happens, what is found is the old one or the new one, so that one that
+/// can't be read is damaged, never half written.
+package func writeFile(_ name: String, in directory: String, _ bytes: [UInt8]) throws(FileError) {
+    let path = directory + "/" + name
+    let temporary = path + ".new"
+    let file = try OpenFile(temporary, .create)
+    try file.truncate(to: 0)
+    try file.write(bytes[...], at: 0)
+    try file.synchronize()
+    guard rename(temporary, path) == 0 else { throw FileError("rename", temporary) }
+    try synchronizeDirectory(directory)
+}
+
+/// All of a file; nil when there is none.
+package func readFile(_ path: String) throws(FileError) -> [UInt8]? {
+    do throws(FileError) {
+        let file = try OpenFile(path, .read)
+        return try file.read(at: 0, count: Int(clamping: file.size))
+    } catch {
+        guard error.code == ENOENT else { throw error }
+        return nil
+    }
+}
+
+/// Makes a directory, with those above it, unless it is there.
+package func makeDirectory(_ path: String) throws(FileError) {
+    if mkdir(path, 0o700) == 0 {
+        return try synchronizeDirectory(parent(of: path))
+    }
+    if errno == EEXIST { return }
+    guard errno == ENOENT, path.contains(bytes: "/") else { throw FileError("make directory", path) }
+    try makeDirectory(parent(of: path))
+    guard mkdir(path, 0o700) == 0 || errno == EEXIST else { throw FileError("make directory", path) }
+    try synchronizeDirectory(parent(of: path))
+}
+
+private func parent(of path: String) -> String {
+    guard let slash = path.unicodeScalars.lastIndex(of: "/") else { return "." }
+    return slash == path.startIndex ? "/" : String(path.unicodeScalars[..<slash])
+}
+
+/// Puts creations, renames and removals in it on the disk.
+package func synchronizeDirectory(_ path: String) throws(FileError) {
+    try OpenFile(path, .directory).synchronize()
+}
+
+package func directoryEntries(_ path: String) throws(FileError) -> [String] {
+    guard let stream = opendir(path) else { throw FileError("read directory", path) }
+    defer { closedir(stream) }
+    var names: [String] = []
+    while true {
+        errno = 0
+        guard let entry = readdir(stream) else { break }
+        let name = withUnsafePointer(to: &entry.pointee.d_name) {
+            $0.withMemoryRebound(to: CChar.self, capacity: 256) { String(cString: $0) }
+        }
+        if name != ".", name != ".." { names.append(name) }
+    }
+    // The end of the directory, and a failure to read it on, look the same but for this (readdir(3)).
+    guard errno == 0 else { throw FileError("read directory", path) }
+    return names
+}

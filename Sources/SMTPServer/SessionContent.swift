@@ -1,0 +1,177 @@
+internal import Configuration
+internal import EventLoop
+internal import Node
+internal import Primitives
+internal import SMTP
+internal import Submission
+
+/// Messages: from the first byte of their content to the reply that answers them.
+extension SMTPSession {
+    private func arriving(_ envelope: Envelope) -> ArrivingMessage {
+        let isReport = session.isForReports(envelope)
+        var collector = ContentCollector(
+            maximumSize: session.maximumMessageSize, headerFields: isReport ? [] : server.pipeline.headerFields,
+            body: envelope.body, malformed: session.mayRelay ? listener.malformed : .reject)
+        // The bounces of GMX have such lines.
+        if isReport, listener.malformed == .repair { collector.tolerateLongHeaderLines() }
+        return ArrivingMessage(
+            isReport ? .report : .mail, collector, envelope, in: server.pipeline,
+            rewrite: isReport ? nil : rewrite(envelope))
+    }
+
+    private func rewrite(_ envelope: Envelope) -> Configuration.Rewrite? {
+        server.pipeline.rewrites.first(
+            user: user, sender: envelope.reversePath, client: clientName, recipients: envelope.recipients)
+    }
+
+    /// Receives the message after DATA.
+    func collect(_ envelope: Envelope) async throws -> Reply {
+        let message = arriving(envelope)
+        defer { message.release() }
+        while true {
+            if connection.input.isEmpty { try await readContent() }
+            if receive(message) { break }
+            await message.makeRoom()
+        }
+        return await accept(message, envelope)
+    }
+
+    /// Receives one BDAT chunk. Returns nil if it was accepted and more follow.
+    func collect(_ chunk: Chunk, _ envelope: Envelope) async throws -> Reply? {
+        let message = chunked.take() ?? arriving(envelope)
+        let answer: Reply?
+        do {
+            try await read(chunk, into: message)
+            answer = chunk.isLast ? await accept(message, envelope) : message.refusal
+        } catch {
+            message.release()
+            throw error
+        }
+        if chunk.isLast || answer != nil {
+            message.release()
+        } else {
+            chunked = message
+        }
+        return answer
+    }
+
+    private func read(_ chunk: Chunk, into message: ArrivingMessage) async throws {
+        var rest = chunk.count
+        while rest > 0 {
+            if connection.input.isEmpty { try await readContent() }
+            rest -= UInt64(receive(message, upTo: rest))
+            await message.makeRoom()
+        }
+        if chunk.isLast { message.endChunks() }
+    }
+
+    /// Discards a message whose last chunk will not arrive.
+    func abandonChunks() {
+        chunked.take()?.release()
+    }
+
+    func skip(_ count: UInt64) async throws {
+        var rest = count
+        while rest > 0 {
+            if connection.input.isEmpty { try await readContent() }
+            let consumed = Int(min(rest, UInt64(connection.input.count)))
+            connection.input.consume(consumed)
+            rest -= UInt64(consumed)
+        }
+    }
+
+    private func readContent() async throws {
+        guard try await readInTime() else { return try refuseSlowness(at: "content") }
+    }
+
+    /// Gives the collector what has arrived; true when the message is complete.
+    private func receive(_ message: ArrivingMessage) -> Bool {
+        let (consumed, isComplete) = connection.input.withUnreadBytes { bytes in
+            let slice = UnsafeRawBufferPointer(rebasing: bytes[..<min(bytes.count, ArrivingMessage.slice)])
+            return message.feed(slice)
+        }
+        connection.input.consume(consumed)
+        return isComplete
+    }
+
+    /// The same for a chunk with `rest` bytes left. Returns the number consumed.
+    private func receive(_ message: ArrivingMessage, upTo rest: UInt64) -> Int {
+        let consumed = connection.input.withUnreadBytes { bytes in
+            let count = Int(min(rest, UInt64(min(bytes.count, ArrivingMessage.slice))))
+            message.feed(chunk: UnsafeRawBufferPointer(rebasing: bytes[..<count]))
+            return count
+        }
+        connection.input.consume(consumed)
+        return consumed
+    }
+
+    private func accept(_ message: ArrivingMessage, _ envelope: Envelope) async -> Reply {
+        let account = login.flatMap { server.logins?.users[$0] }
+        if login != nil, account == nil { return .userRemoved }
+        let senders = account.map { PermittedSenders($0.senders) }
+        let content: Submission.Content
+        do throws(ArrivingMessage.Refusal) {
+            content = try await message.end(envelope, user: user, senders: senders)
+        } catch {
+            return error.reply
+        }
+        if case .inline(let report) = content, session.isForReports(envelope) {
+            return await server.node.receive(report: report, envelope)
+        }
+        let time = Clock.wall()
+        let quota = account.flatMap { Quota(user: $0.name, $0.limits) }
+        let incoming = incoming(message, envelope, content, quota, at: time)
+        switch await incoming.submit(to: server.pipeline, at: time, from: connection) {
+        case .queued(let id): return .queued(id)
+        case .refused(let reply): return reply
+        }
+    }
+
+    private func incoming(
+        _ message: ArrivingMessage, _ envelope: Envelope, _ content: Submission.Content, _ quota: Quota?,
+        at time: WallTime
+    ) -> IncomingMessage {
+        var summary = message.summary
+        if !server.settings.addMissingHeaders {
+            summary.hasDate = true
+            summary.hasMessageID = true
+        }
+        let id = server.node.allotMessageID()
+        let trace = ReceivedField(session: session, envelope: envelope, id: id.ulid, time: time)
+        var prefix: [UInt8] = []
+        trace.appendPrefix(for: summary, to: &prefix)
+        summary.name(by: trace)
+        var envelope = envelope
+        server.addressPostmaster(in: &envelope)
+        if envelope.reversePath != nil, let sender = rewrite(envelope)?.envelopeSender { envelope.reversePath = sender }
+        // Many clients declare SMTPUTF8 for every message. The flag is kept only for a header that needs it.
+        envelope.smtputf8 =
+            summary.hasInternationalizedField
+            && (envelope.smtputf8 || envelope.reversePath?.isInternationalized == true
+                || envelope.recipients.contains(where: \.isInternationalized))
+        if summary.isTLSOptional, envelope.options.tls == nil { envelope.options.tls = .optional }
+        return IncomingMessage(
+            id: id, envelope: envelope, content: content, prefix: prefix, summary: summary, digest: message.digest,
+            fingerprint: message.fingerprint, client: clientName, helo: session.hello?.name ?? [],
+            tls: connection.tls?.protocolVersion ?? "", user: user, quota: quota)
+    }
+}
+
+extension SMTPServer {
+    /// `postmaster` without a domain is whoever the configuration names (RFC 5321 §4.5.1).
+    fileprivate func addressPostmaster(in envelope: inout Envelope) {
+        guard !envelope.recipients.allSatisfy(\.hasDomain), !settings.postmaster.isEmpty else { return }
+        let postmaster = Address(parsed: Array(settings.postmaster.utf8))
+        envelope.recipients = envelope.recipients.map { $0.hasDomain ? $0 : postmaster }
+    }
+}
+
+extension Reply {
+    fileprivate static func queued(_ id: MessageID) -> Reply {
+        var text: [UInt8] = []
+        text.reserveCapacity(40)
+        text.append(contentsOf: "Ok: queued as ".utf8)
+        id.ulid.append(to: &text)
+        return Reply(250, EnhancedCode(2, 0, 0), text: text)
+    }
+}

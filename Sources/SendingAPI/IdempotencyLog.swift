@@ -1,0 +1,51 @@
+internal import EventLoop
+package import Logging
+package import MailHistory
+internal import Platform
+package import Primitives
+
+/// The responses to requests with an idempotency key, from this node and its peers. Runs `RequestLog` on its own thread.
+///
+/// A database failure is logged and otherwise treated as a miss: for 15 minutes the journals recognise a retry as well.
+package final class IdempotencyLog: Sendable {
+    private static let maximumListed = 50_000
+
+    private let thread = WorkThread("requests")
+    private let database: RequestLog
+    private let log: LogWriter
+
+    package init(path: String, log: LogWriter) {
+        database = RequestLog(path: path)
+        self.log = log
+    }
+
+    deinit { thread.stop() }
+
+    func find(_ key: String) async -> RequestLog.Entry? {
+        await run { database throws(DatabaseError) in try database.find(key, now: Clock.wall()) } ?? nil
+    }
+
+    /// Newest first.
+    package func entries(since: WallTime) async -> [RequestLog.Entry] {
+        await run { database throws(DatabaseError) in
+            try database.entries(since: since, limit: IdempotencyLog.maximumListed)
+        } ?? []
+    }
+
+    package func add(_ entries: [RequestLog.Entry]) async {
+        await run { database throws(DatabaseError) in try database.add(entries, now: Clock.wall()) }
+    }
+
+    private func run<Value: Sendable>(
+        _ work: @escaping @Sendable (RequestLog) throws(DatabaseError) -> Value
+    ) async -> Value? {
+        await thread.run { [database, log] in
+            do throws(DatabaseError) {
+                return try work(database)
+            } catch {
+                log.log("requests-failed", .error, [.init("reason", error.description)])
+                return nil
+            }
+        }
+    }
+}

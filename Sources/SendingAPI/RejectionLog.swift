@@ -1,0 +1,33 @@
+internal import Logging
+internal import MailAPI
+internal import SMTP
+
+/// Logs what is rejected of one request to send, with as much as is known about the request by then.
+struct RejectionLog {
+    let log: LogWriter
+    let api: any MailAPI
+    let request: MailAPIRequest
+    var user = ""
+    var messages: [Result<MailRequest, RequestError>] = []
+
+    /// The whole request was rejected.
+    func add(_ error: RequestError) {
+        if messages.isEmpty { add(error, of: nil) }
+        for message in messages { add(error, of: try? message.get()) }
+    }
+
+    /// One result for each message.
+    func add(_ results: [Result<AcceptedMail, RequestError>]) {
+        for case (.failure(let error), let message) in zip(results, messages) { add(error, of: try? message.get()) }
+    }
+
+    private func add(_ error: RequestError, of mail: MailRequest?) {
+        // An error can quote a field of any length.
+        let reason = String(decoding: error.sentence.utf8.prefix(512), as: UTF8.self)
+        var rejection = Rejection(client: request.client, stage: "http", code: api.answer(error).status, reason: reason)
+        rejection.user = user
+        rejection.sender = mail?.sender?.description
+        rejection.recipients = mail?.recipients ?? []
+        log.log(.refused(rejection, request.time))
+    }
+}

@@ -1,0 +1,157 @@
+internal import EventLoop
+internal import HTTP
+internal import Logging
+internal import MailAPI
+internal import Platform
+internal import Primitives
+internal import Submission
+
+/// The HTTP service for applications. It authenticates a request and parses it in its provider's format; `MailSender`
+/// submits the messages.
+struct SendingAPI: HTTPService {
+    /// Larger bodies are parsed on `parser`, so that other requests, including `/readyz`, do not wait.
+    private static let largeBody = 256 << 10
+
+    let sender: MailSender
+    let keys: SendingKeys
+    let parser: WorkThread
+
+    private var log: LogWriter { sender.pipeline.log }
+
+    /// Authenticates before the body is read.
+    func refusal(of head: HTTPRequest) -> HTTPResponse? {
+        let request = MailAPIRequest(head)
+        if request.isForOpenAPI { return nil }
+        let (api, isKnown) = MailAPIs.api(for: request)
+        do throws(RequestError) {
+            guard isKnown else {
+                throw RequestError(
+                    .notFound, "no such route: \(request.path) (only this API's routes for sending mail are supported)")
+            }
+            let method = request.isForStatus ? "GET" : "POST"
+            guard request.method == method else {
+                throw RequestError(.wrongMethod(allowed: method), "expected \(method), got \(request.method)")
+            }
+            _ = try key(Credentials(request))
+            return nil
+        } catch {
+            if isKnown, !request.isForStatus { RejectionLog(log: log, api: api, request: request).add(error) }
+            return HTTPResponse(api.answer(error, now: request.time))
+        }
+    }
+
+    func response(for error: BadRequest, to request: HTTPRequest) -> HTTPResponse {
+        let request = MailAPIRequest(request)
+        let api = MailAPIs.api(for: request).api
+        let error = RequestError(
+            error.status == 413 ? .tooLarge : error.status == 503 ? .notNow : .malformed, error.text)
+        RejectionLog(log: log, api: api, request: request).add(error)
+        return HTTPResponse(api.answer(error, now: request.time))
+    }
+
+    func answer(_ http: HTTPRequest) async -> HTTPResponse {
+        let request = MailAPIRequest(http)
+        if request.isForOpenAPI { return HTTPResponse(OpenAPI.answer) }
+        let api = MailAPIs.api(for: request).api
+        var rejections = RejectionLog(log: log, api: api, request: request)
+        do throws(RequestError) {
+            let credentials = try Credentials(request)
+            let key = try key(credentials)
+            if request.isForStatus {
+                try credentials.verify(request, key)
+                return .json(try await status(request, key))
+            }
+            rejections.user = key.name
+            let call = try await parse(request, as: api, credentials, key)
+            rejections.messages = call.messages
+            let results = try await sender.send(
+                MailSender.Order(
+                    call, request, key, socket: http.socket, idempotencyKey: try request.repeatKey(credentials)))
+            rejections.add(results)
+            var response = HTTPResponse(api.answer(results, to: call, request))
+            let accepted = results.compactMap(\.messageID)
+            if !accepted.isEmpty, !call.isTest {
+                response.whenLost = { Task { await sender.pipeline.responseWasLost(for: accepted) } }
+            }
+            return response
+        } catch {
+            if !request.isForStatus { rejections.add(error) }
+            return HTTPResponse(api.answer(error, now: request.time))
+        }
+    }
+
+    private func key(_ credentials: Credentials) throws(RequestError) -> SendingKey {
+        switch credentials {
+        case .none:
+            throw RequestError(.missingKey, "expected an API key: Authorization: Bearer KEY (baton key add NAME)")
+        case .secret(let secret):
+            if let key = keys.key(secret: secret) { return key }
+            throw RequestError(.wrongKey, "unknown API key (baton key list)")
+        case .signature(let signature):
+            if let key = keys.key(id: signature.keyID) { return key }
+            throw RequestError(.wrongKey, "unknown access key \(signature.keyID) (baton key add NAME --ses)")
+        }
+    }
+
+    private func parse(
+        _ request: MailAPIRequest, as api: any MailAPI, _ credentials: Credentials, _ key: SendingKey
+    ) async throws(RequestError) -> MailCall {
+        try TestFlag.rejectInQuery(of: request)
+        let encoding = request.header("Content-Encoding")?.lowercased() ?? ""
+        guard ["gzip", "identity", ""].contains(encoding) else {
+            throw RequestError(.malformed, "Content-Encoding", "expected gzip or none, got \"\(encoding)\"")
+        }
+        let parse: @Sendable () -> Result<MailCall, RequestError> = {
+            Result { () throws(RequestError) in
+                try credentials.verify(request, key)
+                return try api.read(request)
+            }
+        }
+        return try await (request.body.count > SendingAPI.largeBody ? parser.run(parse) : parse()).get()
+    }
+
+    private func status(_ request: MailAPIRequest, _ key: SendingKey) async throws(RequestError) -> DeliveryStatus {
+        let text = request.path.split(bytes: "/").last ?? ""
+        do {
+            if let id = ULID(text: text),
+                let status = try await sender.cluster.deliveryStatus(of: MessageID(id), user: key.name)
+            {
+                return status
+            }
+        } catch {
+            throw RequestError(.notNow, (error as? BadRequest)?.text ?? "\(error)")
+        }
+        throw RequestError(.notFound, "this key has no message with the id \(text)")
+    }
+}
+
+extension Credentials {
+    /// A signature covers the body, so it can only be verified once that has arrived.
+    fileprivate func verify(_ request: MailAPIRequest, _ key: SendingKey) throws(RequestError) {
+        if case .signature(let signature) = self { try signature.check(request, secret: key.secret ?? "") }
+    }
+}
+
+extension HTTPResponse {
+    fileprivate init(_ answer: MailAPIAnswer) {
+        self.init(status: answer.status, contentType: answer.contentType, body: answer.body)
+        headers = answer.headers
+    }
+}
+
+extension MailAPIRequest {
+    fileprivate init(_ request: HTTPRequest) {
+        self.init(
+            method: request.method, path: request.path, query: request.query, headers: request.headers,
+            body: request.spooled ?? RequestBody([]), time: Clock.wall())
+        client = request.client
+    }
+
+    fileprivate var isForOpenAPI: Bool { method == "GET" && path == "/api/v1/openapi.json" }
+
+    /// `/api/v1/messages/ID`
+    fileprivate var isForStatus: Bool {
+        let parts = path.split(bytes: "/")
+        return parts.count == 4 && parts.starts(with: ["api", "v1", "messages"]) && parts[3] != "batch"
+    }
+}

@@ -1,0 +1,97 @@
+package import EventLoop
+package import Journal
+package import Node
+package import Primitives
+package import SMTP
+
+/// A complete message in the last steps of the pipeline: it is counted against its user's quota, signed and enqueued.
+package struct IncomingMessage {
+    private let submission: Submission
+    @Rare private var digest: MessageDigest?
+    private let quota: Quota?
+
+    /// - Parameters:
+    ///   - prefix: The `Received` field, and any missing fields that were added.
+    ///   - digest: The content's DKIM digest; nil if it is not to be signed.
+    ///   - user: The authenticated user, or empty.
+    ///   - quota: Nil if the user has no limits, or the message is already counted.
+    package init(
+        id: MessageID, envelope: Envelope, content: Submission.Content, prefix: [UInt8] = [],
+        summary: borrowing ContentSummary,
+        digest: MessageDigest? = nil, fingerprint: Fingerprint? = nil, client: String, helo: [UInt8] = [],
+        tls: String = "", user: String = "", quota: Quota? = nil
+    ) {
+        submission = Submission(
+            id: id, envelope: envelope, prefix: prefix, content: content, size: summary.size,
+            hasEightBit: summary.hasEightBit,
+            messageIDField: summary.messageID, headerFields: summary.headerFields, fingerprint: fingerprint,
+            clientAddress: client, helo: helo, user: user, tls: tls)
+        self.quota = quota
+        _digest = Rare(wrappedValue: digest)
+    }
+
+    /// Returns once the message is committed or rejected.
+    ///
+    /// - Parameter connection: Of a client that may disconnect before the reply.
+    package func submit(
+        to pipeline: Pipeline, at time: WallTime, from connection: Connection? = nil
+    ) async -> SubmissionAnswer {
+        let node = pipeline.node
+        if let quota, let answer = await charge(quota, on: node) {
+            node.abort(submission.content)
+            return answer
+        }
+        return await node.submit(
+            _digest.isPresent ? signed(by: pipeline.signer, at: time) : submission, from: connection)
+    }
+
+    private func signed(by signer: Signer, at time: WallTime) async -> Submission {
+        guard let digest else { return submission }
+        return submission.replacing(prefix: await signer.signed(submission.prefix, digest, submission.id, at: time))
+    }
+
+    /// Returns the final answer if the message is a retry, which is not counted again, or exceeds the quota.
+    private func charge(_ quota: Quota, on node: any NodeGateway) async -> SubmissionAnswer? {
+        if let fingerprint = submission.fingerprint,
+            let original = await node.original(
+                of: fingerprint, submission.envelope, user: submission.user, client: submission.clientAddress)
+        {
+            return .queued(original)
+        }
+        return await quota.charge(recipients: submission.envelope.recipients.count, on: node).map { .refused($0) }
+    }
+}
+
+extension NodeGateway {
+    /// The accepted message of which this one is a retry, if any.
+    ///
+    /// It submits the message without its content. The node answers a retry without reading the content, and rejects
+    /// anything else.
+    func original(of fingerprint: Fingerprint, _ envelope: Envelope, user: String, client: String) async -> MessageID? {
+        // Streams are numbered from 1.
+        let submission = Submission(
+            id: allotMessageID(), envelope: envelope, prefix: [], content: .streamed(StreamID(0)), size: 0,
+            hasEightBit: false, fingerprint: fingerprint, clientAddress: client, user: user)
+        guard case .queued(let id) = await submit(submission, from: nil) else { return nil }
+        return id
+    }
+
+    /// Discards what was already written of a message that is not accepted.
+    func abort(_ content: Submission.Content) {
+        if case .streamed(let stream) = content { abortStream(stream) }
+    }
+}
+
+extension ContentSummary {
+    /// Records the `Message-ID` that a message without one receives, so that searches find it.
+    package mutating func name(by trace: ReceivedField) {
+        if !hasMessageID { messageID = trace.messageID(of: MessageID(trace.id)) }
+    }
+}
+
+extension ReceivedField {
+    /// As `appendPrefix` writes it.
+    func messageID(of id: MessageID) -> [UInt8] {
+        Array("<\(id)@".utf8) + messageIDDomain.map { $0 < 0x80 ? $0 : 0x5f } + [0x3e]
+    }
+}

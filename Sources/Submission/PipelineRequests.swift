@@ -1,0 +1,167 @@
+internal import Authentication
+internal import Configuration
+internal import EventLoop
+package import Node
+internal import Platform
+package import Primitives
+package import SMTP
+
+package struct RequestedMailAnswer: Sendable {
+    package var answer: SubmissionAnswer
+    /// The `Message-ID` of an accepted message.
+    package var messageID = ""
+}
+
+/// The entry points for mail submitted over HTTP. They can be called from any thread.
+extension Pipeline {
+    /// The rejection that the message would get now, if any. Nothing is queued or counted.
+    package func refusal(of mail: RequestedMail) async -> Reply? { await loop.perform { self.check(mail) } }
+
+    /// For a request whose messages are accepted all or none. Checks them and counts them against their key's quota.
+    package func admit(_ mails: inout [RequestedMail]) async -> Reply? {
+        let refusal: Reply?
+        (mails, refusal) = await loop.perform { [mails] in await self.checkAndCount(mails) }
+        return refusal
+    }
+
+    /// Returns once the message is committed or rejected.
+    package func submit(_ mail: RequestedMail) async -> RequestedMailAnswer {
+        let first = mail.next() ?? []
+        return await loop.perform { await self.receive(mail, startingWith: first) }
+    }
+
+    /// How long until the key's quota allows another message; nil if it does now.
+    package func quotaDelay(of key: SendingKey) async -> Duration? {
+        await loop.perform {
+            guard let quota = key.quota, case .wait(let time) = self.node.check(quota) else { return nil }
+            return time
+        }
+    }
+
+    /// The client did not learn that these messages were accepted, so an identical request is a retry.
+    package func responseWasLost(for messages: [MessageID]) async {
+        await loop.perform { for id in messages { self.node.submitterGone(id) } }
+    }
+
+    // MARK: On the loop
+
+    /// The checks that an SMTP session makes at MAIL and RCPT.
+    private func check(_ mail: RequestedMail) -> Reply? {
+        if mail.original != nil { return nil }
+        if isDraining { return .shuttingDown }
+        if let refusal = node.admission() { return refusal }
+        let (sender, senders) = (mail.envelope.reversePath, PermittedSenders(mail.key.senders))
+        if let sender, !senders.contains(sender) {
+            return Reply(553, 5, 7, 1, "The key \(mail.key.name) may not send as \(sender.description.printableASCII)")
+        }
+        if let refusal = senders.rejection(of: mail.originators, by: "The key \(mail.key.name)") { return refusal }
+        if let sender, let refusal = senderDomainReply(for: sender) { return refusal }
+        if let refusal = node.suspensionReply(forSender: sender, user: mail.key.name) { return refusal }
+        if let refusal = mail.pendingQuota?.check(on: node) { return refusal }
+        guard mail.envelope.recipients.count <= settings.maximumRecipients else {
+            return Reply(550, 5, 5, 3, "A message can have at most \(settings.maximumRecipients) recipients")
+        }
+        for recipient in mail.envelope.recipients {
+            if let refusal = node.blockedRecipientReply(for: recipient) { return refusal }
+        }
+        let (now, longest) = (Clock.wall(), settings.maximumHold ?? .zero)
+        guard let release = mail.envelope.options.release(accepted: now), release > now + longest else { return nil }
+        return Reply(501, 5, 5, 4, "Mail can be scheduled at most \(longest.short) ahead (smtp.maximumHold)")
+    }
+
+    /// Marks a retry, which must not be counted twice. Without a quota the node recognises it later.
+    private func markingRetry(_ mail: RequestedMail) async -> RequestedMail {
+        guard mail.pendingQuota != nil else { return mail }
+        var mail = mail
+        mail.original = await node.original(
+            of: mail.fingerprint, mail.envelope, user: mail.key.name, client: mail.client)
+        mail.isCounted = mail.original != nil
+        return mail
+    }
+
+    private func checkAndCount(_ mails: [RequestedMail]) async -> (mails: [RequestedMail], refusal: Reply?) {
+        var mails = mails
+        for index in mails.indices {
+            mails[index] = await markingRetry(mails[index])
+            if let refusal = check(mails[index]) { return (mails, refusal) }
+        }
+        let new = mails.filter { !$0.isCounted }
+        let recipients = new.reduce(0) { $0 + $1.envelope.recipients.count }
+        if let refusal = await new.first?.key.quota?.charge(messages: new.count, recipients: recipients, on: node) {
+            return (mails, refusal)
+        }
+        for index in mails.indices { mails[index].isCounted = true }
+        return (mails, nil)
+    }
+
+    private func receive(_ mail: RequestedMail, startingWith first: [UInt8]) async -> RequestedMailAnswer {
+        let mail = await markingRetry(mail)
+        if let refusal = check(mail) { return RequestedMailAnswer(answer: .refused(refusal)) }
+        let envelope = mail.envelope
+        let rewrite = rewrites.first(
+            user: mail.key.name, sender: envelope.reversePath, client: mail.client, recipients: envelope.recipients)
+        let collector = ContentCollector(
+            maximumSize: settings.maximumMessageSize.bytes, headerFields: headerFields, malformed: .repair)
+        let message = ArrivingMessage(.request, collector, envelope, in: self, rewrite: rewrite)
+        defer { message.release() }
+        var piece = first
+        while !piece.isEmpty {
+            await message.receive(piece)
+            // A short first piece is the whole message.
+            piece = first.count < ArrivingMessage.slice ? [] : await composer.run(mail.next) ?? []
+        }
+        message.endChunks()
+        do throws(ArrivingMessage.Refusal) {
+            let senders = PermittedSenders(mail.key.senders)
+            let content = try await message.end(envelope, user: mail.key.name, senders: senders)
+            return await enqueue(mail, message, content, rewrittenSender: rewrite?.envelopeSender)
+        } catch {
+            return RequestedMailAnswer(answer: .refused(error.reply))
+        }
+    }
+
+    private func enqueue(
+        _ mail: RequestedMail, _ message: ArrivingMessage, _ content: Submission.Content, rewrittenSender: Address?
+    ) async -> RequestedMailAnswer {
+        let client = RequestingClient(mail.socket)
+        defer { client?.release() }
+        // A client that has disconnected may have retried already.
+        if let refusal = client?.isGone == true
+            ? .clientGone : await mail.pendingQuota?.charge(recipients: mail.envelope.recipients.count, on: node)
+        {
+            node.abort(content)
+            return RequestedMailAnswer(answer: .refused(refusal))
+        }
+        var (summary, envelope) = (message.summary, mail.envelope)
+        envelope.smtputf8 = summary.hasInternationalizedField
+        let id = node.allotMessageID()
+        let trace = ReceivedField(
+            application: mail.key.name, client: mail.client, hostname: settings.hostname, envelope: envelope,
+            id: id.ulid, time: Clock.wall())
+        if let rewrittenSender { envelope.reversePath = rewrittenSender }
+        summary.headerFields += mail.labels.map { Array((RequestedMail.labelField + $0).utf8) }
+        var prefix: [UInt8] = []
+        trace.appendPrefix(for: summary, to: &prefix)
+        summary.name(by: trace)
+        let answer: SubmissionAnswer
+        if let original = mail.original {
+            node.abort(content)
+            answer = .queued(original)
+        } else {
+            client?.watch(on: loop) { [node] in node.submitterGone(id) }
+            answer = await IncomingMessage(
+                id: id, envelope: envelope, content: content, prefix: prefix, summary: summary, digest: message.digest,
+                fingerprint: mail.fingerprint, client: mail.client, user: mail.key.name
+            ).submit(to: self, at: trace.time)
+        }
+        // A retry reports the original's generated Message-ID.
+        if !message.summary.hasMessageID, case .queued(let accepted) = answer {
+            summary.messageID = trace.messageID(of: accepted)
+        }
+        return RequestedMailAnswer(answer: answer, messageID: String(decoding: summary.messageID, as: UTF8.self))
+    }
+}
+
+extension Reply {
+    fileprivate static let clientGone = Reply(421, 4, 4, 2, "The client disconnected")
+}

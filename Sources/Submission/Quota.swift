@@ -1,0 +1,34 @@
+package import Authentication
+internal import Primitives
+package import SMTP
+
+/// The hourly limits of an SMTP user or API key.
+package struct Quota: Sendable {
+    package let user: String
+    package let limits: HourlyUse.Limits
+
+    /// Nil if there are no limits.
+    package init?(user: String, _ limits: HourlyUse.Limits) {
+        guard !limits.isEmpty else { return nil }
+        self.user = user
+        self.limits = limits
+    }
+
+    /// At MAIL: the rejection if the quota is used up.
+    package func check(on node: any NodeGateway) -> Reply? { reply(node.check(self), recipients: 1) }
+
+    /// Counts the messages, or returns the rejection.
+    func charge(messages: Int = 1, recipients: Int, on node: any NodeGateway) async -> Reply? {
+        reply(await node.charge(self, messages: messages, recipients: recipients), recipients: recipients)
+    }
+
+    private func reply(_ result: HourlyUse.Taken, recipients: Int) -> Reply? {
+        let amounts = [limits.messages.map { "\($0) messages" }, limits.recipients.map { "\($0) recipients" }]
+        let limit = "\(user.printableASCII) may send \(amounts.compactMap(\.self).joined(separator: " and ")) an hour"
+        return switch result {
+        case .granted: nil
+        case .wait(let time): Reply(450, 4, 7, 1, "\(limit); try again in \(time.short)")
+        case .never: Reply(554, 5, 7, 1, "\(limit), and this message has \(recipients) recipients: send it to fewer")
+        }
+    }
+}

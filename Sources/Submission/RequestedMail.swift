@@ -1,0 +1,57 @@
+internal import Journal
+internal import Node
+internal import Primitives
+package import SMTP
+
+/// A message that an application submitted over HTTP.
+package struct RequestedMail: Sendable {
+    /// How a retry is recognised (`protocol.md`, 'Repeated messages').
+    package enum Identity: Sendable {
+        /// The digest of the request keeps a reused key from matching a different message.
+        case idempotencyKey([UInt8], digest: [UInt8])
+        /// The digest of the request. It matches only if the first response may have been lost.
+        case digest([UInt8])
+    }
+
+    /// The prefix of labels among the fields stored with a message. No header field can have this name.
+    package static let labelField = " label:"
+
+    package var envelope: Envelope
+    package var key: SendingKey
+    /// For rejecting a request before any of its messages is queued. The final header is authorized again.
+    package var originators: Originators
+    package var client: String
+    package var identity: Identity
+    /// `name=value` pairs that are stored with the message but not sent.
+    package var labels: [String] = []
+    /// The client's socket, which stays open until the response; nil if no client is waiting.
+    package var socket: Int32?
+    /// Returns the next piece of the message; nil at its end.
+    package var next: @Sendable () -> [UInt8]?
+    /// Already counted against the key's quota: with the rest of its request, or as `original`.
+    var isCounted = false
+    /// The accepted message of which this is a retry. Looked up only for keys with a quota.
+    var original: MessageID?
+
+    package init(
+        _ envelope: Envelope, key: SendingKey, originators: Originators, client: String, identity: Identity,
+        next: @escaping @Sendable () -> [UInt8]?
+    ) {
+        self.envelope = envelope
+        self.key = key
+        self.originators = originators
+        self.client = client
+        self.identity = identity
+        self.next = next
+    }
+
+    /// The quota that it still has to be counted against.
+    var pendingQuota: Quota? { isCounted ? nil : key.quota }
+
+    var fingerprint: Fingerprint {
+        switch identity {
+        case .idempotencyKey(let name, let digest): Fingerprint(envelope, key: name + digest, user: key.name)
+        case .digest(let digest): Fingerprint(envelope, messageID: digest, size: 0, checksum: 0)
+        }
+    }
+}

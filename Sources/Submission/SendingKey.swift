@@ -1,0 +1,95 @@
+internal import Authentication
+package import Cluster
+internal import FoundationEssentials
+internal import Node
+package import Primitives
+internal import Synchronization
+
+/// The key of an application that sends over HTTP: a record of the cluster, `key/NAME`. The name counts as that of a user, for
+/// routes, limits and rules.
+package struct SendingKey: Codable, Hashable, Sendable {
+    package static let kind = "key"
+    package static let prefix = "key/"
+    package static let maximumCount = 10_000
+
+    package var name: String
+    /// SHA-256 of the key, in hexadecimal digits.
+    package var hash: String
+    /// The public name by which clients of Amazon SES refer to it; nil for keys of other clients.
+    package var accessKeyID: String?
+    /// The key itself, which nobody can check a signature without; only with `accessKeyID`.
+    package var secret: String?
+    /// As in the users' file: addresses, domains, or patterns of either.
+    package var senders: [String]
+    package var messagesPerHour: Int?
+    package var recipientsPerHour: Int?
+    package var by: String
+    /// When it was made.
+    package var at: String
+
+    package init(name: String, secret: String, accessKeyID: String?, senders: [String], by: String, at: WallTime) {
+        self.name = name
+        hash = SendingKey.hash(Array(secret.utf8))
+        self.accessKeyID = accessKeyID
+        self.secret = accessKeyID == nil ? nil : secret
+        self.senders = senders
+        self.by = by
+        self.at = at.rfc3339
+    }
+
+    /// Nil for a record that this version does not understand.
+    package init?(_ record: ClusterRecord) {
+        guard let key = try? JSONDecoder().decode(SendingKey.self, from: Data(record.value)),
+            record.key == SendingKey.prefix + key.name
+        else { return nil }
+        self = key
+    }
+
+    package var write: RecordWrite {
+        // Texts and numbers alone: they can be written.
+        RecordWrite(key: SendingKey.prefix + name, value: (try? JSONEncoder().encode(self)).map { Array($0) })
+    }
+
+    var quota: Quota? { Quota(user: name, HourlyUse.Limits(messages: messagesPerHour, recipients: recipientsPerHour)) }
+
+    fileprivate static func hash(_ secret: [UInt8]) -> String { hexadecimal(SHA256.hash(secret)) }
+}
+
+/// The current API keys. Looked up for each request, from any thread.
+package final class SendingKeys: Sendable {
+    /// How often the node checks the cluster's records, so that a removed key stops working everywhere within a second.
+    package static let interval = Duration.milliseconds(250)
+    /// After this time a new key works on every reachable node.
+    package static let delay = interval * 2
+
+    private struct Table {
+        /// Keyed by hash, so the time of a lookup reveals nothing about a key.
+        var byHash: [String: SendingKey] = [:]
+        var byID: [String: SendingKey] = [:]
+        var hasLimits = false
+    }
+
+    private let table = Mutex(Table())
+
+    package init() {}
+
+    package func key(secret: [UInt8]) -> SendingKey? {
+        let hash = SendingKey.hash(secret)
+        return table.withLock { $0.byHash[hash] }
+    }
+
+    package func key(id: String) -> SendingKey? { table.withLock { $0.byID[id] } }
+
+    package var hasLimits: Bool { table.withLock { $0.hasLimits } }
+
+    package func replace(with records: [ClusterRecord]) {
+        var new = Table()
+        for key in records.compactMap({ SendingKey($0) }) {
+            new.byHash[key.hash] = key
+            if let id = key.accessKeyID { new.byID[id] = key }
+            if key.quota != nil { new.hasLimits = true }
+        }
+        let table = new
+        self.table.withLock { $0 = table }
+    }
+}

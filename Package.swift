@@ -136,8 +136,8 @@ let package = Package(
             name: "baton",
             dependencies: [
                 "Primitives", "SMTP", "Journal", "Cluster", "Node", "Routing", "Authentication", "Platform",
-                "EventLoop",
-                "DNS", "HTTP", "Configuration", "SendingAPI", "Relay", "Admin", "CJemalloc", "CLinux",
+                "EventLoop", "DNS", "HTTP", "Configuration", "SendingAPI", "Relay", "Admin", "CEmbeddedFiles",
+                "CJemalloc", "CLinux",
             ],
             swiftSettings: lesser),
 

@@ -17,3 +17,8 @@ static const unsigned char providers[] = {
 #embed "../../Routing/Replies/providers.tsv" suffix(, 0)
 };
 const char *baton_providers(void) { return (const char *)providers; }
+
+static const unsigned char runbook[] = {
+#embed "../../../ops/runbook.md" suffix(, 0)
+};
+const char *baton_runbook(void) { return (const char *)runbook; }

@@ -5,3 +5,4 @@
 const char *_Nonnull baton_reply_rules(void);
 const char *_Nonnull baton_reply_words(void);
 const char *_Nonnull baton_providers(void);
+const char *_Nonnull baton_runbook(void);

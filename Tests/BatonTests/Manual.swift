@@ -1,0 +1,39 @@
+import Foundation
+
+@testable import baton
+
+let repositoryRoot = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
+    .deletingLastPathComponent()
+
+func repositoryFile(_ path: String) throws -> String {
+    try String(contentsOf: repositoryRoot.appending(path: path), encoding: .utf8)
+}
+
+/// What follows `baton ` in a text that tells a person what to type. `systemctl start baton` and its like are no such.
+func commands(in text: String) -> [[String]] {
+    let pattern = /(?<before>\S+\s+)?\bbaton(?<words>(?: +[A-Za-z0-9_.…:\/@'-]+)+)/
+    let units = ["start", "restart", "stop", "reload", "status", "-u", "for"]
+    return text.matches(of: pattern).compactMap { match in
+        let before = match.output.before.map { $0.trimmingCharacters(in: .whitespaces) } ?? ""
+        guard !units.contains(before) else { return nil }
+        // A full stop ends the sentence, not the word.
+        return match.output.words.split(separator: " ").map { String($0.hasSuffix(".") ? $0.dropLast() : $0) }
+    }
+}
+
+/// Why a command would be refused; nil when it is there, with its options.
+func complaint(_ words: [String]) -> String? {
+    let matching = Baton.commands.filter { words.starts(with: $0.path) }.max { $0.path.count < $1.path.count }
+    // A group by itself lists what it has.
+    if words.count == 1, Baton.commands.contains(where: { $0.path[0] == words[0] }) { return nil }
+    guard let command = matching else { return "baton \(words.joined(separator: " ")) is no command" }
+    // `send` and `sink` read their own options.
+    guard command.runWords == nil else { return nil }
+    for word in words where word.hasPrefix("--") && word != "--help" {
+        let name = String(word.dropFirst(2).prefix { $0 != "=" })
+        guard command.options.contains(where: { $0.name == name }) else {
+            return "baton \(command.path.joined(separator: " ")) has no option \(word)"
+        }
+    }
+    return nil
+}

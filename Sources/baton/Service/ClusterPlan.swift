@@ -5,6 +5,8 @@ struct ClusterPlan: Codable, Equatable {
     static let port = 7400
     static let loopback = ["127.0.0.0/8", "::1"]
     static let implicitTLS = ", implicitTls: true"
+    static let noUpstreamComment = "// until an upstream is configured, the node refuses SMTP connections"
+    static let healthComment = "// for the load balancer's health checks"
 
     var hosts: [String] = []
     var secret = ""
@@ -26,7 +28,8 @@ struct ClusterPlan: Codable, Equatable {
             let plan = try? JSONDecoder().decode(ClusterPlan.self, from: data), plan.hosts.count > 1,
             !plan.secret.isEmpty
         else {
-            throw UsageError("\(invitation.prefix(20))… is no invitation: copy the whole line that baton setup printed")
+            throw UsageError(
+                "\(invitation.prefix(20))… is not a valid invitation; copy the whole line that baton setup printed")
         }
         self = plan
     }
@@ -63,14 +66,14 @@ struct ClusterPlan: Codable, Equatable {
             "  },",
         ]
         if upstream.isEmpty {
-            lines.append("  upstreams: [],  // until there is one, each message is refused with 451")
+            lines.append("  upstreams: [],  \(ClusterPlan.noUpstreamComment)")
         } else {
             // RFC 8314 §3.3
             let tls = upstream.hasSuffix(":465") ? ClusterPlan.implicitTLS : ""
             let login = user.isEmpty ? "" : ", user: \(quoted(user)), passwordFile: \(quoted(passwordFile))"
             lines.append("  upstreams: [{ name: \"first\", address: [\(quoted(upstream))]\(tls)\(login) }],")
         }
-        if !balancer.isEmpty { lines.append("  health: { listen: \"0.0.0.0:7481\" },  // what the balancer asks") }
+        if !balancer.isEmpty { lines.append("  health: { listen: \"0.0.0.0:7481\" },  \(ClusterPlan.healthComment)") }
         return (lines + ["}"]).joined(separator: "\n") + "\n"
     }
 

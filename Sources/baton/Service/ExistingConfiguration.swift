@@ -22,9 +22,17 @@ struct ExistingConfiguration: Equatable {
         plan.relayFrom = Array(file.smtp.relayFrom.dropFirst(ClusterPlan.loopback.count))
         plan.balancer = file.smtp.listeners.first?.proxyProtocol?.first ?? ""
         let rewritten = plan.configuration(of: host, hostname: hostname, directory: directory, data: data)
+        // Only setup's own comments may differ: a rewrite would lose those that an operator added.
+        let updated = Self.formerComments.reduce(text) { $0.replacing($1.key + "\n", with: $1.value + "\n") }
         // Version 0.1.0 did not write `implicitTls`.
-        guard text == rewritten || text == rewritten.replacing(ClusterPlan.implicitTLS, with: "") else { return nil }
+        guard [rewritten, rewritten.replacing(ClusterPlan.implicitTLS, with: "")].contains(updated) else { return nil }
     }
+
+    /// The comments that earlier versions wrote, and their current wording.
+    private static let formerComments = [
+        "// until there is one, each message is refused with 451": ClusterPlan.noUpstreamComment,
+        "// what the balancer asks": ClusterPlan.healthComment,
+    ]
 
     /// Whether the file has no settings, or only those that the package installs (ops/packaging/baton.json5).
     static func isPlaceholder(_ text: String) -> Bool {

@@ -41,6 +41,41 @@ struct SetupTests {
         #expect(single.configuration?.upstreams.isEmpty == true)
     }
 
+    @Test("a file written by version 0.1.0 is recognised, unless an operator changed a comment")
+    func earlierFile() throws {
+        let text = """
+            // Written by baton setup. All settings: baton config example
+            {
+              node: { name: "baton", dataDirectory: "/data" },
+              smtp: {
+                hostname: "a.example.com",
+                listeners: [{ address: "0.0.0.0:2525", tls: "off", proxyProtocol: ["10.0.0.9"] }],
+                relayFrom: ["127.0.0.0/8", "::1"],
+              },
+              upstreams: [],  // until there is one, each message is refused with 451
+              health: { listen: "0.0.0.0:7481" },  // what the balancer asks
+            }
+
+            """
+        let existing = try #require(ExistingConfiguration(text, directory: "/etc/baton"))
+        #expect(existing.plan.balancer == "10.0.0.9")
+        let current = existing.plan.configuration(
+            of: nil, hostname: "a.example.com", directory: "/etc/baton", data: "/data")
+        #expect(!current.contains("451"))
+        #expect(ExistingConfiguration(current, directory: "/etc/baton") == existing)
+        for edited in [text + "// a note\n", text.replacing("balancer asks", with: "balancer asks, says Ann")] {
+            #expect(ExistingConfiguration(edited, directory: "/etc/baton") == nil)
+        }
+    }
+
+    @Test("the packaged file is a placeholder, whatever its comments say")
+    func packagedFile() throws {
+        let text = try repositoryFile("ops/packaging/baton.json5")
+        #expect(ExistingConfiguration.isPlaceholder(text))
+        #expect(ExistingConfiguration.isPlaceholder(text.replacing("// ", with: "// earlier wording ")))
+        #expect(!ExistingConfiguration.isPlaceholder(text.replacing("2525", with: "25")))
+    }
+
     @Test("behind a balancer a node listens to it, and tells it whether it is ready")
     func balancer() {
         var plan = plan()

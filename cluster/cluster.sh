@@ -58,7 +58,7 @@ need() {
 
 # Reads what `up` wrote.
 load() {
-    [ -f "$directory/cluster.env" ] || fail "no cluster in $directory; begin with: cluster/up --directory $directory"
+    [ -f "$directory/cluster.env" ] || fail "no cluster in $directory; create one with: cluster/up --directory $directory"
     # shellcheck source=/dev/null
     . "$directory/cluster.env"
 }
@@ -126,7 +126,7 @@ end() {
             sleep 0.02
             waited=$((waited + 1))
             [ "$waited" -lt $((patience * 50)) ] ||
-                fail "$name (pid ${pids[$name]}) did not end within $patience s of SIG$signal"
+                fail "$name (pid ${pids[$name]}) did not exit within $patience s of SIG$signal"
         done
         rm -f "$directory/$name.pid"
     done
@@ -134,7 +134,7 @@ end() {
 
 # Nodes are a, b, c …; their ports are offsets from the base port.
 index_of() {
-    [[ $1 =~ ^[a-g]$ ]] || fail "a node's name is a letter from a to g, not '$1'" 2
+    [[ $1 =~ ^[a-g]$ ]] || fail "expected a node name from a to g, got '$1'" 2
     printf '%d' $(($(printf '%d' "'$1") - 97))
 }
 port_of() { printf '%d' $((base_port + 1 + $(index_of "$1"))); }
@@ -176,7 +176,7 @@ start_balancer() {
     # HAProxy would end, and whoever has the port would get the mail.
     # shellcheck disable=SC2016
     if "${entered[@]}" timeout 2 bash -c 'exec 3<>"/dev/tcp/$0/$1"' "$(out_host)" "$base_port" 2>/dev/null; then
-        fail "another program listens on $(out_host):$base_port; end it, or take other ports: cluster/up --base-port 3525"
+        fail "another program listens on $(out_host):$base_port; stop it, or choose other ports: cluster/up --base-port 3525"
     fi
     launch out haproxy "$(find_haproxy)" -db -f "$directory/haproxy.cfg"
 }
@@ -187,7 +187,7 @@ ask() { curl -s -m 2 --unix-socket "$directory/$1/admin.sock" "${@:3}" "http://n
 # Waits until a node answers at all, or has ended and said why.
 await_answer() {
     until ask "$1" /healthz >/dev/null; do
-        pid_of "$1" >/dev/null || fail "$1 ended; the last it said:
+        pid_of "$1" >/dev/null || fail "$1 exited; its log ends with:
 $(tail -n 3 "$directory/$1.log")"
         sleep 0.05
     done
@@ -200,12 +200,12 @@ await_node() {
     until readiness=$(ask "$1" /readyz -o /dev/null -w '%{http_code}') && [[ $readiness == 200 || $readiness == 404 ]]; do
         # One that waits for another would wait in vain.
         for name in "$1" "${launched[@]}"; do
-            pid_of "$name" >/dev/null || fail "$name ended; the last it said:
+            pid_of "$name" >/dev/null || fail "$name exited; its log ends with:
 $(tail -n 3 "$directory/$name.log")"
         done
         sleep 0.05
         waited=$((waited + 1))
-        [ "$waited" -lt $((patience * 20)) ] || fail "node $1 is not ready after $patience s: see $directory/$1.log, or
+        [ "$waited" -lt $((patience * 20)) ] || fail "node $1 is not ready after $patience s: see $directory/$1.log; /readyz reports:
 $(ask "$1" /readyz || true)"
     done
 }
@@ -219,12 +219,12 @@ await_balancer() {
         "$(out_host)" "$base_port" 2>/dev/null; do
         if ! kill -0 "$(cat "$directory/haproxy.pid")" 2>/dev/null; then
             wait "$(cat "$directory/haproxy.pid")" || status=$?
-            fail "HAProxy ended with status $status; the last it said:
+            fail "HAProxy exited with status $status; its log ends with:
 $(tail -n 3 "$directory/haproxy.log")"
         fi
         sleep 0.05
         waited=$((waited + 1))
-        [ "$waited" -lt 200 ] || fail "nobody greets on $(out_host):$base_port: see $directory/haproxy.log"
+        [ "$waited" -lt 200 ] || fail "no SMTP greeting on $(out_host):$base_port: see $directory/haproxy.log"
     done
 }
 
@@ -245,7 +245,7 @@ common_options() {
 }
 
 one_node() {
-    [ "${#arguments[@]}" -eq 1 ] || fail "which node? for example: cluster/$(basename "$0") a" 2
+    [ "${#arguments[@]}" -eq 1 ] || fail "expected one node name, for example: cluster/$(basename "$0") a" 2
     load
-    is_node "${arguments[0]}" || fail "there is no node '${arguments[0]}' here, only: ${nodes[*]}" 2
+    is_node "${arguments[0]}" || fail "there is no node '${arguments[0]}'; the nodes are: ${nodes[*]}" 2
 }

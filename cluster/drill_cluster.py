@@ -36,7 +36,7 @@ class Cluster:
     def make(self):
         if os.path.exists(self.directory):
             if os.listdir(self.directory) and not os.path.exists(f"{self.directory}/cluster.env"):
-                sys.exit(f"cluster/drill: {self.directory} holds something else; name another --directory")
+                sys.exit(f"cluster/drill: {self.directory} contains other files; choose another --directory")
             # The one before, if it was interrupted.
             self.down()
             shutil.rmtree(self.directory)
@@ -52,7 +52,7 @@ class Cluster:
             raise
         if len(self.names) > 1 and not os.path.exists(f"{self.directory}/haproxy.pid"):
             self.down()
-            sys.exit("cluster/drill: it sends through HAProxy, which is not installed: ops/install")
+            sys.exit("cluster/drill: the drill needs HAProxy, which is not installed; run ops/install")
 
     def down(self):
         if os.path.exists(f"{self.directory}/cluster.env"):
@@ -81,7 +81,7 @@ class Cluster:
             pass
         with open(f"{self.directory}/{name}.log", errors="replace") as file:
             words = file.read().rstrip().split("\n")[-1]
-        sys.exit(f"cluster/drill: node {name} ended by itself: {words}")
+        sys.exit(f"cluster/drill: node {name} exited unexpectedly: {words}")
 
     def signal_upstreams(self, number):
         """SIGSTOP: they take connections and say nothing, until SIGCONT."""

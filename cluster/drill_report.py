@@ -4,8 +4,8 @@ import datetime
 import math
 
 CUTS = {
-    "full": "from everybody, both ways", "peers": "from the other nodes, both ways, not from clients and upstreams",
-    "partial": "from one other node, both ways", "one-way": "what it sends to the other nodes is lost",
+    "full": "cut off from everything", "peers": "cut off from the other nodes, but not from clients and upstreams",
+    "partial": "cut off from one other node", "one-way": "its packets to the other nodes are dropped",
     "delay": "200 ms more each way between all nodes", "loss": "10 % of all frames between nodes are lost"}
 DEFAULT_LENGTH = {"pause": 10, "partition": 6}
 LEASE = 2.0
@@ -67,20 +67,20 @@ class Report:
                  bool(books.lost) or not books.accepted)
         if given.uncertain == "hold":
             self.row("delivered twice", "0", len(books.twice), "", bool(books.twice))
-            self.row("held for a person", "-", len(books.held), f"of {listed:,} listed as uncertain")
+            self.row("held for an operator", "-", len(books.held), f"of {listed:,} listed as uncertain")
         elif given.how == "stop":
             self.row("delivered twice", "0", len(books.twice), f"{listed:,} listed as uncertain", bool(books.twice))
         else:
             self.row("delivered twice", f"<= {listed}", len(books.twice),
                      f"{'NOT all' if books.unlisted else 'all'} among the {listed:,} listed as uncertain", bool(books.unlisted))
-        self.row("altered", "0", len(books.altered), "CRC-32C of every message from its first own line to its end",
+        self.row("altered", "0", len(books.altered), "CRC-32C of every message from X-Baton-Number to its end",
                  bool(books.altered))
         self.row("never accepted, came", "0", len(books.invented), "", bool(books.invented))
         moved = sum(len(fault.reclaimed) for fault in self.drill.faults)
         if many and not given.all and given.how in ("kill", "wipe", "pause"):
             self.row("moved", ">= 1", moved, "of the lost node's messages, delivered by another", not moved)
         if given.how == "pause":
-            self.row("late final dots", "0", len(self.dots), "of its old mail by the paused node, after it woke",
+            self.row("late final dots", "0", len(self.dots), "sent by the paused node for its old mail after it resumed",
                      bool(self.dots))
         self.time_row("first reclaimed", self.first_goal(many), self.first, "after the fault, by another node")
         self.time_row("last reclaimed", None, self.last)
@@ -90,13 +90,13 @@ class Report:
                       "time without any 250")
         if given.how == "replace":
             self.time_row("healed", HEAL_GOAL, [fault.healed - fault.back for fault in self.drill.faults],
-                          "until a node might be lost again")
+                          "until the cluster could lose a node again")
         unanswered = [line for line in books.ledger if line[2] == "unanswered"]
         came = sum(1 for line in unanswered if line[5])
         self.row("unanswered final dots", "-", len(unanswered),
                  f"no 250 reached the client: {came} delivered, {len(unanswered) - came} not")
         self.row("recognised repeats", "-", sum(1 for event in books.logs.events if event[2] == "repeated"),
-                 "taken before their node was lost; answered with the id that they had")
+                 "accepted before their node failed; the resend got the original ID")
         self.row("refused for a while", "-", sum(int(line["tries"]) - 1 for line in books.sent),
                  "4xx or cut off; the client sent them again")
 
@@ -139,7 +139,7 @@ class Report:
                 print(f" {title + ' ':<8}{'  '.join(keys[:3])}{more}")
         if self.missed:
             print(f" MISSED  {', '.join(self.missed)}")
-        print(f" LEDGER  {given.directory}/: ledger.csv (a line a message), events.jsonl, status.json, *.log")
+        print(f" LEDGER  {given.directory}/: ledger.csv (one line per message), events.jsonl, status.json, *.log")
         print(f" AGAIN   cluster/drill --seed {given.seed}{self.arguments()}")
         if given.kills < 100 and given.how != "partition":
             print(f" HARDER  cluster/drill --kills 100{'' if given.how == 'kill' else ' --how ' + given.how}")

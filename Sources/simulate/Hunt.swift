@@ -3,7 +3,7 @@ import Primitives
 import Simulator
 import Synchronization
 
-/// Looks for a seed that notices the lack of one guard.
+/// Searches for a seed that detects a mutant, which is a build with one safety check disabled.
 enum Hunt {
     static var names: [String] { Plan.mutants }
 
@@ -20,14 +20,14 @@ enum Hunt {
     /// Prints one row of the table; 0 when it was caught.
     static func run(_ name: String, _ options: Options) async -> Int32 {
         guard ClusterSettings.canLeaveOutGuards else {
-            Options.usage("this build has every guard: ops/mutants makes one that can leave them out")
+            Options.usage("this build has no mutants; use ops/mutants, which builds with them")
         }
-        guard names.contains(name) else { Options.usage("no mutant is called \(name)") }
+        guard names.contains(name) else { Options.usage("unknown mutant \(name); --mutants lists them") }
         UnderWay.watch()
         if let seed = options.seed {
             let nodes = options.nodes(of: seed)
             let simulation = Runs.run(seed, nodes: nodes, options, mutant: name)
-            say("seed \(seed): \(simulation.violation ?? "nothing noticed")")
+            say("seed \(seed): \(simulation.violation ?? "no invariant was violated")")
             return simulation.violation == nil ? 1 : 0
         }
         if let violation = Simulation.scenario(without: name)?.violation {

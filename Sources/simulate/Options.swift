@@ -40,19 +40,19 @@ struct Options: Sendable {
                                 [--shortest S] [--go-on]
                    ops/simulate --seed S [--nodes N] [--shortest S] [--trace] [--mutant NAME]
 
-            Runs nodes under simulated faults, one seed after another, until a promise is broken.
+            Runs nodes under simulated faults, one seed after another, until an invariant is violated.
 
-              --seeds N     so many seeds (1000)
-              --nodes N     so many nodes in each run, or 'mix' (half of the runs three, a quarter one, a quarter five)
-              --from S      beginning with this one (1)
-              --minutes M   as many seeds as fit into so many minutes
-              --jobs J      so many runs at a time (2)
-              --seed S      only this seed
-              --trace       with its whole timeline
-              --shortest S  what was drawn shorter lasts so many simulated seconds
-              --go-on       do not stop at the first seed that fails
-              --refusals F  upstreams refuse some senders in the words of this table, and nobody else may wait for that
-              --mutant NAME with this guard left out, until a seed notices ('--mutants' lists them)
+              --seeds N     the number of seeds to run (default 1000)
+              --nodes N     nodes per run, or 'mix': three in half of the runs, one and five in a quarter each
+              --from S      the first seed (default 1)
+              --minutes M   runs as many seeds as fit into this many minutes
+              --jobs J      the number of parallel runs (default 2)
+              --seed S      runs only this seed
+              --trace       prints the run's whole timeline
+              --shortest S  the minimum length of a run, in simulated seconds
+              --go-on       continues after a seed fails
+              --refusals F  upstreams reject some senders with the replies in table F; other mail must not be delayed
+              --mutant NAME disables this safety check and runs until a seed detects it ('--mutants' lists them)
             """)
         exit(problem == nil ? 0 : 2)
     }

@@ -41,7 +41,7 @@ private func sayWhereItCrashed(_ number: Int32) {
             _ = Glibc.write(2, &character, 1)
         }
     }
-    write("\nthe process crashed; one of these (with the same --shortest):\n")
+    write("\nthe process crashed; to reproduce it, try each of these (with the same --shortest):\n")
     for job in 0..<UnderWay.most where UnderWay.places[2 * job] != 0 {
         write("  ops/simulate --nodes ")
         write(number: UnderWay.places[2 * job + 1])
@@ -131,7 +131,7 @@ enum Runs {
                     say("seed \(seed), \(nodes) nodes: \(violation)")
                     let shortest = options.shortest > .zero ? " --shortest \(options.shortest.components.seconds)" : ""
                     let kind = options.refusals.isEmpty ? "--nodes \(nodes)" : "--refusals FILE"
-                    say("see it again:  ops/simulate \(kind) --seed \(seed)\(shortest) --trace")
+                    say("to reproduce:  ops/simulate \(kind) --seed \(seed)\(shortest) --trace")
                 }
                 let now = ContinuousClock.now
                 guard now - progress.said > .seconds(20) else { return }

@@ -7,36 +7,40 @@ internal import Relay
 
 let checkCommands = [
     CommandSpec(
-        ["check"], "for monitoring: whether all is well, and what is not", arguments: "[CHECK…]",
+        ["check"], "runs health checks for a monitoring system", arguments: "[CHECK…]",
         options: [
-            OptionSpec("format", "text", "text, nagios, json or prometheus"),
-            OptionSpec("warning", "5m", "queue-age: the longest due for more than this is a warning"),
-            OptionSpec("critical", "30m", "queue-age: and for more than this is critical"),
+            OptionSpec("format", "text", "output format: text, nagios, json or prometheus"),
+            OptionSpec("warning", "5m", "queue-age warns if a message has been due for longer than this"),
+            OptionSpec("critical", "30m", "queue-age is critical if a message has been due for longer than this"),
         ] + AdminClient.options,
         examples: ["baton check", "baton check quorum copies --format nagios"],
         details: """
-            CHECK: \(Checks.names.joined(separator: ", ")); all of them unless named. Exit 0: fine, warnings included;
-            1: something is critical; 3: no node answered. With --format nagios as its plugins do: 0 ok, 1 warning, 2 critical.
+            CHECK is one of \(Checks.names.joined(separator: ", ")); by default all are run. Exit 0: no check is critical
+            (there may be warnings). Exit 1: a check is critical. Exit 3: no node responded. With --format nagios, the
+            Nagios plugin exit codes apply: 0 ok, 1 warning, 2 critical.
             JSON: state, checks[{name, state, text, value}].
             """,
         run: check),
     CommandSpec(
-        ["wait"], "for scripts: waits until the cluster is as you need it",
+        ["wait"], "waits until the cluster reaches a given state",
         options: [
-            OptionSpec("for", "ready", "ready, can-lose-one or empty"),
-            OptionSpec("timeout", "60s", "how long at most"),
+            OptionSpec("for", "ready", "the state to wait for: ready, can-lose-one or empty"),
+            OptionSpec("timeout", "60s", "the maximum time to wait"),
         ] + AdminClient.options,
         examples: ["baton wait --for can-lose-one --timeout 5m", "baton wait --for empty"],
         details: """
-            ready: mail is accepted. can-lose-one: all nodes answer, and any one may fail. empty: no message is queued; a
-            node that is down does not count while others have copies of all that it had. Exit 1: not in time; 3: no node answered at the end. JSON: reached, text, waitedSeconds.
+            The state 'ready' means that the cluster accepts mail; 'can-lose-one' that all nodes respond and any one of
+            them can fail; 'empty' that no message is queued. 'empty' ignores a node that is down if the others have
+            copies of all its mail. Exit 1: the timeout expired. Exit 3: the timeout expired and no node responded.
+            JSON: reached, text, waitedSeconds.
             """,
         run: wait),
     CommandSpec(
-        ["doctor"], "examines disks, clocks, peers both ways, limits and upstreams",
+        ["doctor"], "checks disks, clocks, peer connections, limits and upstreams",
         options: AdminClient.options, examples: ["baton doctor"],
         details: """
-            A line each: PASS, WARN or FAIL. Exit 1 when one fails. Takes some seconds; touches no mail.
+            Prints PASS, WARN or FAIL for each check. Connections between nodes are tested in both directions. The
+            checks take a few seconds and do not affect mail. Exit 1: a check failed.
             JSON: lines[{node, result, check, text}], silent[].
             """,
         run: doctor),
@@ -50,7 +54,7 @@ private func check(_ arguments: Arguments) async throws -> Int32 {
     let names = arguments.plain.isEmpty ? Checks.names : arguments.plain
     for name in names where !Checks.names.contains(name) {
         let hint = nearest(name, of: Checks.names).map { "; did you mean \($0)?" } ?? ""
-        throw UsageError("no check is named \(name)\(hint); known: \(Checks.names.joined(separator: ", "))")
+        throw UsageError("unknown check \(name)\(hint); the checks are: \(Checks.names.joined(separator: ", "))")
     }
     var limits = Checks.Limits()
     if let warning = try arguments.duration("warning") { limits.queueWarning = warning.inSeconds }
@@ -94,24 +98,24 @@ enum WaitGoal: String, CaseIterable {
     /// Nil once it is reached, else what is missing.
     func missing(_ status: StatusAnswer) -> String? {
         switch self {
-        case .ready: return status.ready ? nil : "no mail is accepted: \(status.summary)"
+        case .ready: return status.ready ? nil : "the cluster does not accept mail: \(status.summary)"
         case .canLoseOne:
             let copies = status.copies
             let absent = status.nodes.filter { !$0.alive || $0.state == "no answer" }.map(\.name)
-            if !absent.isEmpty { return "\(listed(absent)) \(absent.count == 1 ? "is" : "are") not there" }
+            if !absent.isEmpty { return "\(listed(absent)) \(absent.count == 1 ? "is" : "are") not responding" }
             if copies.mayFail > 0, status.ready { return nil }
             return
-                "every message on \(counted(copies.fewest, "disk")) of \(copies.wanted), \(copies.mayFail) nodes may fail"
+                "every message is on at least \(copies.fewest) of \(counted(copies.wanted, "disk")), and \(copies.mayFail) nodes may fail"
         case .empty:
             if status.queue.messages > 0 { return "\(counted(status.queue.messages, "message")) queued" }
             // Copies of what a silent node owns are on others: they know what is left in it, until one of them owns it.
             let left = status.journals.filter { journal in
                 journal.state != "blind" && journal.owner.map { status.silent.contains($0) } ?? true
             }.reduce(0) { $0 + $1.unfinished }
-            if left > 0 { return "\(counted(left, "message")) in journals whose owner does not answer" }
+            if left > 0 { return "\(counted(left, "message")) in journals whose owner does not respond" }
             // Each message is on a majority of its journal's disks, so only more silent nodes than this may hide one.
             let most = status.copies.wanted - status.copies.needed
-            return status.silent.count <= most ? nil : "\(listed(status.silent)) did not answer"
+            return status.silent.count <= most ? nil : "\(listed(status.silent)) did not respond"
         }
     }
 }
@@ -141,7 +145,7 @@ private func wait(_ arguments: Arguments) async throws -> Int32 {
             isSilent = true
         }
         guard Clock.instant() < end else {
-            let code = try told(arguments, reached: false, "not \(name) in time: \(text)", since: began)
+            let code = try told(arguments, reached: false, "timed out waiting for \(name): \(text)", since: began)
             return isSilent ? 3 : code
         }
         if text != last, isatty(STDERR_FILENO) == 1 { Output.error("waiting: \(text)") }

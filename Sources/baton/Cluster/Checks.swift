@@ -2,7 +2,7 @@ internal import Admin
 internal import FoundationEssentials
 internal import Primitives
 
-/// One thing that a monitor asks about.
+/// The result of one monitoring check.
 struct CheckResult: Codable, Hashable, Sendable {
     enum State: String, Codable, Comparable, Sendable {
         case ok, warning, critical
@@ -53,17 +53,17 @@ struct Checks {
     private var process: Finding {
         let own = status.nodes.first { $0.name == status.from }
         let gone = status.nodes.filter { !$0.alive || $0.state == "no answer" }
-        let up = "\(status.from) runs \(own?.version ?? "?") for \(span(own?.upSeconds))"
+        let up = "\(status.from) runs version \(own?.version ?? "?"), up for \(span(own?.upSeconds))"
         let count = Double(status.nodes.count - gone.count)
         guard gone.isEmpty else {
             return (.warning, "\(up); \(listed(gone.map { "\($0.name) \(NodesText.state($0))" }))", count)
         }
-        return (.ok, status.nodes.count == 1 ? up : "\(up); all \(status.nodes.count) nodes answer", count)
+        return (.ok, status.nodes.count == 1 ? up : "\(up); all \(status.nodes.count) nodes respond", count)
     }
 
     private var ready: Finding {
         let serving = status.nodes.filter { $0.state == "serving" }
-        let words = "\(serving.count) of \(status.nodes.count) nodes serve"
+        let words = "\(serving.count) of \(status.nodes.count) nodes are serving"
         guard status.ready else { return (.critical, "no mail is accepted; \(words)", 0) }
         return (serving.count == status.nodes.count ? .ok : .warning, "mail is accepted; \(words)", 1)
     }
@@ -87,7 +87,7 @@ struct Checks {
 
     private var queueAge: Finding {
         let age = status.queue.oldestDueSeconds ?? 0
-        let words = "\(counted(status.queue.messages, "message")), the longest due for \(span(age))"
+        let words = "\(counted(status.queue.messages, "message")), oldest due for \(span(age))"
         return (age > limits.queueCritical ? .critical : age > limits.queueWarning ? .warning : .ok, words, age)
     }
 
@@ -104,30 +104,34 @@ struct Checks {
     private var disk: Finding {
         let known = status.nodes.compactMap { node in NodesText.free(node).map { (node: node, free: $0) } }
         let fullest = known.min { $0.free < $1.free }
-        guard let fullest else { return (.warning, "no node tells of its disk", nil) }
+        guard let fullest else { return (.warning, "no node reports its disk space", nil) }
         let low = status.problems.filter { $0.name == "disk-low" || $0.name == "disk-broken" }.flatMap(\.nodes)
-        let words = "the fullest, on \(fullest.node.name), has \(percentage(fullest.free)) free"
-        guard low.isEmpty else { return (.critical, "\(listed(low)) takes no mail; \(words)", fullest.free) }
+        let words = "the fullest disk, on \(fullest.node.name), has \(percentage(fullest.free)) free"
+        guard low.isEmpty else { return (.critical, "mail is refused on \(listed(low)); \(words)", fullest.free) }
         return (fullest.free < 0.15 ? .warning : .ok, words, fullest.free)
     }
 
     private var clock: Finding {
         let offsets = status.nodes.compactMap { node in node.clockOffsetSeconds.map { (node: node.name, by: $0) } }
-        guard let worst = offsets.max(by: { abs($0.by) < abs($1.by) }) else { return (.ok, "one clock", 0) }
+        guard let worst = offsets.max(by: { abs($0.by) < abs($1.by) }) else {
+            return (.ok, "no other clock to compare", 0)
+        }
         let words = "\(worst.node) is \(span(abs(worst.by))) \(worst.by < 0 ? "behind" : "ahead of") \(status.from)"
         return (abs(worst.by) > 5 ? .critical : abs(worst.by) > 1 ? .warning : .ok, words, worst.by)
     }
 
     private var certificates: Finding {
-        guard let now = WallTime(rfc3339: status.time) else { return (.warning, "no time in the answer", nil) }
+        guard let now = WallTime(rfc3339: status.time) else {
+            return (.warning, "the node's response has no valid time", nil)
+        }
         let ends = status.nodes.compactMap { node in
             node.certificateExpiry.flatMap { WallTime(rfc3339: $0) }.map {
                 (node: node.name, left: ($0 - now).inSeconds)
             }
         }
-        guard let first = ends.min(by: { $0.left < $1.left }) else { return (.ok, "none is configured", nil) }
-        guard first.left > 0 else { return (.critical, "that of \(first.node) has expired", first.left) }
-        let words = "the first to expire, on \(first.node), does so in \(span(first.left))"
+        guard let first = ends.min(by: { $0.left < $1.left }) else { return (.ok, "no certificate is configured", nil) }
+        guard first.left > 0 else { return (.critical, "a certificate on \(first.node) has expired", first.left) }
+        let words = "the next certificate expires in \(span(first.left)), on \(first.node)"
         return (first.left < 3 * 86400 ? .critical : first.left < 14 * 86400 ? .warning : .ok, words, first.left)
     }
 }

@@ -5,42 +5,46 @@ internal import Primitives
 
 let clusterCommands = [
     CommandSpec(
-        ["nodes"], "which nodes are alive, and which others see them", options: AdminClient.options,
+        ["nodes"], "lists the nodes, their state and which peers can reach them", options: AdminClient.options,
         examples: ["baton nodes", "baton nodes --json | jq '.nodes[] | {name, state, seenBy}'"],
         details: """
-            Exit 1 when a node is down or does not answer. CLOCK is against the node that is asked.
+            CLOCK is the offset from the clock of the responding node. Exit 1: a node is down or does not respond.
             JSON: time, from, silent[], nodes[{name, state, alive, version, upSeconds, acceptedPerSecond, sentPerSecond,
             journals, copyLagBytes, syncP99Seconds, diskFreeBytes, diskTotalBytes, clientConnections, seenBy[],
             silentSeconds, provedDead, clockOffsetSeconds, address, zone, disk, protocols, configuration}].
             """,
         run: nodes),
     CommandSpec(
-        ["leases"], "who owns which journal, at which epoch, for how long", options: AdminClient.options,
+        ["leases"], "shows each journal's owner, epoch and lease time", options: AdminClient.options,
         examples: ["baton leases"],
         details: """
-            Exit 1 when a journal with messages has no owner. A lease is renewed eight times in its length.
+            A journal is a replicated queue file; the node that holds its lease owns it and delivers its mail. A lease
+            is renewed eight times per lease period. Exit 1: a journal with messages has no owner.
             JSON: time, from, silent[], leases[{journal, epoch, owner, state, leaseSeconds, members[], unfinished}].
             """,
         run: leases),
     CommandSpec(
-        ["journals"], "copies: where, how far behind, which journals lack one",
-        options: [OptionSpec("lacking", nil, "only those with fewer live copies than wanted")] + AdminClient.options,
+        ["journals"], "shows the location and lag of each journal's copies",
+        options: [OptionSpec("lacking", nil, "lists only journals that have too few live copies")]
+            + AdminClient.options,
         examples: ["baton journals", "baton journals --lacking"],
         details: """
-            Exit 1 when a journal has fewer live copies than cluster.replicas.
+            A journal is a replicated queue file. Exit 1: a journal has fewer live copies than cluster.replicas.
             JSON: time, from, wanted, silent[], journals[{id, epoch, state, owner, leaseSeconds, bytes, committed, unfinished,
             whole, copies[{node, disk, acknowledged, lagBytes, alive, lost}]}].
             """,
         run: journals),
     CommandSpec(
-        ["events"], "what happened: joins, deaths, claims, takeovers, upstreams",
+        ["events"], "lists recent node, takeover and upstream events",
         options: [
-            OptionSpec("follow", nil, "goes on, until interrupted"), OptionSpec("limit", "100", "so many at most"),
+            OptionSpec("follow", nil, "keeps printing new events until interrupted"),
+            OptionSpec("limit", "100", "the maximum number of events to list"),
         ] + AdminClient.options,
         examples: ["baton events --limit 20", "baton events --follow"],
         details: """
-            Each node keeps its latest in memory, and tells them as it saw them.
-            JSON: events[{sequence, time, node, name, text}], cursor, silent[]; with --follow one event a line.
+            Events include nodes joining or failing, journals changing owner, and upstream state changes. Each node
+            keeps its latest events in memory and reports them from its own point of view.
+            JSON: events[{sequence, time, node, name, text}], cursor, silent[]; with --follow one event per line.
             """,
         run: events),
 ]
@@ -111,7 +115,7 @@ private func events(_ arguments: Arguments) async throws -> Int32 {
 }
 
 private func show(_ answer: EventsAnswer) {
-    Output.write(answer.events.isEmpty ? "nothing happened since the nodes began\n" : EventText.text(answer.events))
+    Output.write(answer.events.isEmpty ? "no events since the nodes started\n" : EventText.text(answer.events))
     Output.write(silence(answer.silent))
 }
 
@@ -133,7 +137,7 @@ enum EventText {
     }
 }
 
-/// Answers that a command changed before it prints them.
+/// Encodes responses that a command modifies before printing them.
 enum JSONText {
     static func bytes(_ value: some Encodable) throws -> [UInt8] {
         let encoder = JSONEncoder()

@@ -2,58 +2,62 @@ internal import Admin
 internal import Glibc
 internal import Primitives
 
-private let reason = OptionSpec("reason", "TEXT", "stands in the record")
+private let reason = OptionSpec("reason", "TEXT", "a reason to record with the change")
 
 let maintenanceCommands = [
     CommandSpec(
-        ["drain"], "hands a node's work over to the others, until resume", arguments: "[NODE]",
+        ["drain"], "moves a node's work to the other nodes, until baton resume", arguments: "[NODE]",
         options: [
-            OptionSpec("check", nil, "only says whether the others can do without it"),
-            OptionSpec("no-wait", nil, "does not follow the work"),
-            OptionSpec("yes", nil, "also when the others cannot do without it"), reason,
+            OptionSpec("check", nil, "only reports whether the cluster can run without the node"),
+            OptionSpec("no-wait", nil, "returns without waiting for the drain to finish"),
+            OptionSpec("yes", nil, "drains even if the cluster cannot run without the node"), reason,
         ] + AdminClient.options,
         examples: ["baton drain --check b", "baton drain b --reason 'new disk'"],
         details: """
-            NODE is the one that is asked, unless named. It follows the work until all is handed over; interrupted, the work
-            goes on. The node stays drained through restarts. Exit 1: with --check it is not safe; else it could not be done.
-            JSON: with --check node, state, safe, reasons[], drained, liveNodesAfter, needed, journals, messages, clients;
-            else done, text, silent[].
+            NODE defaults to the node that the command connects to. The command shows progress until all work has moved;
+            interrupting it does not stop the drain. The node stays drained across restarts. Exit 1: the drain failed
+            or, with --check, is not safe. JSON: done, text, silent[]; with --check node, state, safe, reasons[],
+            drained, liveNodesAfter, needed, journals, messages, clients.
             """,
         run: drain),
     CommandSpec(
-        ["resume"], "lets a drained node take part again", arguments: "[NODE]", options: [reason] + AdminClient.options,
+        ["resume"], "returns a drained node to service", arguments: "[NODE]", options: [reason] + AdminClient.options,
         examples: ["baton resume b"],
-        details: "NODE is the one that is asked, unless named. JSON: done, text, silent[].", run: resume),
+        details: "NODE defaults to the node that the command connects to. JSON: done, text, silent[].", run: resume),
     CommandSpec(
-        ["node", "forget"], "declares a node gone for good, so that no other waits for it", arguments: "NODE",
-        options: [OptionSpec("yes", nil, "does not ask")] + AdminClient.options, examples: ["baton node forget c"],
+        ["node", "forget"], "removes a node from the cluster permanently", arguments: "NODE",
+        options: [OptionSpec("yes", nil, "skips the confirmation")] + AdminClient.options,
+        examples: ["baton node forget c"],
         details: """
-            Refuses a node that is alive. Its former copies count no more, also when its disk comes back: started again, it
-            must begin with an empty data directory. JSON: done, text, silent[].
+            The other nodes stop waiting for the removed node. A live node cannot be removed. The node's copies of the
+            queue no longer count, even if its disk is recovered; to rejoin, it must start with an empty data directory.
+            JSON: done, text, silent[].
             """,
         run: forget),
     CommandSpec(
-        ["reload"], "reads the node's configuration again", options: AdminClient.options,
+        ["reload"], "reloads the node's configuration file", options: AdminClient.options,
         examples: ["baton reload"],
         details: """
-            Says what changed, and what of it takes effect only at the next start. SIGHUP does the same. Exit 1: it can't be used, and
-            the old one stays in force. JSON: changed[], restart[].
+            Lists the changed settings, and those that take effect only after a restart. SIGHUP also reloads the
+            configuration. Exit 1: the file has errors, and the old configuration stays in effect. JSON: changed[],
+            restart[].
             """,
         run: reload),
     CommandSpec(
-        ["cluster", "finalize"], "after an upgrade: allows formats that older versions cannot read",
-        arguments: "[VERSION]", options: [OptionSpec("yes", nil, "does not ask")] + AdminClient.options,
+        ["cluster", "finalize"], "completes an upgrade by enabling newer data formats",
+        arguments: "[VERSION]", options: [OptionSpec("yes", nil, "skips the confirmation")] + AdminClient.options,
         examples: ["baton cluster finalize", "baton cluster finalize 2"],
         details: """
-            Without VERSION it says which one the nodes write, which they could, and who keeps them from it. VERSION is a number
-            that every node speaks (PROTOCOLS of baton nodes), also one that is down, until it is forgotten. Until then the
-            older binary starts on the same data; afterwards it does not, and no node speaks with one. JSON: done, text,
-            silent[]; without VERSION active, newest, keptBackBy[].
+            Without VERSION, shows the active protocol version, the newest available one, and the nodes that prevent a
+            switch. With VERSION, switches the cluster to that version. Every node must support it (PROTOCOLS in baton
+            nodes), including nodes that are down but not forgotten. Before the switch you can still downgrade. After
+            it, older binaries cannot start on the data or connect to the cluster. JSON: done, text, silent[]; without
+            VERSION active, newest, keptBackBy[].
             """,
         run: finalize),
 ]
 
-/// The node that is named, or else the one that answers.
+/// The node given as an argument, or else the responding node.
 private func subject(_ arguments: Arguments, _ client: AdminClient) throws -> String {
     let names = try arguments.plain(0...1, "the name of one node")
     if let name = names.first { return name }
@@ -78,8 +82,8 @@ private func drain(_ arguments: Arguments) async throws -> Int32 {
     }
     if !check.safe, !check.drained, !arguments.has("yes") {
         Output.error(DrainText.check(check) + "")
-        guard isatty(STDIN_FILENO) == 1, Output.confirm("drain \(node) all the same?") else {
-            throw CommandFailure("nothing was done; --yes drains it all the same")
+        guard isatty(STDIN_FILENO) == 1, Output.confirm("drain \(node) anyway?") else {
+            throw CommandFailure("nothing was done; to drain \(node) anyway, add --yes")
         }
     }
     let said = try client.ask("POST", path, body: JSONText.bytes(body(arguments)))
@@ -89,7 +93,7 @@ private func drain(_ arguments: Arguments) async throws -> Int32 {
     return try follow(node, client, isQuiet: arguments.has("json"))
 }
 
-/// Until everything is handed over. A node that went away meanwhile has nothing left to hand over here.
+/// Shows progress until the drain finishes or the node goes down.
 private func follow(_ node: String, _ client: AdminClient, isQuiet: Bool) throws -> Int32 {
     var last = ""
     while true {
@@ -106,11 +110,11 @@ enum DrainText {
     static func check(_ check: DrainCheckAnswer) -> String {
         var lines = [
             check.safe
-                ? "safe: \(check.node) can be drained, \(counted(check.liveNodesAfter, "node")) go on, "
+                ? "safe: \(check.node) can be drained, \(counted(check.liveNodesAfter, "node")) would remain, "
                     + "\(check.needed) needed" : "not safe to drain \(check.node)"
         ]
         for reason in check.reasons { lines += folded(reason, TextTable.width - 2).map { "  \($0)" } }
-        lines.append("under way: \(progress(check))")
+        lines.append("current work: \(progress(check))")
         return lines.joined(separator: "\n") + "\n"
     }
 
@@ -130,8 +134,10 @@ private func forget(_ arguments: Arguments) async throws -> Int32 {
     let node = try arguments.plain(1...1, "the name of one node")[0]
     let client = try AdminClient(arguments)
     if !arguments.has("yes") {
-        guard isatty(STDIN_FILENO) == 1 else { throw UsageError("it asks first, and nobody is there to answer: --yes") }
-        guard Output.confirm("forget \(node) for good, with whatever only its disk holds?") else {
+        guard isatty(STDIN_FILENO) == 1 else {
+            throw UsageError("cannot ask for confirmation without a terminal; add --yes")
+        }
+        guard Output.confirm("remove \(node) permanently, and lose any mail that is only on its disk?") else {
             throw CommandFailure("nothing was done")
         }
     }
@@ -143,8 +149,10 @@ private func finalize(_ arguments: Arguments) async throws -> Int32 {
     guard let text = try arguments.plain(0...1, "a version").first else { return try tellVersion(client, arguments) }
     guard let version = Int(text), version > 0 else { throw UsageError("expected a version such as 1, got \(text)") }
     if !arguments.has("yes") {
-        guard isatty(STDIN_FILENO) == 1 else { throw UsageError("it asks first, and nobody is there to answer: --yes") }
-        guard Output.confirm("write version \(version) from now on? Older binaries will not start on this data") else {
+        guard isatty(STDIN_FILENO) == 1 else {
+            throw UsageError("cannot ask for confirmation without a terminal; add --yes")
+        }
+        guard Output.confirm("switch to version \(version)? Older binaries will no longer start on this data") else {
             throw CommandFailure("nothing was done")
         }
     }
@@ -153,7 +161,9 @@ private func finalize(_ arguments: Arguments) async throws -> Int32 {
 
 private func tellVersion(_ client: AdminClient, _ arguments: Arguments) throws -> Int32 {
     let status: StatusAnswer = try client.get("/api/v1/status")
-    guard let version = status.version else { throw CommandFailure("\(status.from) runs a build that does not tell") }
+    guard let version = status.version else {
+        throw CommandFailure("\(status.from) is too old to report its protocol version; upgrade it or ask another node")
+    }
     Output.write(arguments.has("json") ? try JSONText.bytes(version) : Array(VersionText.say(version).utf8))
     return 0
 }
@@ -162,12 +172,14 @@ enum VersionText {
     static func say(_ version: VersionAnswer) -> String {
         var lines = ["active: version \(version.active), which all nodes write"]
         if version.newest == version.active {
-            lines.append("no node can write a newer one")
+            lines.append("no node supports a newer version")
         } else if version.keptBackBy.isEmpty {
-            lines.append("all can write version \(version.newest): baton cluster finalize \(version.newest)")
+            lines.append(
+                "all nodes support version \(version.newest); to switch, run: baton cluster finalize \(version.newest)")
         } else {
-            lines.append("version \(version.newest) is kept back by \(version.keptBackBy.joined(separator: ", "))")
-            lines.append("upgrade them, or forget who is gone: baton node forget NODE")
+            lines.append(
+                "version \(version.newest) is not yet supported by \(version.keptBackBy.joined(separator: ", "))")
+            lines.append("upgrade those nodes, or remove any that are permanently gone: baton node forget NODE")
         }
         return lines.joined(separator: "\n") + "\n"
     }

@@ -1,7 +1,7 @@
 internal import Admin
 internal import Primitives
 
-/// Nodes for people.
+/// Formats nodes as tables.
 enum NodesText {
     /// The table of `baton status`; a cluster of one has no others to be seen by.
     static func glance(_ nodes: [StatusAnswer.NodeAnswer]) -> [String] {
@@ -84,7 +84,7 @@ enum TakeoverText {
     }
 }
 
-/// Journals and leases for people.
+/// Formats journals and leases as tables.
 enum JournalsText {
     static func leases(_ answer: LeasesAnswer) -> String {
         guard !answer.leases.isEmpty else { return "no journal is open\n" }

@@ -4,22 +4,23 @@ internal import Glibc
 
 let statusCommands = [
     CommandSpec(
-        ["status"], "the cluster at a glance, what is wrong and what to do",
-        options: [OptionSpec("watch", nil, "again every 2 seconds, until interrupted")] + AdminClient.options,
+        ["status"], "shows the cluster's state, its problems and how to fix them",
+        options: [OptionSpec("watch", nil, "refreshes every 2 seconds until interrupted")] + AdminClient.options,
         examples: ["baton status --config /etc/baton/baton.json5", "baton status --json | jq .queue"],
         details: """
-            Exit 0: healthy, also with warnings that Baton handles itself. 1: degraded, starting or draining.
-            Any node answers for all, within a second, also without a majority.
-            A long queue is counted less often: a second goes by for each 100,000 messages of a node.
+            Exit 0: the cluster is healthy, possibly with warnings that Baton handles itself. Exit 1: it is degraded,
+            starting or draining. Any node responds for the whole cluster within a second, even if most nodes are down.
+            Counts of a large queue are refreshed less often: the interval is one second per 100,000 messages on the
+            node.
             JSON: verdict, summary, warnings, ready, time, from, cluster, silent[], nodes[], copies{wanted, fewest, mayFail,
             nodes, liveNodes, needed, majority, lackingJournals}, queue{}, recent5m{}, takeovers[], upstreams[], journals[],
             drainedNodes[], disabledUpstreams[], problems[{name, severity, summary, effect, baton, you, nodes}]. Times are
-            RFC 3339, durations seconds.
+            RFC 3339, durations are in seconds.
             """,
         run: status),
     CommandSpec(
-        ["explain"], "what a problem of baton status means, and what to do about it", arguments: "PROBLEM",
-        options: [OptionSpec("json", nil, "the entry as JSON: name, title, text")],
+        ["explain"], "explains a problem that baton status reports, and its remedy", arguments: "PROBLEM",
+        options: [OptionSpec("json", nil, "prints JSON: name, title, text")],
         examples: ["baton explain upstream-down"], run: explain),
 ]
 
@@ -53,7 +54,7 @@ private func explain(_ arguments: Arguments) async throws -> Int32 {
         throw UsageError("expected the name of a problem: \(names)")
     }
     guard let entry = Runbook.entries.first(where: { $0.name == name }) else {
-        throw UsageError("no problem is named \(name); known: \(names)")
+        throw UsageError("unknown problem \(name); the problems are: \(names)")
     }
     if arguments.has("json") {
         let encoder = JSONEncoder()

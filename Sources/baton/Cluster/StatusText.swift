@@ -1,8 +1,8 @@
 internal import Admin
 internal import Primitives
 
-/// `baton status` for people (`commands.md`, 'baton status'): healthy output is short and gives no advice, bad news says
-/// what to do.
+/// The text output of `baton status` (`commands.md`, 'baton status'). It is short when healthy, and gives a remedy for
+/// each problem.
 struct StatusText {
     let status: StatusAnswer
     let colour: Bool
@@ -36,7 +36,7 @@ struct StatusText {
 
     private var bans: [String] {
         guard let count = status.bans, count > 0 else { return [] }
-        return ["BANS  no login is taken from \(counted(count, "address", "addresses")): baton bans"]
+        return ["BANS  logins are refused from \(counted(count, "address", "addresses")): baton bans"]
     }
 
     private var queue: [String] {

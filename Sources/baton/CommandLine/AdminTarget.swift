@@ -17,7 +17,7 @@ extension AdminClient {
         } else if let path = arguments.text("config") {
             let reading = Configuration.load(path: path, readsNamedFiles: false)
             guard let configuration = reading.configuration else {
-                throw UsageError("\(path) has errors; see: baton config check \(path.shellQuoted)")
+                throw UsageError("\(path) has errors; to list them, run: baton config check \(path.shellQuoted)")
             }
             target = .unix(configuration.adminSocketPath)
         } else {

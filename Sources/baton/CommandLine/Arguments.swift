@@ -2,7 +2,7 @@ internal import Configuration
 internal import Primitives
 internal import Relay
 
-/// Wrong usage: one line, exit 2.
+/// A usage error: one line on standard error, and exit status 2.
 struct UsageError: Error {
     var text: String
     init(_ text: String) { self.text = text }
@@ -23,7 +23,7 @@ struct OptionSpec: Sendable {
     }
 }
 
-/// What was given to a command: `--name value`, `--name=value`, `--flag` and plain arguments; `--` ends the options.
+/// A command's parsed arguments: `--name value`, `--name=value`, `--flag` and positional ones; `--` ends the options.
 struct Arguments: Sendable {
     private var values: [String: [String]] = [:]
     private(set) var plain: [String] = []

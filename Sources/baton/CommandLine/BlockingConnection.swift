@@ -12,7 +12,7 @@ enum BlockingConnection {
         let code = getaddrinfo(host, port, &hints, &found)
         guard code == 0 else { throw Refusal(text: String(cString: gai_strerror(code))) }
         defer { freeaddrinfo(found) }
-        var failure = "it has no address"
+        var failure = "the host name has no address"
         var next = found
         while let address = next?.pointee {
             let descriptor = socket(address.ai_family, address.ai_socktype | Int32(SOCK_CLOEXEC.rawValue), 0)
@@ -21,7 +21,7 @@ enum BlockingConnection {
                 if connect(descriptor, address.ai_addr, address.ai_addrlen) == 0 { return descriptor }
             }
             // What connect(2) says when SO_SNDTIMEO has passed.
-            failure = errno == EINPROGRESS ? "no answer" : String(cString: strerror(errno))
+            failure = errno == EINPROGRESS ? "connection timed out" : String(cString: strerror(errno))
             if descriptor >= 0 { close(descriptor) }
             next = address.ai_next
         }

@@ -1,7 +1,7 @@
 internal import Configuration
 internal import Relay
 
-/// One command of `baton`: the table of them makes the help, the completions and the dispatch.
+/// One command of `baton`. Help, completions and dispatch are all generated from the table of commands.
 struct CommandSpec: Sendable {
     /// `["queue", "list"]`.
     var path: [String]
@@ -38,7 +38,7 @@ struct CommandSpec: Sendable {
     }
 }
 
-/// Bad news or no answer, in one line for stderr.
+/// A command failed or no node responded; `text` is one line for standard error.
 struct CommandFailure: Error {
     var code: Int32
     var text: String

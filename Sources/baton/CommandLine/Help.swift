@@ -5,8 +5,8 @@ enum Help {
         baton: a highly available SMTP relay
 
         \(list(of: Baton.commands))
-        Each has --help with an example. Reading commands have --json.
-        Exit codes: 0 fine · 1 bad news · 2 wrong usage · 3 no node answered
+        Run baton COMMAND --help for options and examples. Commands that show data accept --json.
+        Exit status: 0 success · 1 failure or problem found · 2 usage error · 3 no node responded
 
         """
     }

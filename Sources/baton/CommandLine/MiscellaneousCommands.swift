@@ -5,22 +5,24 @@ internal import Relay
 
 let drillCommands = [
     CommandSpec(
-        ["send"], "a test client and load generator that records what was accepted",
+        ["send"], "sends test mail or load, and records what was accepted",
         examples: ["baton send --server 127.0.0.1:2525 --count 1000 --sessions 10"], words: SendCommand.run),
     CommandSpec(
-        ["sink"], "a test upstream that answers as told and records what arrives",
+        ["sink"], "runs a test upstream with scripted replies",
         examples: ["baton sink --listen 127.0.0.1:2600 --reply 'rcpt=450 4.7.1@20%'"], words: SinkCommand.run),
 ]
 
 let miscellaneousCommands = [
     SendmailCommand.spec,
-    CommandSpec(["completions", "bash"], "prints completions for bash", examples: ["source <(baton completions bash)"])
-    { _ in
-        Output.write(Help.bashCompletion)
-        return 0
-    },
     CommandSpec(
-        ["version"], "prints the version", options: [OptionSpec("json", nil, "{version}")], examples: ["baton version"]
+        ["completions", "bash"], "prints the bash completion script", examples: ["source <(baton completions bash)"],
+        run: { _ in
+            Output.write(Help.bashCompletion)
+            return 0
+        }),
+    CommandSpec(
+        ["version"], "prints the version", options: [OptionSpec("json", nil, "prints JSON: {version}")],
+        examples: ["baton version"]
     ) { arguments in
         _ = try arguments.plain(0...0, "no arguments")
         let version = BatonVersion.current
@@ -30,7 +32,7 @@ let miscellaneousCommands = [
 ]
 
 #if TRYOUT
-    private let build = ", built by cluster/up to try it out; at full speed: swift build -c release --product baton"
+    private let build = ", a trial build by cluster/up; for full speed, run: swift build -c release --product baton"
 #else
     private let build = ""
 #endif

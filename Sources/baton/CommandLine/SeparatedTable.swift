@@ -60,7 +60,7 @@ struct SeparatedTable {
             }
         }
         let (all, unfinished) = SeparatedTable.rows(text, best?.separator ?? separators[0])
-        if let unfinished { throw Malformed(line: unfinished, text: "a quotation does not end") }
+        if let unfinished { throw Malformed(line: unfinished, text: "a quoted field has no closing quote") }
         guard var best else {
             rows = all.filter { !$0.fields[0].hasPrefix(bytes: "#") }
             return

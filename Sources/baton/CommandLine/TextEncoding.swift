@@ -44,7 +44,7 @@ enum TextEncoding {
                 let text = runs.isEmpty ? Array(line) : Charset.convert(Array(line), from: "windows-1252")
             else {
                 throw Unknown(
-                    line: lines.count + 1, text: "it is neither UTF-8 nor Windows-1252; save the file as UTF-8")
+                    line: lines.count + 1, text: "the text is neither UTF-8 nor Windows-1252; save the file as UTF-8")
             }
             lines.append(text)
         }

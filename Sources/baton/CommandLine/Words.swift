@@ -57,7 +57,7 @@ func listed(_ names: [String]) -> String {
     return names.dropLast().joined(separator: ", ") + " and " + last
 }
 
-/// What is missing in an answer, as a line at its end; nothing when all answered.
+/// A final line that names the nodes that did not respond; empty if all did.
 func silence(_ silent: [String]) -> String {
-    silent.isEmpty ? "" : "not answered by: \(silent.joined(separator: ", "))\n"
+    silent.isEmpty ? "" : "no response from: \(silent.joined(separator: ", "))\n"
 }

@@ -1,6 +1,6 @@
 internal import Primitives
 
-/// Dates as people and services write them, where they have only one meaning.
+/// Parses dates in common written formats, provided that they are unambiguous.
 enum WrittenDate {
     struct Ambiguous: Error { var text: String }
 
@@ -29,7 +29,8 @@ enum WrittenDate {
         if text.contains(".") || first > 12 || first == second { return date(words[2], second, words[0]) ?? text }
         guard let other = date(words[2], first, words[1]) else { return text }
         if second > 12 { return other }
-        throw Ambiguous(text: "\(text) may be \(date(words[2], second, words[0]) ?? "") or \(other): write which")
+        throw Ambiguous(
+            text: "\(text) may be \(date(words[2], second, words[0]) ?? "") or \(other); write it as YYYY-MM-DD")
     }
 
     private static func date(_ year: String, _ month: Int, _ day: String) -> String? {

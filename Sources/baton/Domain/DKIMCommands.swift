@@ -5,18 +5,18 @@ internal import SMTP
 
 let dkimCommands = [
     CommandSpec(
-        ["dkim", "keygen"], "makes a key that signs mail, and the DNS record that publishes it",
+        ["dkim", "keygen"], "generates a DKIM key and prints the DNS record to publish",
         options: [
-            OptionSpec("domain", "DOMAIN", "whose mail it signs: the domain of the From addresses"),
-            OptionSpec("selector", "NAME", "the key's name in the DNS: a new one for each key"),
-            OptionSpec("type", "rsa", "rsa (2048 bits) or ed25519 (in addition: not every receiver knows it yet)"),
-            OptionSpec("out", "FILE", "where the private key goes; an existing file is left alone"),
-            OptionSpec("json", nil, "{record, text, keyFile, type}"),
+            OptionSpec("domain", "DOMAIN", "the signing domain, as in the From addresses"),
+            OptionSpec("selector", "NAME", "the DKIM selector; use a new one for each key"),
+            OptionSpec("type", "rsa", "rsa (2048 bits), or ed25519 as a second key (not all receivers support it)"),
+            OptionSpec("out", "FILE", "the file for the private key; an existing file is never overwritten"),
+            OptionSpec("json", nil, "prints JSON: {record, text, keyFile, type}"),
         ],
         examples: ["baton dkim keygen --domain example.net --selector baton1 --out baton1.example.net.key"],
         details: """
-            Publish the record, wait until baton domain check DOMAIN sees it, then name the key in the configuration's dkim
-            on every node. To change keys, add the new one with a new selector, and take out the old one a week later.
+            Publish the record, wait until baton domain check DOMAIN finds it, then add the key to the dkim setting on
+            every node. To rotate keys, add the new key with a new selector, and remove the old one a week later.
             """,
         run: keygen)
 ]
@@ -25,7 +25,7 @@ private func keygen(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.plain(0...0, "no arguments")
     func needed(_ name: String, _ example: String) throws -> String {
         guard let text = arguments.text(name), !text.isEmpty else {
-            throw UsageError("--\(name) is missing, such as --\(name) \(example)")
+            throw UsageError("--\(name) is missing; for example: --\(name) \(example)")
         }
         return text
     }
@@ -39,7 +39,7 @@ private func keygen(_ arguments: Arguments) async throws -> Int32 {
     guard let kind = SigningKey.Kind(rawValue: type) else {
         throw UsageError("--type: expected rsa or ed25519, got \(type)")
     }
-    guard let key = SigningKey.generate(kind) else { throw CommandFailure("OpenSSL makes no key") }
+    guard let key = SigningKey.generate(kind) else { throw CommandFailure("OpenSSL could not generate an \(type) key") }
     try writeSecret(key.pem, to: file)
     let record = ZoneRecord(
         name: DomainKey(domain: domain, selector: selector, key: key).recordName, value: KeyRecord(key).text)
@@ -50,11 +50,11 @@ private func keygen(_ arguments: Arguments) async throws -> Int32 {
     }
     Output.write(
         """
-        The private key is in \(file). Publish its public half:
+        The private key is in \(file). Publish this DNS record with the public key:
 
         \(record.zoneLine)
 
-        A DNS provider's form wants the name \(record.name), the type TXT, and as value
+        In a DNS provider's web form, enter the name \(record.name), the type TXT, and the value
         \(record.value)
 
         Then add to the configuration of every node:
@@ -71,11 +71,12 @@ private struct KeygenAnswer: Codable {
     var type: String
 }
 
-/// Readable by its owner only, and never over another: a lost key can't be made again.
+/// Creates the key file, readable only by its owner. Never overwrites a file, because a lost key cannot be recovered.
 private func writeSecret(_ bytes: [UInt8], to path: String) throws(CommandFailure) {
     let descriptor = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
     guard descriptor >= 0 else {
-        let reason = errno == EEXIST ? "is there already, and is not overwritten" : String(cString: strerror(errno))
+        let reason =
+            errno == EEXIST ? "the file already exists; choose another --out" : String(cString: strerror(errno))
         throw CommandFailure("\(path): \(reason)")
     }
     defer { close(descriptor) }

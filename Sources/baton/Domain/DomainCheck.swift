@@ -4,7 +4,7 @@ internal import Primitives
 internal import Relay
 internal import SMTP
 
-/// Compares what the cluster sends for a domain with what the DNS says of it, as receivers will.
+/// Checks a domain's DNS records against how the cluster sends its mail, as receivers will.
 struct DomainCheck {
     /// In lower case.
     let domain: String
@@ -76,7 +76,7 @@ struct DomainCheck {
         if keys.isEmpty {
             say(
                 .warn, "dkim",
-                "no node has a key for \(domain): its mail goes out unsigned, unless an upstream signs it. Make one: "
+                "no node has a key for \(domain): its mail goes out unsigned, unless an upstream signs it. To create a key, run: "
                     + "baton dkim keygen --domain \(domain) --selector baton1 --out baton1.\(domain).key")
         }
         for key in keys {
@@ -84,8 +84,8 @@ struct DomainCheck {
             if !lacking.isEmpty {
                 say(
                     .fail, "dkim",
-                    "\(listed(lacking)) \(lacking.count == 1 ? "lacks" : "lack") the key \(key.selector): what is taken there "
-                        + "goes out without its signature. Every node needs the same dkim")
+                    "\(listed(lacking)) \(lacking.count == 1 ? "lacks" : "lack") the key \(key.selector): mail accepted there "
+                        + "is not signed with it. Use the same dkim setting on every node")
             }
             await check(key)
         }
@@ -104,7 +104,8 @@ struct DomainCheck {
                 publish: record)
         }
         guard texts.count == 1 else {
-            return say(.fail, "dkim", "\(key.record) has \(texts.count) TXT records: leave only this:", publish: record)
+            return say(
+                .fail, "dkim", "\(key.record) has \(texts.count) TXT records. Keep only this one:", publish: record)
         }
         let published = Tags(text)
         let ours = Tags(key.text)
@@ -113,17 +114,20 @@ struct DomainCheck {
         } else if published["p"] != ours["p"] || published["k"] ?? "rsa" != ours["k"] {
             say(
                 .fail, "dkim",
-                "\(key.record) publishes another key than the one that signs. Publish this, or use its key:",
+                "\(key.record) publishes a key that does not match the signing key. Sign with the published key, or publish:",
                 publish: record)
         } else if let hashes = published["h"], !hashes.split(separator: ":").contains("sha256") {
             say(
-                .fail, "dkim", "\(key.record) allows only h=\(hashes): signatures have SHA-256. Publish:",
+                .fail, "dkim", "\(key.record) allows only h=\(hashes), but Baton signs with SHA-256. Publish:",
                 publish: record)
         } else if published["t"]?.split(separator: ":").contains("y") == true {
-            say(.warn, "dkim", "\(key.record) says t=y: receivers take its signatures for a test, and for nothing more")
+            say(
+                .warn, "dkim", "\(key.record) has t=y (test mode): receivers treat the mail as unsigned. Remove the tag"
+            )
         } else {
             say(
-                .pass, "dkim", "the key \(key.selector) (\(ours["k"] ?? "rsa")) is published, and is the one that signs"
+                .pass, "dkim",
+                "the key \(key.selector) (\(ours["k"] ?? "rsa")) is published and matches the signing key"
             )
         }
     }
@@ -137,34 +141,41 @@ struct DomainCheck {
             let value = "v=DMARC1; p=none; rua=mailto:postmaster@\(domain)"
             return say(
                 .fail, "dmarc",
-                "no record: large providers refuse or junk bulk mail without one. Begin with one that only "
-                    + "watches:", publish: .init(name: "_dmarc.\(domain)", value: value))
+                "no record: large providers reject bulk mail without one, or treat it as spam. Start with a "
+                    + "monitoring-only policy:", publish: .init(name: "_dmarc.\(domain)", value: value))
         }
         let tags = Tags(text)
         guard records.count == 1, let policy = tags["p"], ["none", "quarantine", "reject"].contains(policy) else {
             let reason = records.count > 1 ? "has \(records.count) records" : "needs p=none, quarantine or reject"
-            return say(.fail, "dmarc", "_dmarc.\(place) \(reason): receivers take it for none")
+            return say(
+                .fail, "dmarc", "_dmarc.\(place) \(reason): receivers treat the domain as having no DMARC policy")
         }
         func isAligned(_ other: String, _ tag: String) -> Bool {
             tags[tag] == "s" ? other == domain : other == organization || other.hasSuffix("." + organization)
         }
         let signs = sending.nodes.flatMap(\.keys).contains { isAligned($0.domain, "adkim") }
         let unaligned = senders.filter { !isAligned($0.domain, "aspf") }
-        let found = "\(policy == "none" ? "p=none, which only watches" : "p=\(policy)") at _dmarc.\(place)"
+        let found = "\(policy == "none" ? "p=none (monitoring only)" : "p=\(policy)") at _dmarc.\(place)"
         let names = listed(unaligned.flatMap(\.upstreams).map(\.name))
         switch (signs, unaligned.isEmpty) {
-        case (true, true): say(.pass, "dmarc", "\(found); signature and sender are both of the author's domain")
+        case (true, true):
+            say(
+                .pass, "dmarc",
+                "\(found); both the DKIM signature and the envelope sender are aligned with the From domain")
         case (true, false):
             say(
                 .pass, "dmarc",
-                "\(found); by \(names) the signature alone counts: the sender there is of \(listed(unaligned.map(\.domain)))"
+                "\(found); mail through \(names) passes by DKIM only, because its envelope sender is in \(listed(unaligned.map(\.domain)))"
             )
         case (false, true):
-            say(.warn, "dmarc", "\(found); without a signature of \(domain) all rests on SPF, and forwarded mail fails")
+            say(
+                .warn, "dmarc",
+                "\(found); without a DKIM signature for \(domain), DMARC relies on SPF alone and forwarded mail fails")
         case (false, false):
             say(
                 policy == "none" ? .warn : .fail, "dmarc",
-                "\(found); mail by \(names) has neither a signature nor a sender of \(domain), and fails")
+                "\(found); mail through \(names) fails DMARC: neither a DKIM signature nor the envelope sender is aligned with \(domain)"
+            )
         }
     }
 

@@ -2,7 +2,7 @@ internal import Admin
 internal import DNS
 internal import SMTP
 
-/// What others need to reach the domain: for answers and bounces, and by TLS.
+/// Checks the records for incoming mail (replies and bounces): MX, MTA-STS and TLS-RPT.
 extension DomainCheck {
     mutating func checkExchanges() async {
         var domains = senders.map(\.domain).filter { $0 != domain }
@@ -11,13 +11,15 @@ extension DomainCheck {
     }
 
     private mutating func checkExchanges(of place: String, isSender: Bool) async {
-        let purpose = isSender ? "bounces and complaints of what is sent with it" : "answers and bounces"
+        let purpose = isSender ? "bounces and complaints sent to it" : "replies and bounces"
         do throws(DNSError) {
             let answer = try await lookUp(place, .mx)
             var hosts: [String] = []
             for case .mailExchange(_, let host) in answer.records { hosts.append(host) }
             if hosts == ["."] {
-                return say(isSender ? .fail : .warn, "mx", "\(place) says that it takes no mail: \(purpose) are lost")
+                return say(
+                    isSender ? .fail : .warn, "mx",
+                    "\(place) has a null MX record and accepts no mail: \(purpose) are lost")
             }
             guard !hosts.isEmpty else {
                 let addresses = try await lookUp(place, .a).addresses + lookUp(place, .aaaa).addresses
@@ -25,14 +27,15 @@ extension DomainCheck {
                     ? say(.fail, "mx", "\(place) has no MX record and no address: \(purpose) are lost")
                     : say(
                         .warn, "mx",
-                        "\(place) has no MX record: mail goes to its own address; some senders want a record")
+                        "\(place) has no MX record: mail goes to its A or AAAA address, but some senders require an MX record"
+                    )
             }
             var lost: [String] = []
             for host in hosts where try await lookUp(host, .a).addresses.isEmpty {
                 if try await lookUp(host, .aaaa).addresses.isEmpty { lost.append(host) }
             }
             if lost.isEmpty {
-                say(.pass, "mx", "\(place) takes mail at \(listed(hosts))")
+                say(.pass, "mx", "\(place) receives mail at \(listed(hosts))")
             } else {
                 say(lost.count == hosts.count ? .fail : .warn, "mx", "\(place): \(listed(lost)) has no address")
             }
@@ -48,10 +51,11 @@ extension DomainCheck {
         }
         guard let found = await texts(at: "_smtp._tls.\(domain)", "tls-rpt", beginning: "v=TLSRPTv1") else { return }
         if let text = found.first, found.count == 1, let place = Tags(text)["rua"], !place.isEmpty {
-            say(.pass, "tls-rpt", "failures of TLS are reported to \(place)")
+            say(.pass, "tls-rpt", "TLS failures are reported to \(place)")
         } else if found.isEmpty {
             say(
-                .warn, "tls-rpt", "no record: nobody tells you when mail to \(domain) fails for TLS. If you want that:",
+                .warn, "tls-rpt",
+                "no record: TLS failures of mail to \(domain) are not reported to you. To get reports, publish:",
                 publish: .init(
                     name: "_smtp._tls.\(domain)", value: "v=TLSRPTv1; rua=mailto:postmaster@\(domain)"))
         } else {
@@ -63,8 +67,8 @@ extension DomainCheck {
         guard let text = found.first else {
             return say(
                 .warn, "mta-sts",
-                "not published: mail to \(domain) may be read or turned aside on its way. It needs a policy on an HTTPS server, then "
-                    + "a record (RFC 8461)")
+                "not published: mail to \(domain) can be intercepted or redirected in transit. MTA-STS needs a policy on an HTTPS server and "
+                    + "a DNS record (RFC 8461)")
         }
         guard found.count == 1, let id = Tags(text)["id"], !id.isEmpty, id.count <= 32 else {
             return say(
@@ -75,10 +79,12 @@ extension DomainCheck {
         do throws(DNSError) {
             let addresses = try await lookUp(host, .a).addresses + lookUp(host, .aaaa).addresses
             guard let address = addresses.first else {
-                return say(.fail, "mta-sts", "\(host) has no address, so senders find no policy: it must serve HTTPS")
+                return say(
+                    .fail, "mta-sts",
+                    "\(host) has no address, so senders cannot fetch the policy; it must serve the policy over HTTPS")
             }
             switch await fetch(address) {
-            case .failure(let failure): say(.fail, "mta-sts", "senders find no policy: \(failure.text)")
+            case .failure(let failure): say(.fail, "mta-sts", "senders cannot fetch the policy: \(failure.text)")
             case .success(let policy): await checkPolicy(policy, id: id)
             }
         } catch {
@@ -92,14 +98,17 @@ extension DomainCheck {
         where !policy.names(exchange) { others.append(exchange) }
         if !others.isEmpty {
             let effect =
-                policy.mode == .enforce ? "senders will not deliver there" : "once enforced, no mail goes there"
+                policy.mode == .enforce
+                ? "senders will not deliver there" : "once it is enforced, senders will not deliver there"
             say(
                 policy.mode == .enforce ? .fail : .warn, "mta-sts",
-                "its policy does not name \(listed(others)): \(effect)")
+                "the policy does not list \(listed(others)): \(effect)")
         } else if policy.mode == .enforce {
             say(.pass, "mta-sts", "published and enforced, id \(id)")
         } else {
-            say(.warn, "mta-sts", "published, id \(id), in mode \(policy.mode.rawValue): it protects nothing yet")
+            say(
+                .warn, "mta-sts",
+                "published, id \(id), in mode \(policy.mode.rawValue): mail is not protected until the mode is enforce")
         }
     }
 }

@@ -3,7 +3,8 @@ internal import DNS
 internal import EventLoop
 internal import Primitives
 
-/// Whether SPF lets each node and each upstream send (RFC 7208): after a takeover mail leaves from another node.
+/// Checks that SPF (RFC 7208) authorizes every node and upstream, because after a takeover mail leaves from another
+/// node.
 extension DomainCheck {
     /// A sending host, and the SPF term that would allow it.
     private struct Need {
@@ -52,23 +53,23 @@ extension DomainCheck {
             if refusal == nil { allowed.append(need.who) } else { missing.append(need) }
         }
         if let everybody = IPAddress("192.0.2.1"), await policy.check(everybody, for: sender).result == .pass {
-            say(.fail, "spf", "\(sender) lets the whole world send in its name: end its record with ~all or -all")
+            say(.fail, "spf", "\(sender) authorizes every host on the internet: end its record with ~all or -all")
         }
         if !missing.isEmpty {
             let value = SPFText.adding(missing.map(\.term), to: records.first)
             say(
                 .fail, "spf",
-                "\(sender) does not let \(listed(missing.map(\.who))) send: receivers may refuse mail that leaves there. Publish:",
+                "\(sender) does not authorize \(listed(missing.map(\.who))): receivers may reject mail sent from there. Publish:",
                 publish: .init(name: sender, value: value))
         } else if !allowed.isEmpty {
             let count = "\(lookups) of \(SenderPolicy.maximumLookups) lookups"
             say(
                 lookups > SenderPolicy.maximumLookups - 2 ? .warn : .pass, "spf",
-                "\(sender) lets \(listed(allowed)) send, with \(count)")
+                "\(sender) authorizes \(listed(allowed)), using \(count)")
         } else if records.isEmpty {
             say(
                 .fail, "spf",
-                "\(sender) has no SPF record: publish one with what your upstreams ask for, and ~all at its end")
+                "\(sender) has no SPF record: publish one with the terms that your upstreams require, ending in ~all")
         }
     }
 
@@ -84,7 +85,7 @@ extension DomainCheck {
             for term in terms {
                 let addresses = await samples(of: term)
                 if addresses.isEmpty {
-                    say(.warn, "spf", "\(upstream.name): \(term) names no address, so it was not compared")
+                    say(.warn, "spf", "\(upstream.name): \(term) resolves to no address, so it was not checked")
                 } else {
                     needs.append(Need(who: upstream.name, term: term, addresses: addresses))
                 }
@@ -101,8 +102,8 @@ extension DomainCheck {
         if visible.isEmpty {
             say(
                 .warn, "spf",
-                "\(node.name) connects from \(addresses.first.map { "\($0)" } ?? "an unknown address"), which the "
-                    + "world does not see: set its node.publicAddresses to what its mail comes from")
+                "\(node.name) connects from \(addresses.first.map { "\($0)" } ?? "an unknown address"), which is not "
+                    + "public: set its node.publicAddresses to the addresses that receivers see")
         }
         return visible.map { Need(who: "\(node.name) (\($0))", term: SPFText.term(for: $0), addresses: [$0]) }
     }
@@ -121,7 +122,7 @@ extension DomainCheck {
         guard !visible.isEmpty else {
             say(
                 .warn, "spf",
-                "\(upstream.name): from which addresses it sends to the world is not known here: set its spf, such as "
+                "\(upstream.name): its public sending addresses are unknown: set spf for this upstream, such as "
                     + "spf: [\"ip4:203.0.113.7\"]")
             return []
         }

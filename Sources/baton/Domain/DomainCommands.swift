@@ -8,16 +8,18 @@ internal import Relay
 
 let domainCommands = [
     CommandSpec(
-        ["domain", "check"], "what the DNS says of a sender domain, and what to change",
+        ["domain", "check"], "checks a sender domain's DNS records and suggests changes",
         arguments: "DOMAIN",
         options: [
-            OptionSpec("dns", "ADDRESS", "the name server to ask, such as the domain's own (default: this machine's)")
+            OptionSpec("dns", "ADDRESS", "the name server to query (default: this machine's resolver)")
         ]
             + AdminClient.options,
         examples: ["baton domain check example.net", "baton domain check example.net --dns 198.51.100.53"],
         details: """
-            Looks at SPF, DKIM, DMARC, MX, MTA-STS and TLS-RPT. DOMAIN is that of the From addresses. Every node is asked what it sends with: a key that one lacks, or an address
-            that SPF does not allow, shows only after a takeover. Exit 1 when something fails, 3 when no node answered.
+            Checks SPF, DKIM, DMARC, MX, MTA-STS and TLS-RPT for DOMAIN, the domain of your From addresses. The keys and
+            addresses of every node are checked, because a missing key or unauthorized address might otherwise go
+            unnoticed until a failover. Use --dns to query the domain's authoritative server. Exit 1: a check failed.
+            Exit 3: no node responded.
             JSON: domain, lines[{check, result, text, record{name, type, value}}], silent[].
             """,
         run: checkDomain)

@@ -1,6 +1,6 @@
 internal import Admin
 
-/// What a look at something found: a line each with PASS, WARN or FAIL, as `doctor` and `domain check` print it.
+/// The result of one check, printed with PASS, WARN or FAIL by `doctor` and `domain check`.
 struct Finding {
     var result: ExaminationAnswer.Result
     /// Where and what was looked at.

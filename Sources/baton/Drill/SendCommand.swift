@@ -5,7 +5,7 @@ internal import Platform
 internal import Primitives
 internal import Relay
 
-/// `baton send`: a test client and load source that keeps books.
+/// `baton send`: a test client and load generator that records each result.
 enum SendCommand {
     static func run(_ arguments: [String]) async -> Int32 {
         var given = DrillOptions(arguments, known: names, flags: flags)
@@ -15,7 +15,7 @@ enum SendCommand {
         }
         let options = SendOptions(&given)
         if let problem = given.problem {
-            drillPrint("baton send: \(problem) (baton send --help)", to: 2)
+            drillPrint("baton send: \(problem) (see baton send --help)", to: 2)
             return 2
         }
         var book: DrillBook?
@@ -43,35 +43,41 @@ enum SendCommand {
     ]
 
     static let help = """
-        baton send: sends numbered test mail and keeps books of what was accepted
+        baton send: sends numbered test mail and records what was accepted
 
           baton send --server 127.0.0.1:2525 --count 10000 --sessions 50 --size 4KiB
 
-          --server HOST:PORT         where to (default 127.0.0.1:2525); repeat it and sessions take turns
-          --count N                  how many messages (default 1); or --for 60s: as many as go in that time
-          --sessions S               connections at a time (default 1)
-          --size 4KiB                of each message (default 4KiB)
-          --rate 200/s               no faster than that (default: as fast as answers come)
-          --from, --to ADDRESS       %n becomes the number; --to may be repeated for more recipients
-          --messages-per-session N   then QUIT and connect anew (default: no limit)
-          --seed N, --run NAME       what bodies are made of (default 1); the name before each number
-          --first N                  the first number (default 1)
-          --book FILE                appends a CSV line a message: number, id from the 250, status, times, digest
-          --retry                    sends again after 4xx and lost connections, until a 250 comes; never after an
-                                     unanswered final dot (it may have been accepted), unless --resend-unanswered
-          --timeout 60s              how long a silent server is waited for; --give-up 60s: and without any acceptance
-          --pipelining HOW           off; envelope: MAIL, RCPT and DATA at once, as most servers send (default);
-                                     ahead: also the next envelope behind a final dot
-          --tls                      from the first byte, as on port 465; any certificate is taken
-          --user NAME, --password-file FILE     logs in by AUTH PLAIN; without --tls that takes authenticationWithoutTls
-          --helo NAME, --json
+          --server HOST:PORT         the server (default 127.0.0.1:2525); repeat it to use several in turn
+          --count N                  the number of messages (default 1)
+          --for 60s                  sends for this long instead of a fixed number of messages
+          --sessions S               the number of concurrent connections (default 1)
+          --size 4KiB                the size of each message (default 4KiB)
+          --rate 200/s               the maximum rate (default: as fast as the server replies)
+          --from, --to ADDRESS       sender and recipient; %n is the message number; --to may be repeated
+          --messages-per-session N   reconnects after this many messages (default: no limit)
+          --seed N                   the random seed for message bodies (default 1)
+          --run NAME                 the prefix for message numbers
+          --first N                  the first message number (default 1)
+          --book FILE                appends a CSV line per message: number, queue ID, status, times, digest
+          --retry                    resends after a 4xx reply or a lost connection, until accepted
+          --resend-unanswered        also resends if the final dot got no reply, which may cause duplicates
+          --timeout 60s              how long to wait for a reply
+          --give-up 60s              how long to continue while no message is accepted
+          --pipelining HOW           'off'; 'envelope' sends MAIL, RCPT and DATA together (default);
+                                     'ahead' also sends the next envelope right after the final dot
+          --tls                      uses implicit TLS, as on port 465; the certificate is not verified
+          --user NAME                logs in by AUTH PLAIN; Baton requires --tls or authenticationWithoutTls
+          --password-file FILE       the file that contains the user's password
+          --helo NAME                the name to send in EHLO
+          --json                     prints the statistics as JSON
 
-        Each message begins with 'X-Baton-Number: RUN-NUMBER'; from there to its end 'baton sink' digests it.
-        Exit status: 0 all accepted, 1 not all, 2 wrong usage, 3 no server answered.
+        Each message begins with 'X-Baton-Number: RUN-NUMBER'. The digest, here and in 'baton sink', covers
+        the message from that header to its end.
+        Exit status: 0 all messages accepted, 1 some not accepted, 2 usage error, 3 no server responded.
         """
 }
 
-/// What the user asked of `baton send`.
+/// The parsed options of `baton send`.
 struct SendOptions {
     enum Pipelining: String { case off, envelope, ahead }
 

@@ -1,4 +1,4 @@
-/// What a run of `baton send` came to, for people and for programs.
+/// The statistics of a `baton send` run, as text and JSON.
 struct SendFigures {
     var accepted = 0
     var acceptedBytes = 0
@@ -23,7 +23,7 @@ struct SendFigures {
             "accepted \(accepted) with 250 in \(drillDecimal(seconds)) s · \(drillDecimal(rate, 0))/s · "
                 + "\(options.sessions) sessions · run \(options.run)",
             "accept   p50 \(drillDecimal(latency[0])) ms · p99 \(drillDecimal(latency[1])) ms · "
-                + "max \(drillDecimal(latency[2])) ms, from the final dot to its answer",
+                + "max \(drillDecimal(latency[2])) ms, from the final dot to its reply",
         ]
         if !refusals.isEmpty || interrupted > 0 || lostConnections > 0 {
             let codes = refusals.sorted { $0.key < $1.key }.map { "\($0.value) × \($0.key)" }.joined(separator: ", ")
@@ -31,7 +31,7 @@ struct SendFigures {
                 "refused  \(codes.isEmpty ? "0" : codes) · \(interrupted) cut off before the final dot · "
                     + "\(lostConnections) connections lost\(lastLoss.isEmpty ? "" : " (\(lastLoss))")")
         }
-        if unanswered > 0 { lines.append("unanswered \(unanswered) final dots: these may or may not be accepted") }
+        if unanswered > 0 { lines.append("unanswered \(unanswered) final dots: these messages may have been accepted") }
         if unsent > 0 || !lastWord.isEmpty { lines.append("not sent \(unsent): \(lastWord)") }
         return lines.joined(separator: "\n")
     }

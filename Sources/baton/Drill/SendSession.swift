@@ -78,7 +78,7 @@ final class SendSession: DrillSocket {
             let line = UnsafeRawBufferPointer(rebasing: bytes[start...end])
             start = end + 1
             guard let code = SendSession.code(of: line) else {
-                abandon("an answer that is no SMTP reply")
+                abandon("the server's response is not an SMTP reply")
                 break
             }
             if line.count > 3, line[3] == 0x2d {
@@ -177,7 +177,7 @@ final class SendSession: DrillSocket {
     }
 
     /// The run's answer to a server that has gone silent.
-    func giveUpWaiting() { abandon("no answer in time") }
+    func giveUpWaiting() { abandon("timed out waiting for a reply") }
 
     private func noteExtension(_ line: UnsafeRawBufferPointer) {
         guard awaited.first == .ehlo, line.count >= 14 else { return }

@@ -1,7 +1,7 @@
 internal import EventLoop
 internal import Glibc
 
-/// `baton sink`: a test upstream that answers as told and keeps books.
+/// `baton sink`: a test upstream with scripted replies that records each message.
 enum SinkCommand {
     static func run(_ arguments: [String]) async -> Int32 {
         var given = DrillOptions(arguments, known: names, flags: ["help", "json"])
@@ -20,7 +20,7 @@ enum SinkCommand {
         let address = SocketAddress(lookingUp: text)
         if address == nil { given.refuse("listen", text, "HOST:PORT with a known host") }
         guard let address, given.problem == nil else {
-            drillPrint("baton sink: \(given.problem ?? "") (baton sink --help)", to: 2)
+            drillPrint("baton sink: \(given.problem ?? "") (see baton sink --help)", to: 2)
             return 2
         }
         var book: DrillBook?
@@ -51,21 +51,24 @@ enum SinkCommand {
     private static let extensions = ["PIPELINING", "SIZE 104857600", "8BITMIME", "SMTPUTF8", "ENHANCEDSTATUSCODES"]
 
     static let help = """
-        baton sink: a test upstream that takes all mail, answers as told, and keeps books of what arrived
+        baton sink: runs a test upstream that accepts all mail unless you script other replies
 
           baton sink --listen 127.0.0.1:2555 --reply 'rcpt=450 4.7.1 later@20%' --delay 50ms
 
-          --listen HOST:PORT   where (default 127.0.0.1:2555; port 0: any, and it says which)
-          --reply STAGE=ANSWER a stage (connect, ehlo, mail, rcpt, data, dot) and what is answered there instead of yes:
-                               a reply, 'drop', 'silence', or for dot 'lose' (takes the message, then drops), then @20%
-                               for one in five; may be repeated, the first whose chance comes up counts
-          --delay 50ms         before each answer
-          --count N            exit after N messages
-          --book FILE          appends a CSV line a message: number, time, from, recipients, digest, size, connection
-          --keep DIRECTORY     writes each message there as N.eml
-          --without EXTENSION  not to be offered (PIPELINING, 8BITMIME, SMTPUTF8, ENHANCEDSTATUSCODES)
-          --seed N             of the chances (default 1); --json
+          --listen HOST:PORT   the address (default 127.0.0.1:2555); port 0 picks a free port and prints it
+          --reply STAGE=ANSWER overrides the reply at a stage: connect, ehlo, mail, rcpt, data or dot.
+                               ANSWER is an SMTP reply, 'drop', 'silence' or, for dot, 'lose' (accepts the
+                               message, then disconnects). Append @20% to apply it in 20% of cases.
+                               If the option is repeated, the first rule that triggers is used
+          --delay 50ms         waits this long before each reply
+          --count N            exits after N messages
+          --book FILE          appends a CSV line per message: number, time, from, recipients, digest, size,
+                               connection
+          --keep DIRECTORY     writes each message to this directory as N.eml
+          --without EXTENSION  does not advertise PIPELINING, 8BITMIME, SMTPUTF8 or ENHANCEDSTATUSCODES
+          --seed N             the random seed for --reply percentages (default 1)
+          --json               prints the statistics as JSON
 
-        SIGTERM prints the figures and ends it (status 0); SIGUSR1 prints them and goes on.
+        On SIGTERM the sink prints its statistics and exits with 0; on SIGUSR1 it prints them and continues.
         """
 }

@@ -1,4 +1,4 @@
-/// What came to a `baton sink`, for people and for programs.
+/// The statistics of a `baton sink` run, as text and JSON.
 struct SinkFigures {
     private(set) var arrived = 0
     private(set) var bytes = 0
@@ -54,14 +54,14 @@ struct SinkFigures {
         let latency = latencies.quantiles([0.5, 0.99, 1])
         var lines = [
             "arrived  \(arrived) messages, \(recipients) recipients in \(drillDecimal(seconds)) s · "
-                + "\(drillDecimal(rate, 0))/s · \(connections) connections, \(mostSessions) at most at a time",
-            "numbered \(distinct) different · \(again) came again",
+                + "\(drillDecimal(rate, 0))/s · \(connections) connections, at most \(mostSessions) concurrent",
+            "numbered \(distinct) distinct · \(again) duplicates",
             "latency  p50 \(drillDecimal(latency[0])) ms · p99 \(drillDecimal(latency[1])) ms · "
-                + "max \(drillDecimal(latency[2])) ms, from the first try of 'baton send' to here",
+                + "max \(drillDecimal(latency[2])) ms, from the first attempt of 'baton send' to arrival",
         ]
         if !replies.isEmpty {
             let told = replies.sorted { $0.key < $1.key }.map { "\($0.value) × \($0.key)" }
-            lines.append("as told  " + told.joined(separator: ", "))
+            lines.append("scripted " + told.joined(separator: ", "))
         }
         return lines.joined(separator: "\n")
     }

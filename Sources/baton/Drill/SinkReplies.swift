@@ -1,6 +1,6 @@
 internal import Primitives
 
-/// How `baton sink` was told to answer: for each stage the rules in their order, the first whose chance comes up.
+/// The scripted replies of `baton sink`. At each stage, the first rule that triggers is used.
 struct SinkReplies {
     enum Stage: String, CaseIterable { case connect, ehlo, mail, rcpt, data, dot }
 

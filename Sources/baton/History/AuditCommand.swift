@@ -2,23 +2,24 @@ internal import Admin
 
 let auditCommands = [
     CommandSpec(
-        ["audit"], "who changed what: queue, rules, upstreams, nodes", arguments: "[TEXT]",
+        ["audit"], "lists operators' changes to queue, rules, upstreams and nodes", arguments: "[TEXT]",
         options: [
-            OptionSpec("since", "30d", "since then (a duration, a date, or 2026-12-01T12:00Z)"),
-            OptionSpec("by", "NAME", "only what this person did"),
-            OptionSpec("limit", "100", "so many at most (10000)"),
+            OptionSpec("since", "30d", "only changes since then: a duration, a date, or 2026-12-01T12:00Z"),
+            OptionSpec("by", "NAME", "only changes made by this operator"),
+            OptionSpec("limit", "100", "the maximum number of entries to list (up to 10000)"),
         ] + AdminClient.options,
         examples: ["baton audit --since 2d", "baton audit 01JD9Q4X7M2T", "baton audit 'queue cancel' --by ann"],
         details: """
-            The newest first, for 400 days, from all nodes. TEXT is a part of the action, of what it was done to, or of the reason.
-            FROM is the address of the client, or 'socket' for a command on the node itself.
+            Lists the changes on all nodes in the last 400 days, newest first. TEXT is searched for in the action, its
+            target and the reason. The FROM column shows the client's address, or 'socket' for a command run on the node
+            itself.
             JSON: entries[{id, time, by, from, node, action, subject, count, reason}], silent[].
             """,
         run: audit)
 ]
 
 private func audit(_ arguments: Arguments) async throws -> Int32 {
-    let text = try arguments.plain(0...1, "at most one text, in quotes").first
+    let text = try arguments.plain(0...1, "at most one search text (quote it if it has spaces)").first
     _ = try arguments.integer("limit", in: 1...10_000)
     let client = try AdminClient(arguments)
     var path = "/api/v1/audit" + query(arguments, [("since", "since"), ("by", "by"), ("limit", "limit")])
@@ -30,7 +31,7 @@ private func audit(_ arguments: Arguments) async throws -> Int32 {
     }
     let answer: AuditAnswer = try client.decode(bytes)
     guard !answer.entries.isEmpty else {
-        Output.write("nobody did such a thing\n" + silence(answer.silent))
+        Output.write("no audit entry matches\n" + silence(answer.silent))
         return 0
     }
     var table = TextTable([

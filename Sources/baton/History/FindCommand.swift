@@ -3,48 +3,51 @@ internal import Primitives
 
 let findCommands = [
     CommandSpec(
-        ["find"], "what became of mail, by recipient, sender, reply …",
+        ["find"], "searches the message history by recipient, sender or result",
         options: [
-            OptionSpec("to", "ADDRESS", "the recipient; @example.net for a domain"),
-            OptionSpec("from", "ADDRESS", "the sender, likewise; '<>' for bounces"),
-            OptionSpec("subject", "WORDS", "words of the subject, where history.subjects is true"),
-            OptionSpec("message-id", "ID", "the Message-ID field"),
+            OptionSpec("to", "ADDRESS", "by recipient; @example.net selects a domain"),
+            OptionSpec("from", "ADDRESS", "by sender, matched like --to; '<>' selects bounces"),
+            OptionSpec("subject", "WORDS", "by words of the subject, if history.subjects is true"),
+            OptionSpec("message-id", "ID", "by the Message-ID header"),
             OptionSpec("user", "NAME", "submitted by this user"),
-            OptionSpec("upstream", "NAME", "last tried by this upstream"),
+            OptionSpec("upstream", "NAME", "last attempted through this upstream"),
             OptionSpec(
                 "state", "STATE", "waiting, delivered, deferred, held, bounced, expired, suppressed or cancelled"),
-            OptionSpec("reply", "TEXT", "a refusal or deferral contains it"),
-            OptionSpec("complained", nil, "the recipient called it spam"),
-            OptionSpec("late", "1h", "took longer than this to be delivered, or to be given up"),
-            OptionSpec("since", "2d", "accepted since then (a duration, a date, or 2026-12-01T12:00Z)"),
-            OptionSpec("until", "1d", "accepted before"),
-            OptionSpec("limit", "100", "so many at most (10000)"),
+            OptionSpec("reply", "TEXT", "with this text in a rejection or deferral"),
+            OptionSpec("complained", nil, "reported as spam by the recipient"),
+            OptionSpec("late", "1h", "delivery or final failure took longer than this"),
+            OptionSpec("since", "2d", "accepted since then: a duration, a date, or 2026-12-01T12:00Z"),
+            OptionSpec("until", "1d", "accepted before then, in the same formats as --since"),
+            OptionSpec("limit", "100", "the maximum number of lines to print (up to 10000)"),
         ] + AdminClient.options,
         examples: [
             "baton find --to ann@example.net --since 2d", "baton find --state bounced --to @gmail.com",
             "baton find --late 1h --since 1d",
         ],
         details: """
-            Asks the history of all nodes, for as long as history.retention says; a line for each recipient, the newest first.
-            A whole address or domain is found at once; a part of one takes longer. One message's life: baton trace ID.
+            Searches the history of all nodes and prints one line per recipient, newest first. The setting
+            history.retention determines how far back the history goes. Searching for a full address or domain is fast;
+            a partial one takes longer. For all events of one message, run baton trace ID.
             JSON: mail[{id, accepted, sender, recipient, index, user, state, changed, delaySeconds, upstream, code, reply, tries,
             bytes, messageId, subject, complained}], since, endedAt, silent[].
             """,
         run: find),
     CommandSpec(
-        ["erase"], "removes a person from the history of mail", arguments: "ADDRESS",
+        ["erase"], "removes an address from the message history", arguments: "ADDRESS",
         options: [
-            OptionSpec("yes", nil, "does not ask"), OptionSpec("reason", "TEXT", "stands in baton audit"),
+            OptionSpec("yes", nil, "skips the confirmation"),
+            OptionSpec("reason", "TEXT", "a reason to record in the audit log"),
         ] + AdminClient.options,
         examples: ["baton erase ann@example.net"],
         details: """
-            On every node: what was sent to or by this address is found no more. Says where it may still stand.
+            Removes mail to or from this address from the history of all nodes, and lists where the address may still
+            appear.
             JSON: removed, remains[], silent[].
             """,
         run: erase),
 ]
 
-/// The options that have a value, by their names in the question.
+/// Builds a query string from the options that were given; `names` maps options to parameters.
 func query(_ arguments: Arguments, _ names: [(option: String, name: String)]) -> String {
     let given = names.flatMap { option, name in arguments.texts(option).suffix(1).map { "\(name)=\(encoded($0))" } }
     return given.isEmpty ? "" : "?" + given.joined(separator: "&")
@@ -70,7 +73,7 @@ private func erase(_ arguments: Arguments) async throws -> Int32 {
     let address = try arguments.plain(1...1, "one address")[0]
     let client = try AdminClient(arguments)
     if !arguments.has("yes") {
-        guard Output.confirm("remove \(address) from the history of all nodes, for good?") else {
+        guard Output.confirm("permanently remove \(address) from the history of all nodes?") else {
             Output.error("nothing was done")
             return 1
         }
@@ -115,7 +118,8 @@ enum FindText {
 
     private static func rest(_ answer: FindAnswer) -> String {
         let end =
-            answer.endedAt.map { "looked back to \($0.prefix(10)) only: narrow it by --to, --from or --since\n" } ?? ""
+            answer.endedAt.map { "the search timed out at \($0.prefix(10)); narrow it with --to, --from or --since\n" }
+            ?? ""
         return end + silence(answer.silent)
     }
 }

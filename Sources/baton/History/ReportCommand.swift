@@ -4,27 +4,28 @@ internal import Primitives
 
 let reportCommands = [
     CommandSpec(
-        ["report"], "how much was sent where, and what came of it",
+        ["report"], "summarizes mail volume and delivery results",
         options: [
-            OptionSpec("by", "provider", "provider, upstream, domain, sender, user, node, day, hour or cause"),
-            OptionSpec("since", "30d", "mail accepted since then (a duration, a date, or 2026-12-01T12:00Z)"),
-            OptionSpec("until", "1d", "and before"),
-            OptionSpec("at", "PROVIDER", "only mail to this provider (google, microsoft …)"),
-            OptionSpec("upstream", "NAME", "only what this upstream decided"),
-            OptionSpec("user", "NAME", "only mail of this user"),
-            OptionSpec("compare", nil, "with the same length of time before"),
-            OptionSpec("limit", "20", "so many rows at most (10000); all of them in JSON and CSV"),
-            OptionSpec("csv", nil, "as a table for spreadsheets"),
-            OptionSpec("picture", "FILE.svg", "draws it, too"),
+            OptionSpec(
+                "by", "provider", "groups by provider, upstream, domain, sender, user, node, day, hour or cause"),
+            OptionSpec("since", "30d", "mail accepted since then: a duration, a date, or 2026-12-01T12:00Z"),
+            OptionSpec("until", "1d", "mail accepted before then, in the same formats as --since"),
+            OptionSpec("at", "PROVIDER", "only mail to this mailbox provider, such as google or microsoft"),
+            OptionSpec("upstream", "NAME", "only results from this upstream"),
+            OptionSpec("user", "NAME", "only mail submitted by this user"),
+            OptionSpec("compare", nil, "compares with the preceding period of the same length"),
+            OptionSpec("limit", "20", "the maximum number of rows (up to 10000); JSON and CSV have all rows"),
+            OptionSpec("csv", nil, "prints CSV"),
+            OptionSpec("picture", "FILE.svg", "also writes an SVG chart to this file"),
         ] + AdminClient.options,
         examples: [
             "baton report --since 30d --by provider", "baton report --by cause --since 1d --compare",
             "baton report --by day --picture month.svg",
         ],
         details: """
-            Counts recipients, each at the time when its message was accepted, and once, however many nodes know of it.
-            DEFERRED were put off at least once; WAITING are neither delivered nor given up. By domain and sender for as long as
-            history.retention says, by all else for 13 months.
+            Each recipient counts once in the whole cluster, at the time its message was accepted. DEFERRED counts
+            recipients that were deferred at least once, and WAITING those with no final result yet. Reports by domain
+            or sender go back as far as history.retention; the others go back 13 months.
             JSON: by, since, until, rows[{key, accepted, delivered, deferred, bounced, complained, suppressed, cancelled, waiting,
             p50Seconds, p95Seconds, before{}}], total{}, causes[{cause, deferred, bounced, example}], remembered, silent[].
             """,
@@ -34,7 +35,7 @@ let reportCommands = [
 private func report(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.plain(0...0, "options such as --by provider")
     let limit = try arguments.integer("limit", in: 1...10_000) ?? 20
-    if arguments.has("csv"), arguments.has("json") { throw UsageError("--csv and --json contradict each other") }
+    if arguments.has("csv"), arguments.has("json") { throw UsageError("--csv cannot be combined with --json") }
     let client = try AdminClient(arguments)
     var path = query(
         arguments,
@@ -45,7 +46,7 @@ private func report(_ arguments: Arguments) async throws -> Int32 {
     let answer: ReportAnswer = try client.decode(bytes)
     if let file = arguments.text("picture") {
         guard FileContent.write(Array(ReportPicture(answer).svg.utf8), to: file) else {
-            throw CommandFailure("--picture: \(file) can't be written: \(String(cString: strerror(errno)))")
+            throw CommandFailure("--picture: cannot write \(file): \(String(cString: strerror(errno)))")
         }
     }
     if arguments.has("json") {
@@ -63,7 +64,7 @@ enum ReportText {
     }
 
     static func text(_ answer: ReportAnswer, limit: Int) -> String {
-        guard !answer.rows.isEmpty else { return "no mail in that time\n" + silence(answer.silent) }
+        guard !answer.rows.isEmpty else { return "no mail in that period\n" + silence(answer.silent) }
         let isCompared = answer.total.before != nil
         // An upstream's part begins after acceptance.
         let hasAccepted = answer.total.accepted > 0 && answer.by != "cause" && answer.by != "upstream"
@@ -94,7 +95,7 @@ enum ReportText {
         }
         var text = "\(answer.since.prefix(16))Z to \(answer.until.prefix(16))Z, recipients\n\n"
         text += table.lines.joined(separator: "\n") + "\n"
-        if answer.rows.count > limit { text += "and \(grouped(answer.rows.count - limit)) more: --limit N\n" }
+        if answer.rows.count > limit { text += "and \(grouped(answer.rows.count - limit)) more: raise --limit\n" }
         if !answer.causes.isEmpty { text += "\nWHY\n" }
         for cause in answer.causes.prefix(5) {
             let counts = "\(grouped(cause.bounced)) bounced, \(grouped(cause.deferred)) deferred"

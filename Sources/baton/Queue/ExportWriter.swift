@@ -58,8 +58,8 @@ final class ExportWriter {
             return
         }
         var text = "\(counted(written, "message")) written to \(directory)"
-        if skipped > 0 { text += ", \(grouped(skipped)) left meanwhile" }
-        if remaining > 0 { text += "; \(grouped(remaining)) more match: use filters such as --older-than" }
+        if skipped > 0 { text += ", \(grouped(skipped)) left the queue during the export" }
+        if remaining > 0 { text += "; \(grouped(remaining)) more match: export them with filters such as --older-than" }
         Output.line(text)
     }
 }

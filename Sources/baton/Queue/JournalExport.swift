@@ -11,26 +11,26 @@ internal import SMTP
 
 let journalCommands = [
     CommandSpec(
-        ["journal", "export"], "offline: the unfinished messages of a data directory",
+        ["journal", "export"], "exports queued mail from a data directory, without a node",
         arguments: "DIR",
         options: [
-            OptionSpec("data", "DIR", "the data directory (default /var/lib/baton); it is only read"),
-            OptionSpec("json", nil, "the counts as JSON: directory, written, skipped, remaining"),
+            OptionSpec("data", "DIR", "the data directory to read (default /var/lib/baton)"),
+            OptionSpec("json", nil, "prints JSON: directory, written, skipped, remaining"),
         ],
         examples: ["baton journal export /tmp/rescued --data /mnt/old-disk/baton"],
         details: """
-            Needs no node and no configuration, and changes nothing. Damaged journals are read as far as their frames are
-            intact (also *.damaged files that a node set aside). A message whose last attempt has no outcome is marked
-            uncertain: it may have been delivered. Exit 1 when something was damaged.
+            Writes each queued message into DIR as ID.eml, with its envelope in ID.json. The command needs neither a
+            running node nor a configuration, and does not modify the data directory. It reads the intact records of
+            damaged journals, including *.damaged files. A message whose last delivery attempt has no recorded result is
+            marked uncertain: it may have been delivered. Exit 1: damage was found.
             """,
         run: exportJournals),
     importCommand, salvageCommand,
 ]
 
-/// The queue that a data directory holds, by the same code that a starting node reads it with: the node as a value, fed
-/// with the frames and never started.
+/// Reads the queue with the same code as a starting node: the frames are replayed into a node that is never started.
 private func exportJournals(_ arguments: Arguments) async throws -> Int32 {
-    let directory = try arguments.plain(1...1, "one directory to write into")[0]
+    let directory = try arguments.plain(1...1, "one output directory")[0]
     let data = arguments.text("data") ?? "/var/lib/baton"
     let files = try journalFiles(data + "/journals")
     let now = wallClock()
@@ -103,7 +103,9 @@ private final class ReadOnlyJournal {
         var bytes: [UInt8] = []
         for run in reference.runs {
             let piece = try file.read(at: run.offset, count: Int(run.count))
-            guard piece.count == Int(run.count) else { throw CommandFailure("\(path) ends within a message") }
+            guard piece.count == Int(run.count) else {
+                throw CommandFailure("\(path) is truncated in the middle of a message")
+            }
             bytes += piece
         }
         return bytes
@@ -117,7 +119,7 @@ private func journalFiles(_ directory: String) throws(CommandFailure) -> [ReadOn
     do throws(FileError) {
         names = try directoryEntries(directory)
     } catch {
-        throw CommandFailure("\(error); --data names the data directory")
+        throw CommandFailure("\(error); give the data directory with --data")
     }
     var found: [(ULID, String)] = []
     for name in names {

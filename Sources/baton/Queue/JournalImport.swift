@@ -5,13 +5,14 @@ internal import Platform
 internal import Relay
 
 let importCommand = CommandSpec(
-    ["journal", "import"], "queues what journal export or queue export wrote", arguments: "DIR",
+    ["journal", "import"], "queues the output of journal export or queue export", arguments: "DIR",
     options: AdminClient.options, examples: ["baton journal import /tmp/rescued"],
     details: """
-        For each ID.json in DIR, with the ID.eml beside it, the recipients that were not finished get the message. It goes as it
-        is: header and signature stay. What may have been delivered already (uncertain) and what was held is held: look at it
-        with baton queue list --state held, then baton queue release. Imported twice, a message is queued once, while it is
-        unfinished and for 15 minutes after that. Exit 1 when one could not be queued. JSON: directory, queued, held, failed.
+        Queues each pair of ID.json and ID.eml in DIR for the recipients that were still pending. Headers and signatures
+        are unchanged. Messages that were held, or that may have been delivered already (uncertain), are put on hold:
+        review them with baton queue list --state held, then run baton queue release. Importing a message again has no
+        effect while it is queued and for 15 minutes afterwards. Exit 1: a message could not be queued. JSON: directory,
+        queued, held, failed.
         """,
     run: importMessages)
 
@@ -23,7 +24,7 @@ private struct ImportFigures: Codable {
 }
 
 private func importMessages(_ arguments: Arguments) async throws -> Int32 {
-    let directory = try arguments.plain(1...1, "the directory that an export wrote")[0]
+    let directory = try arguments.plain(1...1, "one directory with exported messages")[0]
     let client = try AdminClient(arguments)
     let names: [String]
     do throws(FileError) {
@@ -32,7 +33,9 @@ private func importMessages(_ arguments: Arguments) async throws -> Int32 {
         throw CommandFailure(error.description)
     }
     guard !names.isEmpty else {
-        throw CommandFailure("\(directory) holds no ID.json: it is what baton journal export DIR wrote that is meant")
+        throw CommandFailure(
+            "\(directory) contains no ID.json files; give a directory written by baton journal export or baton queue export"
+        )
     }
     var figures = ImportFigures(directory: directory)
     for name in names {
@@ -50,19 +53,19 @@ private func importMessages(_ arguments: Arguments) async throws -> Int32 {
         Output.write(try JSONText.bytes(figures))
     } else {
         let held = figures.held > 0 ? ", \(grouped(figures.held)) held: baton queue list --state held" : ""
-        let failed = figures.failed > 0 ? ", \(grouped(figures.failed)) not taken" : ""
+        let failed = figures.failed > 0 ? ", \(grouped(figures.failed)) failed" : ""
         Output.line("\(counted(figures.queued, "message")) queued\(held)\(failed)")
     }
     return figures.failed == 0 ? 0 : 1
 }
 
-/// Nil for a message that has nobody left to go to.
+/// Nil for a message with no pending recipients.
 private func importRequest(_ path: String) throws -> ImportRequest? {
     let message: MessageAnswer
     do {
         message = try JSONDecoder().decode(MessageAnswer.self, from: Data(try content(of: path)))
     } catch is DecodingError {
-        throw CommandFailure("it is no message that baton exported")
+        throw CommandFailure("not a message exported by baton")
     }
     let finished: Set = ["delivered", "failed", "cancelled", "expired"]
     let recipients = message.recipients.filter { !finished.contains($0.state) }
@@ -87,7 +90,7 @@ private func content(of path: String) throws(CommandFailure) -> [UInt8] {
     return bytes
 }
 
-/// Editors and transfers make CRLF to LF: it is made whole again.
+/// Restores CRLF line ends, which editors and file transfers may have changed to LF.
 private func withLineEnds(_ content: [UInt8]) -> [UInt8] {
     guard !content.contains(0x0d) else { return content }
     var result: [UInt8] = []

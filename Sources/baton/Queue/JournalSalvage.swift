@@ -1,23 +1,25 @@
 internal import Admin
 
 let salvageCommand = CommandSpec(
-    ["journal", "salvage"], "after a disaster: goes on with the copies that are left",
+    ["journal", "salvage"], "recovers the queue after most of its disks are lost",
     options: [
         OptionSpec(
             "accept-loss", nil,
-            "does it; without, it only says what that means")
+            "performs the salvage; without it, only the effect is shown")
     ] + AdminClient.options,
     examples: ["baton journal salvage", "baton journal salvage --accept-loss"],
     details: """
-        For journals of which most copies are on disks that are gone for good: nothing else brings their messages back to life.
-        It asks for the names of the lost nodes, on the standard input. Without --accept-loss exit 1 when there is something to
-        salvage. The lost disks must never start again: together they are a majority, and would send the queue once more. JSON:
-        from, journals, messages, lost[{node, disk, heard}], uncertain[], silent[]; with --accept-loss done, text, silent[].
+        Recovers journals (queue files) that have permanently lost a majority of their copies. Their messages cannot be
+        delivered in any other way. To confirm, you type the names of the lost nodes on standard input. Never start
+        nodes from the lost disks again: together they form a majority and would deliver the queue a second time.
+        Without --accept-loss, exit 1 means that there is something to salvage.
+        JSON: from, journals, messages, lost[{node, disk, heard}], uncertain[], silent[]; with --accept-loss done, text,
+        silent[].
         """,
     run: salvage)
 
 private func salvage(_ arguments: Arguments) async throws -> Int32 {
-    _ = try arguments.plain(0...0, "no names")
+    _ = try arguments.plain(0...0, "no arguments")
     let client = try AdminClient(arguments)
     let told = try client.ask("GET", "/api/v1/salvage")
     let plan: SalvageAnswer = try client.decode(told)
@@ -31,12 +33,12 @@ private func salvage(_ arguments: Arguments) async throws -> Int32 {
     guard isAccepted else {
         if !isJSON {
             Output.write(Array(SalvageText.plan(plan).utf8))
-            Output.line("\nto go on without them: baton journal salvage --accept-loss")
+            Output.line("\nto continue without those copies, run: baton journal salvage --accept-loss")
         }
         return 1
     }
     let names = plan.lostNodes.joined(separator: " ")
-    Output.error(SalvageText.plan(plan) + "\nType the names of the lost nodes to go on without them (\(names)):")
+    Output.error(SalvageText.plan(plan) + "\nType the names of the lost nodes to continue without them (\(names)):")
     let typed = readLine()?.split(separator: " ").joined(separator: " ") ?? ""
     guard typed == names else { throw CommandFailure("nothing was done: expected '\(names)', got '\(typed)'") }
     let said = try client.ask("POST", "/api/v1/salvage", body: JSONText.bytes(SalvageRequest(lost: plan.lost)))
@@ -45,7 +47,7 @@ private func salvage(_ arguments: Arguments) async throws -> Int32 {
     } else {
         let done: DoneAnswer = try client.decode(said)
         Output.line(done.text)
-        Output.line("new machines take their place: start them with empty data directories, then baton status")
+        Output.line("next, start replacement nodes with empty data directories, then check baton status")
     }
     return 0
 }
@@ -56,27 +58,29 @@ enum SalvageText {
     static func plan(_ plan: SalvageAnswer) -> String {
         let names = plan.lostNodes.joined(separator: " and ")
         let heard = plan.lost.compactMap(\.heard).min()
-        let since = heard.map { "after \($0), when the first of them was last heard here" } ?? "last"
+        let since =
+            heard.map { "after \($0), when this node last heard from the first of them to fail" }
+            ?? "shortly before they failed"
         var paragraphs = [
             "\(counted(plan.journals, "journal")) with \(counted(plan.messages, "unfinished message")) "
                 + "\(plan.journals == 1 ? "has" : "have") no majority of copies: those of \(names) are missing.",
-            "Lost are messages that only \(names) had: what they accepted \(since).",
+            "Messages that were only on \(names) will be lost: those accepted there \(since).",
         ]
-        var twice = "Sent twice may be what they delivered \(since)"
+        var twice = "Some mail may be sent twice: what those nodes delivered \(since)"
         if !plan.uncertain.isEmpty {
             let listed = plan.uncertain.prefix(shown).joined(separator: ", ")
             let more = plan.uncertain.count > shown ? " and \(grouped(plan.uncertain.count - shown)) more" : ""
             twice +=
-                ", and \(counted(plan.uncertain.count, "message")) whose last attempt has no outcome here: \(listed)\(more)"
+                ", and \(counted(plan.uncertain.count, "message")) whose last attempt has no recorded result: \(listed)\(more)"
         }
         paragraphs.append(twice + ".")
         if !plan.silent.isEmpty {
             paragraphs.append(
-                "\(plan.silent.joined(separator: " and ")) did not answer: its copies are not counted here.")
+                "\(plan.silent.joined(separator: " and ")) did not respond; copies stored there are not counted.")
         }
         paragraphs.append(
-            "The disks of \(names) must never start again: together they are a majority, and would send the queue once more. If "
-                + "only their machines are down, start those instead.")
+            "Never start nodes from the disks of \(names) again: together they form a majority and would deliver the queue a second time. "
+                + "If only the machines are down, start them instead of salvaging.")
         return paragraphs.map { folded($0, TextTable.width).joined(separator: "\n") }.joined(separator: "\n") + "\n"
     }
 }

@@ -3,23 +3,24 @@ internal import FoundationEssentials
 internal import Glibc
 
 private let filters = [
-    OptionSpec("to", "TEXT", "a recipient: an exact address, an exact @domain, or a substring"),
-    OptionSpec("from", "TEXT", "the sender, likewise; '<>' for bounces"),
+    OptionSpec("to", "TEXT", "by recipient: an exact address, an exact @domain, or a substring"),
+    OptionSpec("from", "TEXT", "by sender, matched like --to; '<>' selects bounces"),
     OptionSpec("user", "NAME", "submitted by this user"),
-    OptionSpec("client", "ADDRESS", "from this address, where nobody authenticated"),
-    OptionSpec("at", "PROVIDER", "a recipient is at this provider (google, microsoft …), or at this domain"),
-    OptionSpec("message-id", "TEXT", "the Message-ID field contains it"),
-    OptionSpec("upstream", "NAME", "last tried by this upstream"),
+    OptionSpec("client", "ADDRESS", "submitted from this IP address without a login"),
+    OptionSpec("at", "PROVIDER", "with a recipient at this mailbox provider (such as google) or domain"),
+    OptionSpec("message-id", "TEXT", "with this text in the Message-ID header"),
+    OptionSpec("upstream", "NAME", "last attempted through this upstream"),
     OptionSpec("state", "STATE", "due, sending, retrying, waiting, held, scheduled or cancelled"),
-    OptionSpec("older-than", "2h", "accepted longer ago"),
-    OptionSpec("uncertain", nil, "may have been delivered already"),
+    OptionSpec("older-than", "2h", "accepted more than this long ago"),
+    OptionSpec("uncertain", nil, "only messages that may have been delivered already"),
 ]
 
 let queueCommands =
     [
         CommandSpec(
-            ["queue", "list"], "the unfinished messages, oldest first", arguments: "[ID…]",
-            options: filters + [OptionSpec("limit", "100", "so many at most (10000)")] + AdminClient.options,
+            ["queue", "list"], "lists queued messages, oldest first", arguments: "[ID…]",
+            options: filters + [OptionSpec("limit", "100", "the maximum number of messages to list (up to 10000)")]
+                + AdminClient.options,
             examples: ["baton queue list --to @example.net --older-than 1h", "baton queue list --uncertain --json"],
             details: """
                 JSON: matched, messages[{id, journal, state, accepted, ageSeconds, sender, recipients[{address, state, tries,
@@ -27,35 +28,37 @@ let queueCommands =
                 """,
             run: list),
         CommandSpec(
-            ["queue", "show"], "one message: its recipients, tries and replies", arguments: "ID",
-            options: [OptionSpec("raw", nil, "the message itself, as its recipients get it")] + AdminClient.options,
+            ["queue", "show"], "shows a message's recipients, delivery attempts and replies", arguments: "ID",
+            options: [OptionSpec("raw", nil, "prints the message itself, as its recipients get it")]
+                + AdminClient.options,
             examples: ["baton queue show 01JD9Q4X7M2T", "baton queue show 01JD9Q4X7M2T --raw > message.eml"],
-            details: "ID may be any unambiguous beginning.", run: show),
+            details: "ID may be shortened to any unique prefix.", run: show),
         CommandSpec(
-            ["queue", "summary"], "the queue counted by destination, sender, upstream, state or reply",
+            ["queue", "summary"], "counts mail by destination, sender, upstream, state or reply",
             options: [
-                OptionSpec("by", "to", "to, destination (with its state), from, upstream, state or reply"),
-                OptionSpec("limit", "20", "so many rows at most"),
+                OptionSpec("by", "to", "groups by to, destination (with state), from, upstream, state or reply"),
+                OptionSpec("limit", "20", "the maximum number of rows"),
             ] + filters + AdminClient.options,
             examples: ["baton queue summary --by reply --to @gmail.com"],
             details: "JSON: by, matched, counted, rows[{key, messages, recipients, bytes, oldestSeconds, state}].",
             run: summary),
         CommandSpec(
-            ["queue", "export"], "writes messages into a directory, as JSON and .eml",
-            arguments: "DIR [ID…]", options: filters + [OptionSpec("all", nil, "every message")] + AdminClient.options,
+            ["queue", "export"], "writes queued messages to a directory, as JSON and .eml",
+            arguments: "DIR [ID…]",
+            options: filters + [OptionSpec("all", nil, "selects every message")] + AdminClient.options,
             examples: ["baton queue export /tmp/out --to @example.net"],
-            details: "The messages stay in the queue. Without a running node: baton journal export.", run: export),
+            details: "The messages stay in the queue. If no node is running, use baton journal export.", run: export),
     ] + actions + ruleCommands
 
 private let actions = [
-    action("retry", "tries messages now; held ones stay held"),
-    action("hold", "keeps messages from being sent until release"),
-    action("release", "ends a hold: due now"),
-    action("cancel", "removes messages; the sender is not told"),
-    action("restore", "brings cancelled messages back, for 24 hours"),
-    action("bounce", "gives messages up; the sender gets a bounce"),
+    action("retry", "attempts delivery now; held messages stay held"),
+    action("hold", "keeps messages from being sent until they are released"),
+    action("release", "releases held messages for immediate delivery"),
+    action("cancel", "removes messages without notifying the sender"),
+    action("restore", "restores messages cancelled in the last 24 hours"),
+    action("bounce", "fails messages and sends the sender a bounce"),
     action(
-        "redirect", "sends messages by another upstream, until their next outcome",
+        "redirect", "reroutes messages until their next delivery result",
         example: "baton queue redirect --to-domain example.net --upstream ses --until 2d"),
 ]
 
@@ -63,31 +66,36 @@ private func action(_ verb: String, _ summary: String, example: String? = nil) -
     let isRedirect = verb == "redirect"
     var own: [OptionSpec] = []
     if ["hold", "release", "redirect"].contains(verb) { own += ruleOptions.prefix(verb == "release" ? 1 : 2) }
-    if verb == "cancel" { own.append(OptionSpec("now", nil, "for good: they can't be restored")) }
-    if isRedirect { own.append(OptionSpec("off", nil, "with --to-domain: takes it back")) }
+    if verb == "cancel" {
+        own.append(OptionSpec("now", nil, "removes the messages permanently; they cannot be restored"))
+    }
+    if isRedirect { own.append(OptionSpec("off", nil, "with --to-domain: removes the redirect rule")) }
     // Where the upstream is the one to send by, it is no filter.
     let chosen = filters.map { option in
         guard isRedirect, option.name == "upstream" else { return option }
-        return OptionSpec("upstream", "NAME", "the upstream to send by")
+        return OptionSpec("upstream", "NAME", "the upstream to send the messages through")
     }
     let destination =
         !own.contains { $0.name == "to-domain" }
-        ? verb == "cancel" ? "What was cancelled can be restored for 24 hours, or until the disk fills up. " : ""
-        : "With --to-domain \(verb == "release" ? "it takes the hold of that destination back, and lets go what it held" : "it is a rule of the whole cluster, shown in status, also for what is yet to come"). "
+        ? verb == "cancel" ? "Cancelled messages can be restored for 24 hours, or until the disk fills up. " : ""
+        : "With --to-domain, the command \(verb == "release" ? "removes the hold on that domain and releases its held messages" : "creates a cluster-wide rule that also applies to future mail and is shown in baton status"). "
     return CommandSpec(
         ["queue", verb], summary, arguments: "[ID…]",
         options: own + chosen + [
-            OptionSpec("all", nil, "every message"), OptionSpec("dry-run", nil, "prints what would be done, and stops"),
-            OptionSpec("yes", nil, "does not ask"), OptionSpec("reason", "TEXT", "stands in the message's history"),
+            OptionSpec("all", nil, "selects every message"),
+            OptionSpec("dry-run", nil, "shows what would be done, and changes nothing"),
+            OptionSpec("yes", nil, "skips the confirmation"),
+            OptionSpec("reason", "TEXT", "a reason to record in the message's history"),
         ] + AdminClient.options,
         examples: [
             "baton queue \(verb) 01JD9Q4X7M2T\(isRedirect ? " --upstream ses" : "")",
             example ?? "baton queue \(verb) --to @example.net --dry-run",
         ],
         details: """
-            \(destination)With filters or --all it prints the count and three samples, and asks. Answers once it is on the disk.
-            --to, --at, --state\(isRedirect ? "" : ", --upstream"): only the matching recipients of a message are affected.
-            Exit 1 when nothing matched or a message could not be \(verb == "retry" ? "retried" : "changed").
+            \(destination)With filters or --all, the command prints the count and three samples, and asks for
+            confirmation. It returns once the change is on disk. The filters --to, --at\(isRedirect ? "" : ", --upstream") and --state
+            select recipients; the other recipients of the same message are not affected.
+            Exit 1: nothing matched, or a message could not be \(verb == "retry" ? "retried" : "changed").
             JSON: verb, dryRun, matched, samples[], outcomes{}, messages[{id, outcome}], remaining.
             """,
         run: { try await act(verb, $0) })
@@ -162,7 +170,7 @@ private func act(_ verb: String, _ arguments: Arguments) async throws -> Int32 {
     let mustAsk = isBulk && !arguments.has("yes")
     if mustAsk, !arguments.has("dry-run"), isatty(STDIN_FILENO) != 1 {
         throw UsageError(
-            "a bulk action asks first, and nobody is there to answer: --yes, or --dry-run to see what it means")
+            "cannot ask for confirmation without a terminal; add --yes, or --dry-run for a preview")
     }
     if arguments.has("dry-run") || mustAsk {
         request.dryRun = true
@@ -232,7 +240,7 @@ private func selection(_ verb: String, _ arguments: Arguments) throws -> ActionR
     guard request.ids != nil || request.filter != nil || request.all == true else {
         throw UsageError("expected message ids, filters such as --to @example.net, or --all")
     }
-    if request.all == true, request.ids != nil { throw UsageError("--all and ids contradict each other") }
+    if request.all == true, request.ids != nil { throw UsageError("--all cannot be combined with message IDs") }
     if arguments.has("now") { request.now = true }
     request.reason = arguments.text("reason")
     request.by = invoker
@@ -240,7 +248,7 @@ private func selection(_ verb: String, _ arguments: Arguments) throws -> ActionR
 }
 
 private func export(_ arguments: Arguments) async throws -> Int32 {
-    guard let directory = arguments.plain.first else { throw UsageError("expected a directory to write into") }
+    guard let directory = arguments.plain.first else { throw UsageError("expected an output directory") }
     let ids = arguments.plain.dropFirst()
     let items = try query(arguments) + ids.map { ("id", $0) }
     guard !items.isEmpty || arguments.has("all") else { throw UsageError("expected ids, filters, or --all") }

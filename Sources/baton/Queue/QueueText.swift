@@ -1,7 +1,7 @@
 internal import Admin
 internal import Primitives
 
-/// The queue for people.
+/// Formats the queue as text.
 enum QueueText {
     static func list(_ answer: QueueListAnswer) -> String {
         guard answer.matched > 0 else { return "no message matches\n" + silence(answer.silent) }
@@ -25,7 +25,7 @@ enum QueueText {
             ])
         }
         let rest = answer.matched - answer.messages.count
-        let tail = rest > 0 ? "and \(grouped(rest)) more: --limit N, or a filter\n" : ""
+        let tail = rest > 0 ? "and \(grouped(rest)) more: raise --limit, or add a filter\n" : ""
         return table.lines.joined(separator: "\n") + "\n" + tail + silence(answer.silent)
     }
 
@@ -34,10 +34,11 @@ enum QueueText {
             "\(message.id)  \(sender(message)) to \(counted(message.recipients.count, "recipient")) · "
                 + "\(ByteCount(bytes: message.bytes))\(message.messageId.isEmpty ? "" : " · \(printable(message.messageId))")",
             "accepted \(message.accepted) (\(span(message.ageSeconds)) ago) · journal \(message.journal.suffix(4)) "
-                + "of \(message.owner ?? "nobody now") · \(counted(message.attempts, "attempt"))",
+                + "owned by \(message.owner ?? "no node") · \(counted(message.attempts, "attempt"))",
         ]
         if message.uncertain {
-            lines.append("uncertain: an attempt has no recorded outcome, it may have been delivered already")
+            lines.append(
+                "uncertain: a delivery attempt has no recorded result, so the message may have been delivered")
         }
         lines.append("")
         var table = TextTable([
@@ -72,9 +73,9 @@ enum QueueText {
             ])
         }
         var text = table.lines.map { cut($0, TextTable.width) }.joined(separator: "\n") + "\n"
-        if answer.rows.count > limit { text += "and \(grouped(answer.rows.count - limit)) more: --limit N\n" }
+        if answer.rows.count > limit { text += "and \(grouped(answer.rows.count - limit)) more: raise --limit\n" }
         if answer.counted < answer.matched {
-            text += "of the \(grouped(answer.counted)) oldest of \(grouped(answer.matched)) messages\n"
+            text += "counted only the oldest \(grouped(answer.counted)) of \(grouped(answer.matched)) messages\n"
         }
         return text + silence(answer.silent)
     }
@@ -96,16 +97,17 @@ enum QueueText {
     static func outcomes(_ answer: ActionAnswer) -> String {
         let words = [
             "done": "done", "sent": "too late, already sent",
-            "unanswered": "done, but may have arrived: the upstream did not answer",
-            "notFound": "no longer there", "nothingToDo": "nothing to do", "tryAgain": "no owner now, try again",
+            "unanswered": "done, but may have arrived: the upstream did not reply",
+            "notFound": "no longer in the queue", "nothingToDo": "nothing to do",
+            "tryAgain": "unchanged: the journal has no owner at present, try again",
             "scheduled": "unchanged: scheduled mail can only be sent early to all of its recipients",
             "olderOwner": "unchanged: the owner runs 0.1.0 and cannot act on single recipients; upgrade or drain it",
-            "undecided": "its journal changed hands meanwhile: baton trace ID says what became of it",
-            "noAnswer": "told to a node that did not answer: baton trace ID says what became of it",
+            "undecided": "unconfirmed, because the journal changed owner: check with baton trace ID",
+            "noAnswer": "unconfirmed, because a node did not respond: check with baton trace ID",
         ]
         let parts = answer.outcomes.sorted { $0.key < $1.key }.map { "\(grouped($0.value)) \(words[$0.key] ?? $0.key)" }
         var text = "\(answer.verb): \(parts.isEmpty ? "no message matches" : parts.joined(separator: " · "))\n"
-        if answer.remaining > 0 { text += "\(grouped(answer.remaining)) more match: run it again\n" }
+        if answer.remaining > 0 { text += "\(grouped(answer.remaining)) more match: run the command again\n" }
         return text + silence(answer.silent)
     }
 

@@ -3,18 +3,19 @@ internal import Primitives
 
 let traceCommands = [
     CommandSpec(
-        ["trace"], "one message's life, by time: accepted, tried where, replies", arguments: "ID",
+        ["trace"], "shows a message's history: acceptance, attempts and replies", arguments: "ID",
         options: AdminClient.options + [
-            OptionSpec("dialogue", nil, "what was said to upstreams and by them, word for word")
+            OptionSpec("dialogue", nil, "shows the SMTP transcripts of the delivery attempts")
         ], examples: ["baton trace 01JD9Q4X7M2TB3W1YFZK5S0ACD"],
         details: """
-            Asks all nodes; NODE is who did it. Finished messages are found by their whole id, for 7 days. Unfinished ones by
-            any unambiguous beginning.
+            Collects the events from all nodes; the NODE column shows where each one happened. A message that has left
+            the queue can be found by its full ID for 7 days. For a queued message, any unique prefix of the ID is
+            enough. Each node keeps its latest 8 MiB of SMTP transcripts in memory, and keeps those with a rejection
+            longer.
             JSON: id, accepted, sender, recipients[], bytes, messageId, delivered, finished, takeovers, uncertain,
-            feedback{delivered, deferred, bounced, complained} (recipients, once something was said after the 250), message{}
-            (while unfinished), events[{time, node, text, mark}], knownBy[], silent[].
-            Dialogues are in the memory of the node that spoke: the newest 8 MiB, those with a refusal longer than others.
-            JSON of --dialogue: id, transactions[{node, upstream, remote, attempt, lines[{time, from, text}]}], silent[].
+            feedback{delivered, deferred, bounced, complained} (recipient counts, if feedback arrived after the 250), message{}
+            (while queued), events[{time, node, text, mark}], knownBy[], silent[].
+            With --dialogue: id, transactions[{node, upstream, remote, attempt, lines[{time, from, text}]}], silent[].
             """,
         run: trace)
 ]
@@ -59,8 +60,8 @@ enum TraceText {
         }
         lines.append("")
         if trace.knownBy.count > 1 { lines.append("on the disks of \(listed(trace.knownBy))") }
-        if !trace.silent.isEmpty { lines.append("not answered by: \(trace.silent.joined(separator: ", "))") }
-        lines.append("SMTP dialogue: baton trace \(trace.id) --dialogue  ·  for programs: --json")
+        if !trace.silent.isEmpty { lines.append("no response from: \(trace.silent.joined(separator: ", "))") }
+        lines.append("SMTP dialogue: baton trace \(trace.id) --dialogue  ·  as JSON: --json")
         return lines.joined(separator: "\n") + "\n"
     }
 
@@ -80,9 +81,10 @@ enum TraceText {
         }
         if dialogue.transactions.isEmpty {
             lines.append(
-                "no node remembers what was said of \(dialogue.id): each keeps the newest 8 MiB since its start")
+                "no node has an SMTP transcript of \(dialogue.id): each keeps only its latest 8 MiB, and none from before a restart"
+            )
         }
-        if !dialogue.silent.isEmpty { lines.append("not answered by: \(dialogue.silent.joined(separator: ", "))") }
+        if !dialogue.silent.isEmpty { lines.append("no response from: \(dialogue.silent.joined(separator: ", "))") }
         return lines.joined(separator: "\n") + "\n"
     }
 
@@ -102,7 +104,7 @@ enum TraceText {
         if trace.delivered < trace.recipients.count || !trace.finished {
             parts.append(trace.finished ? "finished" : trace.message?.state ?? "unfinished")
         }
-        if let last = lastDelivery(trace) { parts.append("last one \(last) after acceptance") }
+        if let last = lastDelivery(trace) { parts.append("last delivery \(last) after acceptance") }
         if trace.takeovers > 0 { parts.append("survived \(counted(trace.takeovers, "takeover"))") }
         if let feedback = trace.feedback {
             if feedback.delivered > 0 { parts.append("\(feedback.delivered) confirmed") }

@@ -3,32 +3,34 @@ internal import Glibc
 
 let keyCommands = [
     CommandSpec(
-        ["key", "add"], "lets an application send over HTTP", arguments: "NAME",
+        ["key", "add"], "creates an API key for sending mail over HTTP", arguments: "NAME",
         options: [
-            OptionSpec("sender", "ADDRESS", "it may send as this address or domain, or '*'; repeat it for more"),
-            OptionSpec("messages-per-hour", "N", "in the whole cluster"),
-            OptionSpec("recipients-per-hour", "N", "in the whole cluster"),
-            OptionSpec("ses", nil, "for clients of Amazon SES: makes an access key id, too"),
-            OptionSpec("access-key-id", "ID", "for clients of Amazon SES: the one that it has already"),
-            OptionSpec("take-over", nil, "keeps the key that it has already: asks for it, or reads it from a pipe"),
+            OptionSpec("sender", "ADDRESS", "a permitted sender: an address, a domain or '*'; may be repeated"),
+            OptionSpec("messages-per-hour", "N", "the cluster-wide limit on messages per hour"),
+            OptionSpec("recipients-per-hour", "N", "the cluster-wide limit on recipients per hour"),
+            OptionSpec("ses", nil, "also generates an access key ID, for Amazon SES clients"),
+            OptionSpec("access-key-id", "ID", "uses an Amazon SES client's existing access key ID"),
+            OptionSpec("take-over", nil, "imports the application's existing key from a prompt or a pipe"),
         ] + AdminClient.options,
         examples: [
             "baton key add shop --sender shop@example.com",
             "baton key add crm --sender example.com --take-over < present.key",
         ],
         details: """
-            Prints the key, once. All nodes know it at once (api.listen); routes, rules and reports know its mail by NAME,
-            as that of a user. Only a hash of the key is kept, but for clients of Amazon SES: their signatures can't be
-            checked without the key itself, which then stands in the data directories.
+            The key is printed only once, and works immediately on every node's api.listen address. Routes, rules and
+            reports treat NAME as the user who submitted the mail. Baton stores only a hash of the key. Keys for Amazon
+            SES clients are the exception: they are stored in the data directories, because request signatures cannot be
+            verified without them.
             JSON: name, key, accessKeyId.
             """,
         run: addKey),
     CommandSpec(
-        ["key", "list"], "who may send over HTTP", options: AdminClient.options, examples: ["baton key list"],
+        ["key", "list"], "lists the API keys", options: AdminClient.options, examples: ["baton key list"],
         details: "JSON: keys[{name, senders[], accessKeyId, messagesPerHour, recipientsPerHour, by, at}].",
         run: listKeys),
     CommandSpec(
-        ["key", "remove"], "ends a key, on every node within a second", arguments: "NAME", options: AdminClient.options,
+        ["key", "remove"], "revokes an API key on every node within a second", arguments: "NAME",
+        options: AdminClient.options,
         examples: ["baton key remove shop"], run: removeKey),
 ]
 
@@ -37,7 +39,7 @@ private func addKey(_ arguments: Arguments) async throws -> Int32 {
     request.senders = arguments.texts("sender")
     guard request.senders?.isEmpty == false else {
         throw UsageError(
-            "--sender: expected as whom \(request.name) may send: an address, a domain, or '*' for anybody")
+            "--sender is missing: give an address or domain that \(request.name) may send from, or '*' for any")
     }
     request.messagesPerHour = try arguments.integer("messages-per-hour", in: 1...1_000_000_000)
     request.recipientsPerHour = try arguments.integer("recipients-per-hour", in: 1...1_000_000_000)
@@ -45,8 +47,10 @@ private func addKey(_ arguments: Arguments) async throws -> Int32 {
     request.accessKeyId = arguments.text("access-key-id")
     request.by = invoker
     if arguments.has("take-over") {
-        if isatty(STDIN_FILENO) == 1 { Output.error("Its present key: ") }
-        guard let line = readLine(), !line.isEmpty else { throw CommandFailure("no key came") }
+        if isatty(STDIN_FILENO) == 1 { Output.error("Existing key: ") }
+        guard let line = readLine(), !line.isEmpty else {
+            throw CommandFailure("--take-over: expected the existing key on standard input")
+        }
         request.key = line
     }
     let client = try AdminClient(arguments)
@@ -75,12 +79,13 @@ private func listKeys(_ arguments: Arguments) async throws -> Int32 {
     }
     let answer: KeysAnswer = try client.decode(bytes)
     guard !answer.keys.isEmpty else {
-        Output.line("no application may send over HTTP; let one: baton key add NAME")
+        Output.line("there are no API keys; to create one, run: baton key add NAME")
         return 0
     }
     var table = TextTable([("NAME", .left), ("SENDERS", .left), ("SES", .left), ("AN HOUR", .right), ("SINCE", .left)])
     for key in answer.keys {
-        let limits = [key.messagesPerHour.map { "\($0)" }, key.recipientsPerHour.map { "\($0) to" }].compactMap(\.self)
+        let limits = [key.messagesPerHour.map { "\($0)" }, key.recipientsPerHour.map { "\($0) recipients" }].compactMap(
+            \.self)
         table.add([
             printable(key.name), printable(key.senders.joined(separator: ", ")), key.accessKeyId ?? "-",
             limits.isEmpty ? "-" : limits.joined(separator: ", "), String(key.at.prefix(10)),

@@ -7,50 +7,52 @@ private let subjects = [
     OptionSpec("user", "NAME", "mail submitted by this user"),
     OptionSpec("from", "SENDER", "mail from an address, a domain, or '<>' for bounces"),
     OptionSpec("to-domain", "DOMAIN", "mail to a domain"),
-    OptionSpec("client", "ADDRESS", "with --at: mail from an address where nobody authenticated"),
-    OptionSpec("at", "PROVIDER", "with --user or --client: only its mail to this provider (google …) or domain"),
+    OptionSpec("client", "ADDRESS", "with --at: mail submitted from this IP address without a login"),
+    OptionSpec("at", "PROVIDER", "with --user or --client: only mail to this mailbox provider or domain"),
 ]
 
 let ruleOptions = [
-    OptionSpec("to-domain", "DOMAIN", "a rule for all mail to a domain, future mail too, until it is removed"),
-    OptionSpec("until", "7d", "with --to-domain: ends by itself (a duration, a date, or 2026-12-01T12:00Z)"),
+    OptionSpec("to-domain", "DOMAIN", "applies to all current and future mail to this domain, as a rule"),
+    OptionSpec("until", "7d", "when the --to-domain rule expires: 7d, a date, or 2026-12-01T12:00Z"),
 ]
 
 let ruleCommands = [
     CommandSpec(
-        ["queue", "suspend"], "refuses or holds future mail, as of a compromised account",
+        ["queue", "suspend"], "rejects or holds new mail, such as from a compromised account",
         options: subjects + [
-            OptionSpec("reject", nil, "refuses it (the default): 550, with --until 450"),
-            OptionSpec("hold", nil, "accepts it and holds it for a person"),
-            OptionSpec("until", "7d", "ends by itself (a duration, a date, or 2026-12-01T12:00Z)"),
-            OptionSpec("reason", "TEXT", "stands in status and in the log; clients do not hear it"),
-            OptionSpec("list", nil, "lists all rules, as it does without options"),
-            OptionSpec("dry-run", nil, "prints what would be done, and stops"),
-            OptionSpec("yes", nil, "does not ask"),
+            OptionSpec("reject", nil, "rejects the mail with 550, or with 450 if --until is given (default)"),
+            OptionSpec("hold", nil, "accepts the mail and holds it for an operator"),
+            OptionSpec("until", "7d", "when the rule expires: a duration, a date, or 2026-12-01T12:00Z"),
+            OptionSpec("reason", "TEXT", "a reason, shown in baton status and the log but not to clients"),
+            OptionSpec("list", nil, "lists all rules (the default without options)"),
+            OptionSpec("dry-run", nil, "shows what would be done, and changes nothing"),
+            OptionSpec("yes", nil, "skips the confirmation"),
         ] + AdminClient.options,
         examples: [
             "baton queue suspend --user shop --reason 'stolen password'",
             "baton queue suspend --from ann@example.com --hold --until 2d --reason 'look at it first'",
         ],
         details: """
-            A rule of the whole cluster, through restarts, shown in status. Refused at MAIL (with --to-domain at RCPT): for good
-            (550 5.7.1), or, when the rule ends by itself, for now (450 4.7.1). With --hold each message is accepted and held
-            before its first try; a message that a person releases goes. What is queued already is not touched: baton queue
-            hold --user NAME. Prints the count of those and three samples, and asks.
-            JSON: without options rules[{mail, value, action, upstream, by, reason, at, until}], else done, text, silent[].
+            The rule applies on all nodes, survives restarts, and is shown in baton status. Mail is rejected at MAIL
+            FROM (at RCPT TO with --to-domain) with 550 5.7.1, or with 450 4.7.1 if the rule has an expiry. With --hold,
+            each message is accepted and held before its first delivery attempt, until an operator releases it. Mail
+            that is already queued is not affected; to hold it, run baton queue hold --user NAME. The command prints the
+            count and three samples of that mail, and asks for confirmation. JSON: done, text, silent[]; without options
+            rules[{mail, value, action, upstream, by, reason, at, until}].
             """,
         run: suspend),
     CommandSpec(
         ["queue", "resume"], "ends a suspension", options: subjects + AdminClient.options,
         examples: ["baton queue resume --user shop"],
         details: """
-            What was held meanwhile stays held: baton queue release --user NAME. Exit 1 when there is no such rule.
+            Mail that was held during the suspension stays held; to release it, run baton queue release --user NAME.
+            Exit 1: there is no such rule.
             JSON: done, text, silent[].
             """,
         run: resume),
 ]
 
-/// Who asks, for the log.
+/// The operator who runs the command, for the log.
 let invoker = Output.environment("SUDO_USER") ?? Output.environment("USER") ?? "admin"
 
 private func subject(_ arguments: Arguments, action: String) throws -> RuleRequest? {
@@ -58,19 +60,19 @@ private func subject(_ arguments: Arguments, action: String) throws -> RuleReque
     let given = names.compactMap { option, mail in
         arguments.text(option).map { RuleRequest(mail: mail, value: $0, action: action) }
     }
-    guard given.count <= 1 else { throw UsageError("one of --user, --client, --from and --to-domain at a time") }
+    guard given.count <= 1 else { throw UsageError("give only one of --user, --client, --from and --to-domain") }
     guard var rule = given.first else {
-        if arguments.has("at") { throw UsageError("--at: expected --user or --client with it") }
+        if arguments.has("at") { throw UsageError("--at requires --user or --client") }
         return nil
     }
     rule.provider = arguments.text("at")
     let takesProvider = rule.mail == "user" || rule.mail == "client"
-    if rule.provider != nil, !takesProvider { throw UsageError("--at: expected --user or --client with it") }
-    if rule.provider == nil, rule.mail == "client" { throw UsageError("--client: expected --at PROVIDER with it") }
+    if rule.provider != nil, !takesProvider { throw UsageError("--at requires --user or --client") }
+    if rule.provider == nil, rule.mail == "client" { throw UsageError("--client requires --at PROVIDER") }
     return rule
 }
 
-/// The filter of what is queued of it.
+/// The filter for queued messages that the rule matches.
 private func filter(_ rule: RuleRequest) -> ActionRequest.Filter {
     var filter = ActionRequest.Filter()
     filter.provider = rule.provider
@@ -90,7 +92,7 @@ private func suspend(_ arguments: Arguments) async throws -> Int32 {
     let action = arguments.has("hold") ? "hold" : "reject"
     guard var rule = try subject(arguments, action: action), !arguments.has("list") else {
         for option in ["reject", "hold", "until", "reason"] where arguments.has(option) {
-            throw UsageError("--\(option): expected --user, --from or --to-domain with it")
+            throw UsageError("--\(option) requires --user, --from or --to-domain")
         }
         let bytes = try client.ask("GET", "/api/v1/rules")
         if arguments.has("json") {
@@ -101,14 +103,14 @@ private func suspend(_ arguments: Arguments) async throws -> Int32 {
         return 0
     }
     guard !arguments.has("hold") || !arguments.has("reject") else {
-        throw UsageError("--hold and --reject contradict each other")
+        throw UsageError("--hold cannot be combined with --reject")
     }
     guard let reason = arguments.text("reason"), !reason.isEmpty else {
-        throw UsageError("--reason: expected why, for whoever finds it")
+        throw UsageError("--reason is missing: say why the mail is suspended")
     }
     rule.until = arguments.text("until")
     rule.reason = reason
-    return try set(rule, "suspend", client, arguments, note: "stay queued as they are")
+    return try set(rule, "suspend", client, arguments, note: "are not affected")
 }
 
 private func resume(_ arguments: Arguments) async throws -> Int32 {
@@ -141,28 +143,28 @@ func releaseSender(_ arguments: Arguments) throws -> Int32? {
 /// `queue hold|release|redirect --to-domain`: a rule, and what it means for what is queued. Nil: no such option.
 func actOnDestination(_ verb: String, _ arguments: Arguments) throws -> Int32? {
     guard let domain = arguments.text("to-domain") else {
-        if arguments.has("until") { throw UsageError("--until: expected --to-domain with it") }
-        if arguments.has("off") { throw UsageError("--off: expected --to-domain with it") }
+        if arguments.has("until") { throw UsageError("--until requires --to-domain") }
+        if arguments.has("off") { throw UsageError("--off requires --to-domain") }
         return nil
     }
     var others = ["to", "from", "user", "client", "at", "message-id", "state", "older-than", "uncertain", "all"]
     if verb != "redirect" { others.append("upstream") }
     if let other = others.first(where: { arguments.has($0) }) ?? arguments.plain.first {
-        throw UsageError("--to-domain stands alone, without \(other)")
+        throw UsageError("--to-domain cannot be combined with \(other)")
     }
     let client = try AdminClient(arguments)
     var rule = RuleRequest(mail: "toDomain", value: domain, action: verb == "release" ? "hold" : verb)
     rule.until = arguments.text("until")
     rule.reason = arguments.text("reason") ?? ""
     switch verb {
-    case "hold": return try set(rule, "hold", client, arguments, note: "are held at their next try at the latest")
+    case "hold": return try set(rule, "hold", client, arguments, note: "will be held by their next delivery attempt")
     case "redirect":
         guard !arguments.has("off") else { return try remove(rule, client, arguments) }
         guard let upstream = arguments.text("upstream") else {
-            throw UsageError("expected --upstream NAME, or --off to take it back")
+            throw UsageError("expected --upstream NAME, or --off to remove the redirect")
         }
         rule.upstream = upstream
-        return try set(rule, "redirect", client, arguments, note: "go that way from their next try on")
+        return try set(rule, "redirect", client, arguments, note: "will be redirected from their next attempt on")
     case "release": return try release(rule, client, arguments)
     default: return nil
     }
@@ -175,7 +177,7 @@ private func release(_ rule: RuleRequest, _ client: AdminClient, _ arguments: Ar
     action.filter?.state = "held"
     action.by = invoker
     action.reason = rule.reason
-    guard try mayGoOn("release", action, client, arguments, note: "are released") else {
+    guard try mayGoOn("release", action, client, arguments, note: "will be released") else {
         return arguments.has("dry-run") ? 0 : 1
     }
     // A node that cannot carry out the release must refuse before the rule is removed.
@@ -225,13 +227,13 @@ private func remove(_ rule: RuleRequest, _ client: AdminClient, _ arguments: Arg
     return 0
 }
 
-/// Prints how many queued messages it is about, with three samples, and asks.
+/// Prints the count and three samples of the affected messages, and asks for confirmation.
 private func mayGoOn(
     _ verb: String, _ queued: ActionRequest, _ client: AdminClient, _ arguments: Arguments, note: String
 ) throws -> Bool {
     if arguments.has("yes"), !arguments.has("dry-run") { return true }
     if !arguments.has("dry-run"), isatty(STDIN_FILENO) != 1 {
-        throw UsageError("it asks first, and nobody is there to answer: --yes, or --dry-run to see what it means")
+        throw UsageError("cannot ask for confirmation without a terminal; add --yes, or --dry-run for a preview")
     }
     var question = queued
     question.dryRun = true

@@ -4,72 +4,81 @@ internal import Glibc
 
 private let filters = [
     OptionSpec("match", "TEXT", "an exact address, an exact @domain, or a substring"),
-    OptionSpec("cause", "CAUSE", "hand, bounce or complaint"),
-    OptionSpec("older-than", "60d", "on the list for longer"),
+    OptionSpec("cause", "CAUSE", "hand (added by an operator), bounce or complaint"),
+    OptionSpec("older-than", "60d", "only entries older than this"),
 ]
 
 private let columns = "address,cause,reason,by,upstream,at,until"
 
 let suppressionCommands = [
     CommandSpec(
-        ["suppressions", "list"], "addresses that get no mail, why, until when", arguments: "[ADDRESS]",
+        ["suppressions", "list"], "lists suppressed addresses with their reason and expiry", arguments: "[ADDRESS]",
         options: filters + [
-            OptionSpec("limit", "100", "so many at most (10000)"), OptionSpec("count", nil, "only how many"),
+            OptionSpec("limit", "100", "the maximum number of entries to list (up to 10000)"),
+            OptionSpec("count", nil, "prints only the number of entries"),
         ] + AdminClient.options,
         examples: ["baton suppressions list --match @example.net", "baton suppressions list ann@example.net"],
         details: """
-            With ADDRESS: whether mail to it is suppressed, by itself or by its domain; exit 1 when not.
+            Baton sends no mail to suppressed addresses. With ADDRESS, the command checks whether that address or its
+            domain is suppressed, and exits with 1 if not.
             JSON: matched, suppressions[{address, cause, reason, by, upstream, at, until}], next.
             """,
         run: list),
     CommandSpec(
-        ["suppressions", "add"], "puts addresses on the list", arguments: "ADDRESS…",
+        ["suppressions", "add"], "adds addresses to the suppression list", arguments: "ADDRESS…",
         options: [
-            OptionSpec("reason", "TEXT", "clients and senders hear it"),
-            OptionSpec("until", "90d", "ends by itself (a duration, a date, or 2026-12-01T12:00Z)"),
+            OptionSpec("reason", "TEXT", "a reason, which clients and senders see in rejections and bounces"),
+            OptionSpec("until", "90d", "when the entry expires: a duration, a date, or 2026-12-01T12:00Z"),
         ] + AdminClient.options,
         examples: [
             "baton suppressions add ann@example.net --reason unsubscribed", "baton suppressions add @example.org",
         ],
         details: """
-            @example.net is a whole domain, without its subdomains. Case does not matter. Without --until there is no end.
+            @example.net covers a whole domain, but not its subdomains. Addresses are case-insensitive. Without --until,
+            the entry never expires.
             JSON: dryRun, added, changed, removed, refused[{index, address, text}].
             """,
         run: add),
     CommandSpec(
-        ["suppressions", "remove"], "takes addresses off the list", arguments: "[ADDRESS…]",
+        ["suppressions", "remove"], "removes addresses from the suppression list", arguments: "[ADDRESS…]",
         options: filters + [
-            OptionSpec("dry-run", nil, "prints what would be done, and stops"), OptionSpec("yes", nil, "does not ask"),
+            OptionSpec("dry-run", nil, "shows what would be done, and changes nothing"),
+            OptionSpec("yes", nil, "skips the confirmation"),
         ] + AdminClient.options,
         examples: [
             "baton suppressions remove ann@example.net", "baton suppressions remove --cause bounce --older-than 60d",
         ],
         details: """
-            With filters it prints the count and three samples, and asks. Exit 1 when one is not on the list.
+            With filters, the command prints the count and three samples, and asks for confirmation. Exit 1: an address
+            is not on the list.
             JSON: dryRun, added, changed, removed, refused[{index, address, text}].
             """,
         run: remove),
     CommandSpec(
-        ["suppressions", "import"], "reads a list: CSV with a header row, or one address a line", arguments: "FILE",
+        ["suppressions", "import"], "imports CSV with a header row, or one address per line", arguments: "FILE",
         options: [
-            OptionSpec("reason", "TEXT", "for lines without one"),
-            OptionSpec("until", "90d", "for lines without one; without end otherwise"),
-            OptionSpec("dry-run", nil, "prints what would be done, and stops"), OptionSpec("yes", nil, "does not ask"),
+            OptionSpec("reason", "TEXT", "the reason for lines that have none"),
+            OptionSpec("until", "90d", "the expiry for lines that have none (default: never)"),
+            OptionSpec("dry-run", nil, "shows what would be done, and changes nothing"),
+            OptionSpec("yes", nil, "skips the confirmation"),
         ] + AdminClient.options,
         examples: [
             "baton suppressions import list.csv --reason 'old system'", "baton suppressions import - --yes < list",
         ],
         details: """
-            Columns: \(columns); only address is needed, in any order. - is standard input. Prints the count
-            and three samples, and asks. Bad lines are told by number and left out, and the exit is 1; the rest is imported. What is
-            there already is replaced. JSON: dryRun, added, changed, removed, refused[{line, address, text}].
+            The columns are \(columns), in any order; only address is required. If FILE is -, standard input is read.
+            The command prints the count and three samples, and asks for confirmation. Existing entries for the same
+            addresses are replaced. Invalid lines are reported by number and skipped; the rest is imported, and the exit
+            status is 1. JSON: dryRun, added, changed, removed, refused[{line, address, text}].
             """,
         run: importList),
     CommandSpec(
-        ["suppressions", "export"], "writes the list as CSV", arguments: "[FILE]",
+        ["suppressions", "export"], "exports the suppression list as CSV", arguments: "[FILE]",
         options: filters + AdminClient.options,
         examples: ["baton suppressions export list.csv"],
-        details: "The same columns as import reads. With --json: one array, as list has it.", run: export),
+        details:
+            "Writes the columns that baton suppressions import reads. With --json, writes one array of the entries that baton suppressions list shows.",
+        run: export),
 ]
 
 // MARK: Looking
@@ -195,7 +204,7 @@ private func importList(_ arguments: Arguments) async throws -> Int32 {
         bad: table.bad)
 }
 
-/// Prints how many, with three samples, and asks.
+/// Prints the count and three samples, and asks for confirmation.
 private func mayGoOn(_ verb: String, _ addresses: [String], _ arguments: Arguments) throws -> Bool {
     let text =
         "\(verb): \(counted(addresses.count, "address", "addresses"))\(addresses.isEmpty ? "" : ", such as")\n"
@@ -206,7 +215,7 @@ private func mayGoOn(_ verb: String, _ addresses: [String], _ arguments: Argumen
     }
     guard !addresses.isEmpty, !arguments.has("yes") else { return true }
     guard isatty(STDIN_FILENO) == 1 else {
-        throw UsageError("it asks first, and nobody is there to answer: --yes, or --dry-run to see what it means")
+        throw UsageError("cannot ask for confirmation without a terminal; add --yes, or --dry-run for a preview")
     }
     Output.error(text + "")
     guard Output.confirm("\(verb) \(counted(addresses.count, "address", "addresses"))?") else {
@@ -255,7 +264,8 @@ private func inBatches(
             }
         } catch let failure as CommandFailure where begin > 0 {
             let next = lines.map { "from line \($0[begin])" } ?? "after the first \(grouped(begin))"
-            throw CommandFailure("\(failure.text); the list is done up to there: go on \(next)", code: failure.code)
+            throw CommandFailure(
+                "\(failure.text); the earlier entries were applied, so continue \(next)", code: failure.code)
         }
         begin = end
         if entries.count > SuppressionText.batch { Output.progress(end, of: entries.count) }
@@ -303,7 +313,8 @@ enum SuppressionText {
         }
         let rest = answer.matched - answer.suppressions.count
         return table.lines.joined(separator: "\n") + "\n"
-            + (rest > 0 ? "and \(grouped(rest)) more: --limit N, a filter, or baton suppressions export\n" : "")
+            + (rest > 0
+                ? "and \(grouped(rest)) more: raise --limit, add a filter, or run baton suppressions export\n" : "")
     }
 
     static func csv(_ entry: SuppressionAnswer) -> String {
@@ -314,7 +325,7 @@ enum SuppressionText {
 
     static func words(_ added: Int, _ changed: Int, _ removed: Int, _ refused: Int) -> String {
         let parts = [
-            (added, "added"), (changed, "were there and replaced"), (removed, "removed"), (refused, "left out"),
+            (added, "added"), (changed, "replaced"), (removed, "removed"), (refused, "skipped"),
         ]
         let said = parts.filter { $0.0 > 0 }.map { "\(grouped($0.0)) \($0.1)" }
         return said.isEmpty ? "nothing to do" : said.joined(separator: " · ")

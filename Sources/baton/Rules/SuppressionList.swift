@@ -38,7 +38,8 @@ struct SuppressionList {
         guard let header = table.header else {
             if let first = table.rows.first, !first.fields.contains(where: { $0.contains(bytes: "@") }) {
                 throw Malformed(
-                    text: "line \(first.line): expected a header row with a column named address, or one address a line"
+                    text:
+                        "line \(first.line): expected a header row with a column named address, or one address per line"
                 )
             }
             for row in table.rows { add(["address": row.fields[0]], width: 1, row) }
@@ -113,7 +114,9 @@ struct SuppressionList {
         if list == nil, let whole = try? JSONDecoder().decode([String: Value].self, from: data) {
             for case .list(let found) in whole.values { list = found }
         }
-        guard let list else { throw Malformed(text: "expected a JSON array of objects with an address or email each") }
+        guard let list else {
+            throw Malformed(text: "expected a JSON array of objects, each with an address or email key")
+        }
         for (index, item) in list.enumerated() {
             var fields: [String: String] = [:]
             for case (let key, .text(let text)) in item { fields[key.lowercased().filter(\.isLetter)] = text }

@@ -7,33 +7,33 @@ internal import Relay
 
 let userCommands = [
     CommandSpec(
-        ["user", "hash"], "makes the line of a user for smtp.usersFile, from a password", arguments: "NAME",
+        ["user", "hash"], "hashes a password and prints an entry for smtp.usersFile", arguments: "NAME",
         options: [
             OptionSpec(
-                "sender", "ADDRESS", "the user may send as this address or domain; repeat it for more")
+                "sender", "ADDRESS", "a permitted sender address or domain; may be repeated")
         ],
         examples: [
             "baton user hash ann --sender ann@example.com --sender example.org",
             "baton user hash app < password.txt",
         ],
         details: """
-            Asks for the password twice, or takes the first line of what is not a terminal. Only a
-            salted hash is printed (SCRAM-SHA-256, RFC 5803). Paste the line into the file between { and },
-            with limits if you want any (messagesPerHour, recipientsPerHour, maximumMessageSize), and
-            send SIGHUP to every node.
+            Prompts for the password twice, or reads the first line of standard input if that is not a terminal. The
+            entry contains only a salted hash (SCRAM-SHA-256, RFC 5803). Paste it into the users file between { and },
+            optionally add limits (messagesPerHour, recipientsPerHour, maximumMessageSize), and send SIGHUP to every
+            node.
             """,
         run: hash),
     CommandSpec(
-        ["bans"], "addresses whose logins are refused after wrong passwords",
+        ["bans"], "lists IP addresses that are banned after failed logins",
         options: AdminClient.options, examples: ["baton bans"],
         details: """
-            Ten different wrong passwords within ten minutes ban an address for an hour, on all nodes.
-            Mail that needs no login is taken from it as before. JSON: bans[{address, reason, at, until}].
+            Ten different wrong passwords within ten minutes ban an address from logging in for an hour, on all nodes. A
+            ban does not affect mail that needs no login. JSON: bans[{address, reason, at, until}].
             """,
         run: listBans),
     CommandSpec(
-        ["bans", "lift"], "accepts logins from them again", arguments: "[ADDRESS…]",
-        options: [OptionSpec("all", nil, "from everywhere")] + AdminClient.options,
+        ["bans", "lift"], "allows banned IP addresses to log in again", arguments: "[ADDRESS…]",
+        options: [OptionSpec("all", nil, "lifts every ban")] + AdminClient.options,
         examples: ["baton bans lift 192.0.2.1"], run: liftBans),
 ]
 
@@ -104,12 +104,14 @@ private func readPassword(of name: String) throws(CommandFailure) -> String {
     defer { tcsetattr(STDIN_FILENO, TCSAFLUSH, &terminal) }
     Output.error("Password of \(name): ")
     let first = try line()
-    Output.error("Once more: ")
-    guard try line() == first else { throw CommandFailure("the two are not the same; nothing is printed") }
+    Output.error("Repeat the password: ")
+    guard try line() == first else { throw CommandFailure("the passwords do not match") }
     return first
 }
 
 private func line() throws(CommandFailure) -> String {
-    guard let line = readLine(), !line.isEmpty else { throw CommandFailure("no password came") }
+    guard let line = readLine(), !line.isEmpty else {
+        throw CommandFailure("no password was given; type one, or pipe it to standard input")
+    }
     return line
 }

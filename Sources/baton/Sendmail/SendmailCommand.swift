@@ -3,30 +3,31 @@ internal import CLinux
 /// `baton sendmail`: what programs call as `/usr/sbin/sendmail`. Its exit codes are those of sysexits.h.
 enum SendmailCommand {
     static let spec = CommandSpec(
-        ["sendmail"], "takes mail from programs, as /usr/sbin/sendmail",
+        ["sendmail"], "submits mail from local programs, like /usr/sbin/sendmail",
         examples: ["baton sendmail -t -i < message", "baton sendmail -q"], words: run)
 
     static let help = """
-        baton sendmail: submits a message from standard input to a node, or spools it until one answers
+        baton sendmail: submits a message from standard input to a node, or spools it if none responds
 
           baton sendmail [-t] [-i] [-f SENDER] [-F NAME] [RECIPIENT…] < message
 
           -t            also sends to the addresses in To, Cc and Bcc
-          -i            a line with a single dot is text, not the end
+          -i            does not treat a line with a single dot as the end of the message
           -f SENDER     the envelope sender (default: the calling user); '<>' for none
-          -F NAME       the name in From, if the message has no From
+          -F NAME       the sender's full name, used if the message has no From header
           -N, -R, -V    DSN options: -N success,failure,delay or never; -R hdrs or full; -V ID
           -bs           speaks SMTP on standard input and output
-          -q            sends the waiting messages; the package's timer runs it every minute
-          -bp           lists the waiting and the held messages
+          -q            sends the spooled messages; the package's timer runs this every minute
+          -bp           lists the waiting and held messages in the spool
           -qI NAME      resends a held message; -f and RECIPIENT replace its sender and recipients
           -bv           shows where mail for each RECIPIENT would go
-          -bi           checks the aliases
-          -C FILE       the settings (default /etc/baton-sendmail.conf)
+          -bi           checks the aliases file
+          -C FILE       the settings file (default /etc/baton-sendmail.conf)
 
         Other standard sendmail options are ignored. Local addresses are looked up in /etc/aliases.
-        Exit status: 0 accepted or spooled for at least one recipient; 64 wrong usage; 75 neither accepted nor
-        spooled. The message is held after 65 (malformed address), 69 (rejected) and 78 (wrong settings).
+        Exit status: 0 accepted or spooled for at least one recipient; 64 usage error; 75 neither accepted
+        nor spooled. With 65 (malformed address), 69 (rejected) or 78 (invalid settings), the message is
+        held in the spool.
         """
 
     static func run(_ words: [String]) async -> Int32 {
@@ -81,7 +82,7 @@ enum SendmailCommand {
         var input = SendmailInput()
         let letter = mailer.letter(try input.message(ignoresDots: options.ignoresDots), options)
         guard !letter.recipients.isEmpty else {
-            throw UsageError("nobody to send to: name recipients, or -t and a To in the message")
+            throw UsageError("no recipients: give them as arguments, or use -t with a To header in the message")
         }
         let outcome = try mailer.submit(letter)
         for note in outcome.notes { warn(note) }

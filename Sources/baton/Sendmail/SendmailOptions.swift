@@ -79,7 +79,7 @@ struct SendmailOptions: Equatable {
         case "N": notify = try Self.notify(value)
         case "R":
             guard let what = ["full": EnvelopeOptions.Returned.whole, "hdrs": .header][value] else {
-                throw UsageError("-R is full or hdrs, not \(value)")
+                throw UsageError("-R: expected full or hdrs, got \(value)")
             }
             returned = what
         case "b":
@@ -105,7 +105,8 @@ struct SendmailOptions: Equatable {
         let known = ["success": RecipientOptions.Notify.success, "failure": .failure, "delay": .delay]
         for word in value.lowercased().split(separator: ",") where value.lowercased() != "never" {
             guard let event = known[String(word)] else {
-                throw UsageError("-N is never, or some of success, failure, delay with commas, not \(value)")
+                throw UsageError(
+                    "-N: expected never, or a comma-separated list of success, failure and delay, got \(value)")
             }
             events.insert(event)
         }

@@ -14,7 +14,9 @@ extension SendmailMailer {
             var outcome = pending(entry.letter)
             deliver(entry.letter, &outcome)
             guard outcome.accepted + outcome.rejected.count > 0 || outcome.waiting.isEmpty else {
-                SendmailCommand.warn("\(outcome.isUnreachable ? "all wait" : "\(name) waits"): \(outcome.reason)")
+                SendmailCommand.warn(
+                    "\(outcome.isUnreachable ? "all messages stay in the spool" : "\(name) stays in the spool"): \(outcome.reason)"
+                )
                 if outcome.isUnreachable { break } else { continue }
             }
             do {
@@ -37,7 +39,7 @@ extension SendmailMailer {
         letter.sender = options.sender.map(settings.qualified) ?? letter.sender
         var outcome = options.recipients.isEmpty ? pending(letter) : expand(options.recipients)
         deliver(letter, &outcome)
-        if !outcome.waiting.isEmpty { outcome.notes.append("waits: \(outcome.reason)") }
+        if !outcome.waiting.isEmpty { outcome.notes.append("stays in the spool: \(outcome.reason)") }
         try finish(entry, letter, &outcome)
         return outcome.exitStatus
     }
@@ -58,7 +60,8 @@ extension SendmailMailer {
         if names.contains(where: { $0.hasSuffix(SendmailSpool.heldSuffix) }) {
             Output.line("Resend a held message with sendmail -qI NAME [RECIPIENT…], or delete its file.")
         }
-        Output.line("\(counted(names.count, "message")) in \(settings.spool); the nodes' queue: baton queue list")
+        Output.line(
+            "\(counted(names.count, "message")) in \(settings.spool); for the cluster's queue, run: baton queue list")
     }
 
     /// Recipients with a domain have been through the aliases already.

@@ -62,7 +62,7 @@ enum SendmailSession {
                 // Neither is asked for.
                 case .startTLS, .authenticate: break
                 }
-                if !isWritten { session.handle(.connectionEnded("the server closed it"), &actions) }
+                if !isWritten { session.handle(.connectionEnded("the server closed the connection"), &actions) }
                 position += 1
             }
             actions.removeAll(keepingCapacity: true)
@@ -70,7 +70,7 @@ enum SendmailSession {
             if count > 0 {
                 buffer.withUnsafeBytes { session.receive(UnsafeRawBufferPointer(rebasing: $0[..<count]), &actions) }
             } else if count == 0 {
-                session.handle(.connectionEnded("the server closed it"), &actions)
+                session.handle(.connectionEnded("the server closed the connection"), &actions)
             } else if errno == EAGAIN {
                 session.handle(.timedOut, &actions)
             } else if errno != EINTR {

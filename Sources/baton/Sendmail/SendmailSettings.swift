@@ -56,7 +56,7 @@ struct SendmailSettings {
             domain = value
         case "spool": spool = value
         case "aliases": aliasesFile = value
-        default: return "\(key) is unknown; known: server, spool, domain, aliases"
+        default: return "\(key) is not a known setting; expected server, spool, domain or aliases"
         }
         return nil
     }

@@ -9,18 +9,20 @@ internal import SendingAPI
 
 let serveCommands = [
     CommandSpec(
-        ["serve"], "runs a node", options: [OptionSpec("config", "FILE", "its configuration (baton config example)")],
+        ["serve"], "runs a node",
+        options: [OptionSpec("config", "FILE", "the configuration file (see baton config example)")],
         examples: ["baton serve --config /etc/baton/baton.json5"],
         details: """
-            Logs to standard output. SIGTERM and SIGINT drain and stop (exit 0, after delivery.drainTimeout at the latest),
-            SIGHUP reads the configuration again. Exit 78: the configuration is wrong; 1: it cannot start, or the disk failed.
+            Logs to standard output. On SIGTERM or SIGINT, the node drains and exits with status 0 within
+            delivery.drainTimeout. SIGHUP reloads the configuration. Exit 78: the configuration is invalid. Exit 1: the
+            node cannot start, or the disk failed.
             """,
         run: serve),
     CommandSpec(
-        ["config", "check"], "says everything wrong with a configuration file", arguments: "FILE",
-        options: [OptionSpec("json", nil, "errors[] and warnings[], each {path, line, text}")],
+        ["config", "check"], "reports all errors and warnings in a configuration file", arguments: "FILE",
+        options: [OptionSpec("json", nil, "prints JSON: errors[] and warnings[], each {path, line, text}")],
         examples: ["baton config check /etc/baton/baton.json5"],
-        details: "Exit 0: it can be used (warnings included). Exit 1: it has errors.", run: check),
+        details: "Exit 0: the configuration is valid, possibly with warnings. Exit 1: it has errors.", run: check),
     CommandSpec(
         ["config", "example"], "prints an example configuration with comments",
         examples: ["baton config example > baton.json5"]
@@ -71,7 +73,7 @@ private func serve(_ arguments: Arguments) async throws -> Int32 {
     }
     if admin.localPath != configuration.adminSocketPath {
         Output.error(
-            "baton: \(configuration.node.dataDirectory) is read-only: no mail is taken; baton status --socket \(admin.localPath.shellQuoted)"
+            "baton: \(configuration.node.dataDirectory) is read-only, so no mail is accepted; for details, run: baton status --socket \(admin.localPath.shellQuoted)"
         )
     }
     // As soon as peers find this node: the first of a cluster has no majority before the next one is started.

@@ -6,17 +6,17 @@ internal import Relay
 
 let setupCommands = [
     CommandSpec(
-        ["setup"], "writes a node's configuration, and the command for the other hosts", arguments: "[INVITATION]",
+        ["setup"], "writes the configuration for a node or a new cluster", arguments: "[INVITATION]",
         options: [
-            OptionSpec("hosts", "A,B,C", "all hosts of the cluster, by name or address, this one too; none: one node"),
-            OptionSpec("upstream", "HOST:PORT", "where mail goes; may be left out and written later"),
-            OptionSpec("user", "NAME", "the login there"),
-            OptionSpec("password-file", "FILE", "with its password, readable by Baton's user only, on every host"),
+            OptionSpec("hosts", "A,B,C", "names or addresses of all hosts, including this one (default: one node)"),
+            OptionSpec("upstream", "HOST:PORT", "the server to deliver mail through; can be added later"),
+            OptionSpec("user", "NAME", "the user name for logging in to the upstream"),
+            OptionSpec("password-file", "FILE", "its password file, on every host, readable only by Baton's user"),
             OptionSpec(
                 "relay-from", "NETWORK", "clients that may relay without a login; never a balancer or NAT address"),
-            OptionSpec("balancer", "ADDRESS", "a balancer that passes client addresses by the PROXY protocol"),
-            OptionSpec("node", "HOST", "which of the hosts this is; found by its addresses if not given"),
-            OptionSpec("directory", "DIR", "where the files go (default /etc/baton)"),
+            OptionSpec("balancer", "ADDRESS", "a load balancer that passes client addresses by the PROXY protocol"),
+            OptionSpec("node", "HOST", "which of the hosts this machine is (default: detected by address)"),
+            OptionSpec("directory", "DIR", "the directory to write the files to (default /etc/baton)"),
             OptionSpec("data", "DIR", "the data directory (default /var/lib/baton)"),
             OptionSpec("replace", nil, "discards the existing configuration and writes a new one"),
         ],
@@ -25,10 +25,11 @@ let setupCommands = [
             "baton setup --hosts 10.0.0.1,10.0.0.2,10.0.0.3 --upstream smtp.example.com:587",
         ],
         details: """
-            Writes baton.json5 and cluster.secret. For a new configuration it asks on a terminal for what is not given. In a
-            file that it wrote before, it changes only the given options; it refuses a file with other settings or comments.
-            The previous file is kept as baton.json5.before. Port 465 implies implicitTls. The invitation contains the
-            cluster's secret: run it on the other hosts and keep it private. Exit 1: the configuration was not changed.
+            Writes baton.json5 and, for a cluster, cluster.secret. For a new configuration, setup prompts on a terminal
+            for missing values. In a file that setup wrote earlier, only the given options change; a file with other
+            settings or comments is refused. The previous file is kept as baton.json5.before. Port 465 implies
+            implicitTls. For a cluster, setup prints a command with an invitation to run on the other hosts. Keep the
+            invitation private: it contains the cluster's secret. Exit 1: the configuration was not changed.
             """,
         run: setUp)
 ]
@@ -61,15 +62,18 @@ private func setUp(_ arguments: Arguments) async throws -> Int32 {
     }
     if let host, let former = formerNode(data), former != ClusterPlan.name(host) {
         // The package started a node alone, with a name and a queue of its own.
-        Output.line("start it, with an empty queue; that of node \(former) stays in \(data).before:")
+        Output.line("start the node with an empty queue; the queue of node \(former) is kept in \(data).before:")
         Output.line("\n    systemctl stop baton; mv \(data) \(data).before; systemctl start baton\n")
     } else {
-        Output.line("start it: systemctl restart baton")
+        Output.line("start the node: systemctl restart baton")
     }
     if invitation == nil, !plan.hosts.isEmpty, plan.hosts != existing?.plan.hosts || arguments.has("hosts") {
         let others = plan.hosts.filter { $0 != host }.joined(separator: ", ")
-        Output.line("then on \(others) (it holds the cluster's secret):\n\n    baton setup \(plan.invitation)\n")
-        Output.line("mail is taken once \(min(3, plan.hosts.count)) of them have met: baton wait")
+        Output.line(
+            "then run this on \(others) (keep it private: it contains the cluster's secret):\n\n    baton setup \(plan.invitation)\n"
+        )
+        Output.line(
+            "mail is accepted once \(min(3, plan.hosts.count)) nodes are connected; to wait for that, run: baton wait")
     } else if invitation == nil, !plan.hosts.isEmpty {
         Output.line("only this host was changed: run the same command on the others")
     }
@@ -114,11 +118,14 @@ private func applyOptions(_ arguments: Arguments, to base: ClusterPlan?) throws 
         return readLine()
     }
     func list(_ text: String) -> [String] { text.split { $0 == "," || $0 == " " }.map(String.init) }
-    plan.hosts = answer("hosts", "All hosts of the cluster, with commas (empty: only this one)").map(list) ?? plan.hosts
+    plan.hosts =
+        answer("hosts", "All hosts of the cluster, separated by commas (empty: only this one)").map(list) ?? plan.hosts
     guard plan.hosts.count != 1, Set(plan.hosts).count == plan.hosts.count else {
-        throw UsageError("--hosts names every host of the cluster once, three or more; for one node leave it out")
+        throw UsageError("--hosts: expected three or more different hosts; for a single node, omit the option")
     }
-    if let upstream = answer("upstream", "Where mail goes, such as smtp.example.com:587 (empty: later)") {
+    if let upstream = answer(
+        "upstream", "Upstream server to deliver through, such as smtp.example.com:587 (empty: add it later)")
+    {
         let former = ClusterPlan.host(of: plan.upstream)
         if !plan.user.isEmpty, !arguments.has("user"), ClusterPlan.host(of: upstream) != former {
             throw UsageError(
@@ -127,12 +134,14 @@ private func applyOptions(_ arguments: Arguments, to base: ClusterPlan?) throws 
         }
         plan.upstream = upstream
     }
-    plan.user = answer("user", "The login there (empty: none)", if: !plan.upstream.isEmpty) ?? plan.user
-    plan.passwordFile = answer("password-file", "Its password file", if: !plan.user.isEmpty) ?? plan.passwordFile
-    if !plan.user.isEmpty, plan.upstream.isEmpty { throw UsageError("--user: expected --upstream with it") }
+    plan.user = answer("user", "User name for the upstream (empty: no login)", if: !plan.upstream.isEmpty) ?? plan.user
+    plan.passwordFile =
+        answer("password-file", "File that contains the password", if: !plan.user.isEmpty) ?? plan.passwordFile
+    if !plan.user.isEmpty, plan.upstream.isEmpty { throw UsageError("--user requires --upstream") }
     plan.relayFrom =
         answer("relay-from", "Other hosts that may relay, such as 10.0.0.20 (empty: none)").map(list) ?? plan.relayFrom
-    plan.balancer = answer("balancer", "The address of the balancer in front (empty: none)") ?? plan.balancer
+    plan.balancer =
+        answer("balancer", "Address of the load balancer in front of the nodes (empty: none)") ?? plan.balancer
     return plan
 }
 
@@ -165,7 +174,7 @@ private func install(_ text: String, secret: String?, in directory: String) thro
 private func thisHost(of hosts: [String], _ given: String?) throws -> String {
     if let given {
         guard hosts.contains(given) else {
-            throw UsageError("--node \(given): the hosts are \(hosts.joined(separator: ", "))")
+            throw UsageError("--node \(given): expected one of the hosts \(hosts.joined(separator: ", "))")
         }
         return given
     }
@@ -181,7 +190,7 @@ private func thisHost(of hosts: [String], _ given: String?) throws -> String {
     }
     guard let found = hosts.first(where: own.contains) else {
         throw CommandFailure(
-            "this machine is none of \(hosts.joined(separator: ", ")) by its addresses; say which: --node HOST")
+            "no address of this machine matches \(hosts.joined(separator: ", ")); name this host with --node HOST")
     }
     return found
 }
@@ -213,6 +222,6 @@ private func write(_ bytes: [UInt8], to path: String) throws {
 
 private func failure(_ path: String) -> CommandFailure {
     CommandFailure(
-        "\(path): \(String(cString: strerror(errno)))\(errno == EACCES ? "; run it as root, or name a --directory" : "")"
+        "\(path): \(String(cString: strerror(errno)))\(errno == EACCES ? "; run setup as root, or choose another --directory" : "")"
     )
 }

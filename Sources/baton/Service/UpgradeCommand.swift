@@ -6,13 +6,14 @@ internal import Relay
 
 let upgradeCommands = [
     CommandSpec(
-        ["upgrade"], "says whether a node can be upgraded to this program now",
-        options: [OptionSpec("check", nil, "that is all it does: packages are the system's to install")]
+        ["upgrade"], "checks whether a node can be upgraded to this binary now",
+        options: [OptionSpec("check", nil, "required; the command only checks, and installs nothing")]
             + AdminClient.options,
         examples: ["./baton upgrade --check"],
         details: """
-            Run the new program, before it is installed: does it read this host's configuration (--config, default
-            /etc/baton/baton.json5), does it speak with every node, and can the cluster do without one? Exit 1: something fails.
+            Run this with the new binary before you install it. It checks that the binary can read this host's
+            configuration (--config, default /etc/baton/baton.json5) and communicate with every node, and that the
+            cluster can run with one node stopped. Exit 1: a check failed.
             JSON: lines[{check, result, text}].
             """,
         run: upgrade)
@@ -34,32 +35,36 @@ struct UpgradeAnswer: Codable, Equatable {
     mutating func examine(_ path: String, _ reading: Configuration.Reading) {
         for error in reading.errors { say("configuration", .fail, "\(path): \(error)") }
         for warning in reading.warnings { say("configuration", .warn, "\(path): \(warning)") }
-        if reading.errors.isEmpty, reading.warnings.isEmpty { say("configuration", .pass, "\(path) is understood") }
+        if reading.errors.isEmpty, reading.warnings.isEmpty {
+            say("configuration", .pass, "\(path) is valid for this version")
+        }
     }
 
     mutating func examine(_ status: StatusAnswer, readable: ClosedRange<UInt32>, version: String) {
         let old = status.nodes.filter { $0.version != version }.map { "\($0.name) (\($0.version ?? "unknown"))" }
-        say("version", .pass, old.isEmpty ? "all nodes are \(version)" : "\(version) comes after \(listed(old))")
+        say(
+            "version", .pass,
+            old.isEmpty ? "all nodes run \(version)" : "\(version) would replace the version on \(listed(old))")
         let others = status.nodes.filter { node in
             // A node that announces no protocols is down, or the only one.
             VersionGate.announced(node.protocols).map { !$0.overlaps(readable) || $0.lowerBound > readable.upperBound }
                 ?? false
         }
         if others.isEmpty {
-            say("protocol", .pass, "it speaks with every node, and reads what they wrote")
+            say("protocol", .pass, "this version can communicate with every node and read their data")
         } else {
             let names = listed(others.map { "\($0.name) (\($0.protocols))" })
             say(
                 "protocol", .fail,
-                "it speaks \(readable.lowerBound)-\(readable.upperBound) and not with \(names): upgrade by a version between"
+                "this version supports protocols \(readable.lowerBound)-\(readable.upperBound) and cannot communicate with \(names); upgrade to an intermediate version first"
             )
         }
         if status.nodes.count == 1 {
-            say("copies", .warn, "a single node: clients get 421 while it is restarted, and try again")
+            say("copies", .warn, "this is a single node: clients get 421 while it restarts, and try again later")
         } else if let missing = WaitGoal.canLoseOne.missing(status) {
-            say("copies", .fail, "\(missing): wait for it, baton wait --for can-lose-one")
+            say("copies", .fail, "\(missing); first run: baton wait --for can-lose-one")
         } else {
-            say("copies", .pass, "any node may be stopped: begin with baton drain, as the page on upgrades says")
+            say("copies", .pass, "any one node can be stopped; begin with baton drain, as upgrades.md describes")
         }
     }
 }
@@ -67,7 +72,9 @@ struct UpgradeAnswer: Codable, Equatable {
 private func upgrade(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.plain(0...0, "no arguments")
     guard arguments.has("check") else {
-        throw UsageError("it installs nothing: the system does (apt install ./baton_….deb); is it safe now? --check")
+        throw UsageError(
+            "--check is missing: this command only checks; install with the package manager (apt install ./baton_….deb)"
+        )
     }
     var answer = UpgradeAnswer()
     let usual = "/etc/baton/baton.json5"

@@ -5,21 +5,22 @@ internal import Routing
 
 let classifyCommands = [
     CommandSpec(
-        ["classify"], "what Baton makes of SMTP replies, and why", arguments: "[FILE]",
+        ["classify"], "shows how Baton classifies SMTP replies, and why", arguments: "[FILE]",
         options: [
-            OptionSpec("rules", "FILE", "a file of your own rules, which come first (as delivery.replyRules)"),
-            OptionSpec("json", nil, "one object, see below"),
+            OptionSpec("rules", "FILE", "your own rules, which take precedence (like delivery.replyRules)"),
+            OptionSpec("json", nil, "prints one JSON object, described below"),
         ],
         examples: [
             "baton classify replies.tsv",
             "printf 'code\\ttext\\n550\\tNo such user\\n' | baton classify --json",
         ],
         details: """
-            Reads FILE, or standard input without it or with -: a table with a header row that names the columns in any
-            order. code (may be empty) and text are needed, \\n within a text is a line break; enhanced, provider and stage
-            (connect, helo, mail, rcpt, data, eod, auth) help; other columns are passed over. Writes a line for each reply,
-            tab-separated: its class, what it speaks against, and why: the rule that said so, as file:line and pattern, or
-            after reply-words.tsv: the words that spoke most clearly against what a general rule says.
+            Reads a table from FILE, or from standard input if FILE is omitted or is -. A header row names the columns,
+            in any order. The columns code (which may be empty) and text are required; \\n in the text is a line break.
+            The optional columns enhanced, provider and stage (connect, helo, mail, rcpt, data, eod, auth) improve the
+            result; other columns are ignored. For each reply, the command prints three tab-separated fields: the class,
+            what the failure is attributed to, and the reason. The reason is the matching rule (file:line and pattern),
+            or reply-words.tsv followed by the words that overrode a general rule.
             JSON: replies[{line, class, against, rule}].
             """,
         run: classify)

@@ -2,32 +2,34 @@ internal import Admin
 
 let routingCommands = [
     CommandSpec(
-        ["upstreams", "explain"], "where a message would go now, and why",
+        ["upstreams", "explain"], "shows which upstream would get a message now, and why",
         options: [
-            OptionSpec("to", "ADDRESS", "its recipient"), OptionSpec("from", "ADDRESS", "its sender; <> for a bounce"),
-            OptionSpec("user", "NAME", "who logged in"), OptionSpec("client", "ADDRESS", "where it came from"),
-            OptionSpec("size", "SIZE", "such as 5MiB"),
-            OptionSpec("header", "FIELD", "a field of its header, such as 'X-Campaign: news'"),
+            OptionSpec("to", "ADDRESS", "the message's recipient"),
+            OptionSpec("from", "ADDRESS", "the envelope sender; <> for a bounce"),
+            OptionSpec("user", "NAME", "the user who submits the message"),
+            OptionSpec("client", "ADDRESS", "the IP address of the submitting client"),
+            OptionSpec("size", "SIZE", "the message size, such as 5MiB"),
+            OptionSpec("header", "FIELD", "a header field of the message, such as 'X-Campaign: news'"),
         ] + AdminClient.options,
         examples: ["baton upstreams explain --to x@gmail.com"],
         details: """
-            Weight = configured weight × health × reputation × headroom × cost; the share follows from it within the first
-            tier that has an upstream to choose from. Any node may be asked: all route by what the whole cluster knows.
-            Exit 1 when no upstream can take it now.
+            An upstream's effective weight is its configured weight × health × reputation × headroom × cost. Mail is
+            shared by these weights within the first tier that has a usable upstream. You can ask any node, because all
+            nodes route by the same cluster-wide data. Exit 1: no upstream can accept the message now.
             JSON: from, to, route, provider, next, node, upstreams[{name, tier, configured, health, reputation, headroom, cost,
             weight, share, obstacle, nextProbeSeconds}], opensAt, rewrite.
             """,
         run: explain),
     CommandSpec(
-        ["upstreams", "reset"], "forgets what was held against an upstream, on all nodes",
+        ["upstreams", "reset"], "resets an upstream's reputation on all nodes",
         arguments: "[NAME]",
         options: [
-            OptionSpec("all", nil, "every upstream"),
-            OptionSpec("at", "PROVIDER", "only this provider: its name or one of its domains"),
+            OptionSpec("all", nil, "resets every upstream"),
+            OptionSpec("at", "PROVIDER", "only at this mailbox provider, given by name or by one of its domains"),
         ] + AdminClient.options,
         examples: ["baton upstreams reset ses --at google"],
         details:
-            "For when the trouble is solved: the upstream NAME, or with --all each, gets its whole share back at once.",
+            "The upstream gets its full share of mail again immediately. Use this after you have fixed the cause of its failures.",
         run: reset),
 ]
 
@@ -57,7 +59,7 @@ private func reset(_ arguments: Arguments) async throws -> Int32 {
     } else {
         for answer in answers {
             let place = arguments.text("at").map { " at \($0)" } ?? ""
-            Output.line("\(answer.name) starts afresh\(place): trust \(answer.trust)")
+            Output.line("\(answer.name) was reset\(place): trust \(answer.trust)")
         }
     }
     return 0

@@ -2,14 +2,14 @@ internal import Admin
 
 enum RoutingText {
     static func explanation(_ answer: ExplainAnswer) -> String {
-        let route = answer.route == "none" ? "no route matches, so any upstream" : answer.route
-        let next = answer.next.map { "next: \($0)" } ?? "no upstream can take it now"
+        let route = answer.route == "none" ? "no route matches, so any upstream may be used" : answer.route
+        let next = answer.next.map { "next: \($0)" } ?? "no upstream can accept it now"
         var table = TextTable([
             ("UPSTREAM", .left), ("TIER", .right), ("WEIGHT", .right), ("HEALTH", .right), ("REPUTATION", .right),
             ("HEADROOM", .right), ("COST", .right), ("RESULT", .right), ("SHARE", .right), ("NOW", .left),
         ])
         for upstream in answer.upstreams {
-            let probe = upstream.nextProbeSeconds.map { ", tried again in \(span($0))" } ?? ""
+            let probe = upstream.nextProbeSeconds.map { ", next probe in \(span($0))" } ?? ""
             let now = upstream.obstacle.map { $0 + probe } ?? (upstream.name == answer.next ? "next" : "")
             table.add([
                 upstream.name, "\(upstream.tier + 1)", figure(upstream.configured), figure(upstream.health),
@@ -20,7 +20,7 @@ enum RoutingText {
         let head = "\(printable(answer.to)) · \(route) · provider \(printable(answer.provider)) · \(next)"
         var hosts = (answer.mailHosts ?? []).map { "  " + cut(printable($0), TextTable.width - 2) }
         if !hosts.isEmpty { hosts = ["", "MX hosts, in the order in which they are tried:"] + hosts }
-        var notes = answer.opensAt.map { ["outside the hours of its route: it waits until \($0)"] } ?? []
+        var notes = answer.opensAt.map { ["outside the route's delivery window: the message waits until \($0)"] } ?? []
         if let rewrite = answer.rewrite { notes += folded("rewritten    \(printable(rewrite))", TextTable.width) }
         return ([cut(head, TextTable.width)] + notes + [""] + table.lines + hosts).joined(separator: "\n") + "\n"
     }
@@ -32,20 +32,21 @@ enum RoutingText {
             var state = provider.state
             if let percent = provider.returningPercent { state += " at \(percent) %" }
             if let since = provider.sinceSeconds, provider.state != "open" { state += " for \(span(since))" }
-            if let probe = provider.nextProbeSeconds { state += ", tried again in \(span(probe))" }
-            let counts = "\(figure(provider.good.rounded())) good, \(figure(provider.refused.rounded())) refused lately"
+            if let probe = provider.nextProbeSeconds { state += ", next probe in \(span(probe))" }
+            let counts =
+                "\(figure(provider.good.rounded())) good, \(figure(provider.refused.rounded())) refused recently"
             lines.append(
                 cut("at \(printable(provider.name))  trust \(provider.trust), \(state) · \(counts)", TextTable.width))
             if provider.resultsInBlock > 0 {
                 let told =
                     provider.refusedInBlockByFeedback > 0
-                    ? " (\(grouped(provider.refusedInBlockByFeedback)) told by its feedback)" : ""
+                    ? " (\(grouped(provider.refusedInBlockByFeedback)) reported by feedback)" : ""
                 lines.append(
                     "             \(grouped(provider.refusedInBlock)) of \(grouped(provider.resultsInBlock)) results refused\(told)"
                 )
             }
             if !provider.lastReply.isEmpty {
-                lines += folded("  it says    \(printable(provider.lastReply))", TextTable.width)
+                lines += folded("  last reply \(printable(provider.lastReply))", TextTable.width)
             }
         }
         for limit in answer.limits {

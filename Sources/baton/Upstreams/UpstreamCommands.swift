@@ -3,21 +3,22 @@ internal import Node
 
 let upstreamCommands = [
     CommandSpec(
-        ["upstreams"], "the same as upstreams list", options: AdminClient.options, examples: ["baton upstreams"],
+        ["upstreams"], "an alias for baton upstreams list", options: AdminClient.options, examples: ["baton upstreams"],
         run: list),
     CommandSpec(
-        ["upstreams", "list"], "where mail goes: state, share, rates, replies", options: AdminClient.options,
+        ["upstreams", "list"], "lists the upstreams with their state, share and reply rates",
+        options: AdminClient.options,
         examples: ["baton upstreams list --json"],
         details: """
-            Exit 1 when an upstream is down.
+            Exit 1: an upstream is down.
             JSON: upstreams[{name, state, share, wantedShare, sentPerSecond, connections, maximumConnections, transientShare,
             permanentShare, medianSeconds, ready, failure, downSeconds, nextProbeSeconds, sent, deferred, failed, downAt[]}], silent[].
             """,
         run: list),
     CommandSpec(
-        ["upstreams", "show"], "one upstream: its last failure, its trust at each provider",
+        ["upstreams", "show"], "shows an upstream's last failure and reputation per provider",
         arguments: "NAME",
-        options: [OptionSpec("at", "PROVIDER", "only this provider: its name or one of its domains")]
+        options: [OptionSpec("at", "PROVIDER", "only at this mailbox provider, given by name or by one of its domains")]
             + AdminClient.options,
         examples: ["baton upstreams show own", "baton upstreams show own --at google"],
         details: """
@@ -26,13 +27,14 @@ let upstreamCommands = [
             refusedInBlock, resultsInBlock, refusedInBlockByFeedback, nextProbeSeconds, lastReply}].
             """, run: show),
     CommandSpec(
-        ["upstreams", "enable"], "lets an upstream take mail again, on all nodes", arguments: "NAME",
+        ["upstreams", "enable"], "re-enables a disabled upstream on all nodes", arguments: "NAME",
         options: AdminClient.options, examples: ["baton upstreams enable own"], run: { try await change("enable", $0) }),
     CommandSpec(
-        ["upstreams", "disable"], "gives an upstream no new mail on any node, until enable", arguments: "NAME",
-        options: [OptionSpec("reason", "TEXT", "stands in the record")] + AdminClient.options,
+        ["upstreams", "disable"], "stops all nodes from sending new mail to an upstream", arguments: "NAME",
+        options: [OptionSpec("reason", "TEXT", "a reason to record with the change")] + AdminClient.options,
         examples: ["baton upstreams disable own --reason 'maintenance until 18:00'"],
-        details: "It stays off through restarts. Its mail goes by the other upstreams of the route, or waits.",
+        details:
+            "The upstream stays disabled, even across restarts, until you run baton upstreams enable. Its mail goes through the route's other upstreams, or waits.",
         run: { try await change("disable", $0) }),
 ]
 

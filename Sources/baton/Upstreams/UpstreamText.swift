@@ -55,7 +55,7 @@ enum UpstreamText {
         lines.append(
             "since start  \(grouped(upstream.sent)) sent · \(grouped(upstream.deferred)) deferred · \(grouped(upstream.failed)) failed"
         )
-        lines.append("ready        \(grouped(upstream.ready)) messages in line for it")
+        lines.append("ready        \(grouped(upstream.ready)) messages waiting for this upstream")
         if let today = upstream.spentToday {
             let month = upstream.spentThisMonth.map { " · \(money($0)) this month" } ?? ""
             lines.append("spent        \(money(today)) today\(month)")
@@ -66,17 +66,17 @@ enum UpstreamText {
                 "connections  \(span(connect)) to connect, \(span(greeting)) to greet; \(failed) of them failed")
         }
         if let tls = upstream.tls { lines.append("encryption   \(tls)") }
-        if let expiry = upstream.certificateExpiry { lines.append("certificate  until \(expiry)") }
+        if let expiry = upstream.certificateExpiry { lines.append("certificate  valid until \(expiry)") }
         if upstream.blind {
-            lines.append("trust        blind: nothing tells what becomes of its mail after its 250 (feedback)")
+            lines.append("trust        blind: this upstream sends no feedback about mail after accepting it")
         }
         if let down = upstream.downSeconds {
-            let next = upstream.nextProbeSeconds.map { ", tried again in \(span($0))" } ?? ""
+            let next = upstream.nextProbeSeconds.map { ", next probe in \(span($0))" } ?? ""
             lines.append("down         for \(span(down))\(next)")
         }
         if let failure = upstream.failure { lines += folded("failure      \(printable(failure))", TextTable.width) }
         if upstream.state == .disabled {
-            lines.append("disabled     by hand; back with: baton upstreams enable \(upstream.name)")
+            lines.append("disabled     by an operator; to undo, run: baton upstreams enable \(upstream.name)")
         }
         return lines.joined(separator: "\n") + "\n"
     }

@@ -28,7 +28,9 @@ struct CheckTests {
         #expect(results.filter { $0.state == .warning }.map(\.name) == ["process", "ready", "quorum", "copies"])
         #expect(results.allSatisfy { $0.state < .critical })
         #expect(results[2].text == "2 of 3 nodes alive, 2 needed, 0 may fail")
-        #expect(CheckText.nagios(results).hasPrefix("BATON WARNING - process: a runs 0.1.0 for 9d 03h; c DOWN 8s"))
+        #expect(
+            CheckText.nagios(results).hasPrefix(
+                "BATON WARNING - process: a runs version 0.1.0, up for 9d 03h; c DOWN 8s"))
     }
 
     @Test("what is critical")
@@ -50,7 +52,7 @@ struct CheckTests {
             results.filter { $0.state == .critical }.map(\.name) == [
                 "ready", "quorum", "copies", "queue-age", "upstreams", "disk", "clock", "certificates",
             ])
-        #expect(results[6].text == "c takes no mail; the fullest, on c, has 1.0 % free")
+        #expect(results[6].text == "mail is refused on c; the fullest disk, on c, has 1.0 % free")
         #expect(results[7].text == "b is 10m 00s behind b")
     }
 
@@ -60,7 +62,7 @@ struct CheckTests {
             (try Answers.decode(Answers.healthy), try Answers.decode(Answers.killed))
         #expect(WaitGoal.ready.missing(killed) == nil)
         #expect(WaitGoal.canLoseOne.missing(healthy) == nil)
-        #expect(WaitGoal.canLoseOne.missing(killed) == "c is not there")
+        #expect(WaitGoal.canLoseOne.missing(killed) == "c is not responding")
         #expect(WaitGoal.empty.missing(healthy) == "1,204 messages queued")
         #expect(WaitGoal.empty.missing(killed) == "1,204 messages queued")
         var rest = killed
@@ -70,18 +72,18 @@ struct CheckTests {
             #"{"id":"01JD8Z1KAAAAAAAAAAAAAA8V3K","epoch":13,"state":"replica","owner":"c","bytes":1,"committed":1,"#
             + #""unfinished":2,"whole":true,"copies":[]}"#
         rest.journals = [try Answers.decode(journal)]
-        #expect(WaitGoal.empty.missing(rest) == "2 messages in journals whose owner does not answer")
+        #expect(WaitGoal.empty.missing(rest) == "2 messages in journals whose owner does not respond")
         rest.journals[0].owner = nil
-        #expect(WaitGoal.empty.missing(rest) == "2 messages in journals whose owner does not answer")
+        #expect(WaitGoal.empty.missing(rest) == "2 messages in journals whose owner does not respond")
         rest.journals[0].owner = "a"
         #expect(WaitGoal.empty.missing(rest) == nil, "its owner counts them itself")
         rest.silent = ["b", "c"]
-        #expect(WaitGoal.empty.missing(rest) == "b and c did not answer")
+        #expect(WaitGoal.empty.missing(rest) == "b and c did not respond")
         var empty = healthy
         empty.queue.messages = 0
         #expect(WaitGoal.empty.missing(empty) == nil)
         empty.copies.mayFail = 0
-        #expect(WaitGoal.canLoseOne.missing(empty) == "every message on 3 disks of 3, 0 nodes may fail")
+        #expect(WaitGoal.canLoseOne.missing(empty) == "every message is on at least 3 of 3 disks, and 0 nodes may fail")
     }
 
     @Test("the doctor's lines are in columns, and long ones are folded")
@@ -153,8 +155,8 @@ struct ClusterTextTests {
             """)
         #expect(
             DrainText.check(check) == """
-                safe: b can be drained, 2 nodes go on, 2 needed
-                under way: b is serving · owns 3 journals, 61 messages · 12 clients
+                safe: b can be drained, 2 nodes would remain, 2 needed
+                current work: b is serving · owns 3 journals, 61 messages · 12 clients
 
                 """)
         check.safe = false

@@ -43,7 +43,7 @@ struct SeparatedTableTests {
     func unknownEncoding() {
         let cyrillic = Array("address,reason\na@b,".utf8) + [0xcf, 0xf0, 0xe8, 0xe2, 0xe5, 0xf2, 0x0a]
         let error = #expect(throws: SuppressionList.Malformed.self) { try SuppressionList(cyrillic) }
-        #expect(error?.text == "line 2: it is neither UTF-8 nor Windows-1252; save the file as UTF-8")
+        #expect(error?.text == "line 2: the text is neither UTF-8 nor Windows-1252; save the file as UTF-8")
     }
 
     @Test("lists of other services are read as they are")
@@ -71,7 +71,7 @@ struct SeparatedTableTests {
     func dates(_ text: String, _ standard: String) throws {
         #expect(try WrittenDate.standard(text) == standard)
         let error = #expect(throws: WrittenDate.Ambiguous.self) { try WrittenDate.standard("03/04/2027") }
-        #expect(error?.text == "03/04/2027 may be 2027-04-03 or 2027-03-04: write which")
+        #expect(error?.text == "03/04/2027 may be 2027-04-03 or 2027-03-04; write it as YYYY-MM-DD")
     }
 
     @Test("no exported field begins a formula, and it comes back as it was")

@@ -77,8 +77,8 @@ struct DomainCheckTests {
         "the MTA-STS policy itself is looked at",
         arguments: [
             (.success(STSPolicy(mode: .testing, hosts: ["mx.example.net"], maximumAge: .days(7))), .warn, "testing"),
-            (.success(STSPolicy(mode: .enforce, hosts: ["*.other.net"], maximumAge: .days(7))), .fail, "not name mx."),
-            (.failure(STSPolicyFile.Failure(text: "no certificate")), .fail, "no policy: no certificate"),
+            (.success(STSPolicy(mode: .enforce, hosts: ["*.other.net"], maximumAge: .days(7))), .fail, "not list mx."),
+            (.failure(STSPolicyFile.Failure(text: "no certificate")), .fail, "cannot fetch the policy: no certificate"),
         ] as [(Result<STSPolicy, STSPolicyFile.Failure>, ExaminationAnswer.Result, String)])
     func policy(
         found: Result<STSPolicy, STSPolicyFile.Failure>, result: ExaminationAnswer.Result, text: String
@@ -91,29 +91,30 @@ struct DomainCheckTests {
     func takeover() async throws {
         let lines = await check(good, nodes + [node("c", "198.51.100.77")])
         let line = try #require(lines.first { $0.result == .fail })
-        #expect(line.text.contains("does not let c (198.51.100.77) send"))
+        #expect(line.text.contains("does not authorize c (198.51.100.77):"))
         #expect(line.record?.value == "v=spf1 ip4:198.51.100.0/30 ip4:198.51.100.77 -all")
     }
 
     @Test("a node without the key fails")
     func lacking() async throws {
         let lines = await check(good, nodes + [node("c", "198.51.100.3", keys: [])])
-        #expect(lines.filter { $0.result == .fail }.map { $0.text.prefix(21) } == ["c lacks the key s1: w"])
+        #expect(lines.filter { $0.result == .fail }.map { $0.text.prefix(21) } == ["c lacks the key s1: m"])
     }
 
     @Test(
         "what is wrong in the DNS is said, with what to change",
         arguments: [
-            ("s1._domainkey", "", "dkim", "not published"), ("s1._domainkey", "v=DKIM1; p=BBBB", "dkim", "another key"),
+            ("s1._domainkey", "", "dkim", "not published"),
+            ("s1._domainkey", "v=DKIM1; p=BBBB", "dkim", "does not match the signing key"),
             ("s1._domainkey", "v=DKIM1; p=", "dkim", "revoked"),
             ("s1._domainkey", "v=DKIM1; h=sha1; p=AAAA", "dkim", "sha1"),
-            ("amazonses.com TXT", "v=spf1 -all", "spf", "names no address"),
-            ("b.example.net TXT", "v=spf1 -all", "spf", "does not let ses send"),
-            ("b.example.net TXT", "v=spf1 +all", "spf", "whole world"),
+            ("amazonses.com TXT", "v=spf1 -all", "spf", "resolves to no address"),
+            ("b.example.net TXT", "v=spf1 -all", "spf", "does not authorize ses:"),
+            ("b.example.net TXT", "v=spf1 +all", "spf", "every host on the internet"),
             ("b.example.net TXT", "v=spf1 ipv4:1", "spf", "malformed"),
             ("_dmarc", "", "dmarc", "no record"), ("_dmarc", "v=DMARC1; rua=x", "dmarc", "needs p="),
-            ("_dmarc", "v=DMARC1; p=none", "dmarc", "only watches"), ("example.net MX", "", "mx", "no MX record"),
-            ("example.net MX", ".", "mx", "takes no mail"), ("mx.example.net A", "", "mx", "has no address"),
+            ("_dmarc", "v=DMARC1; p=none", "dmarc", "monitoring only"), ("example.net MX", "", "mx", "no MX record"),
+            ("example.net MX", ".", "mx", "accepts no mail"), ("mx.example.net A", "", "mx", "has no address"),
             ("_mta-sts", "", "mta-sts", "not published"), ("mta-sts.", "", "mta-sts", "no address"),
             ("_smtp._tls", "", "tls-rpt", "no record"),
         ])

@@ -26,8 +26,8 @@ struct QueueTextTests {
             text == """
                 ID                             AGE     SIZE  TRIES  STATE               TO
                 01JD9Q4X7M2TAAAAAAAAAAAAAA  1m 15s  4.1 KiB      2  waiting, uncertain  bob@example.org: 451 4.7.1…
-                and 2 more: --limit N, or a filter
-                not answered by: c
+                and 2 more: raise --limit, or add a filter
+                no response from: c
 
                 """)
         #expect(QueueText.list(try decode("{\"matched\":0,\"messages\":[],\"silent\":[]}")) == "no message matches\n")
@@ -37,7 +37,7 @@ struct QueueTextTests {
     func show() throws {
         let text = QueueText.message(try decode(message))
         #expect(text.hasPrefix("01JD9Q4X7M2TAAAAAAAAAAAAAA  <> to 2 recipients · 4.1 KiB · <8f1c@shop.example>\n"))
-        #expect(text.contains(" · journal 8V3K of b · 2 attempts\n"))
+        #expect(text.contains(" · journal 8V3K owned by b · 2 attempts\n"))
         #expect(text.contains("\nuncertain: "))
         #expect(text.contains("\nbob@example.org  retrying       2  own       12:11:53Z\n"))
         #expect(text.hasSuffix("\nbob@example.org: 451 4.7.1 greylisted\n"))
@@ -73,7 +73,8 @@ struct QueueTextTests {
         #expect(
             text == """
                 01JD  billing@shop.example to ann@gmail.com · 4.1 KiB · <8f1c@shop.example>
-                delivered 1 of 1 · last one 1d 00h after acceptance · survived 1 takeover · no duplicate possible
+                delivered 1 of 1 · last delivery 1d 00h after acceptance · survived 1 takeover
+                no duplicate possible
 
                 TIME (UTC)    NODE  WHAT
                 12:06:53.902  c     accepted from 10.0.0.9
@@ -81,8 +82,8 @@ struct QueueTextTests {
                 12:06:56.214  b     ann@gmail.com: 250 2.0.0 OK (93 ms)                                  [delivered]
 
                 on the disks of a and b
-                not answered by: c
-                SMTP dialogue: baton trace 01JD --dialogue  ·  for programs: --json
+                no response from: c
+                SMTP dialogue: baton trace 01JD --dialogue  ·  as JSON: --json
 
                 """)
     }
@@ -107,6 +108,9 @@ struct QueueTextTests {
                 """)
         let none = TraceText.text(
             try decode(#"{"id":"01JD","transactions":[],"silent":[]}"#) as DialogueAnswer)
-        #expect(none == "no node remembers what was said of 01JD: each keeps the newest 8 MiB since its start\n")
+        #expect(
+            none
+                == "no node has an SMTP transcript of 01JD: each keeps only its latest 8 MiB, and none from before a restart\n"
+        )
     }
 }

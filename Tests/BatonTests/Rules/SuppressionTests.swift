@@ -32,7 +32,7 @@ struct SuppressionTests {
         let noColumn = #expect(throws: SuppressionList.Malformed.self) { try list("name,colour\nann,red\n") }
         #expect(noColumn?.text.contains("a column named address") == true)
         let noEnd = #expect(throws: SuppressionList.Malformed.self) { try list("address\n\"ann@example.net\n") }
-        #expect(noEnd?.text == "line 2: a quotation does not end")
+        #expect(noEnd?.text == "line 2: a quoted field has no closing quote")
     }
 
     @Test("what export writes, import reads")
@@ -61,10 +61,10 @@ struct SuppressionTests {
             SuppressionText.list(answer) == """
                 ADDRESS          CAUSE   SINCE       UNTIL       BY   REASON
                 ann@example.net  bounce  2026-11-24  2027-02-22  ses  550 5.1.1 no such user
-                and 2 more: --limit N, a filter, or baton suppressions export
+                and 2 more: raise --limit, add a filter, or run baton suppressions export
 
                 """)
-        #expect(SuppressionText.words(5, 0, 0, 1) == "5 added · 1 left out")
+        #expect(SuppressionText.words(5, 0, 0, 1) == "5 added · 1 skipped")
         #expect(SuppressionText.words(0, 0, 0, 0) == "nothing to do")
     }
 

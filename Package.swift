@@ -81,7 +81,9 @@ let package = Package(
 
         // With I/O.
         part("Authentication", ["Primitives", "CSASL", "CCrypto"], settings: lesser),
-        part("MailAPI", ["Primitives", "SMTP"], settings: lesser),
+        .target(
+            name: "MailAPI", dependencies: ["Primitives", "SMTP", "CEmbeddedFiles"],
+            exclude: ["openapi.json"], swiftSettings: lesser),
         part("Feedback", ["Primitives", "SMTP", "CCrypto"], settings: lesser),
         part("MailHistory", ["Primitives", "Journal", "Routing", "CSQLite"], settings: lesser),
         part("EventLoop", ["Primitives", "CLinux", "CTLS", "CCrypto"]),
@@ -126,12 +128,15 @@ let package = Package(
                 "MailHistory", "Platform", "EventLoop", "DNS", "HTTP", "Configuration", "Logging", "Submission",
                 "SMTPServer", "CLinux", "CCrypto",
             ]),
-        part(
-            "Admin",
-            [
+        .target(
+            name: "Admin",
+            dependencies: [
                 "Primitives", "SMTP", "Journal", "Cluster", "Routing", "Node", "Feedback", "MailHistory", "Platform",
                 "EventLoop", "HTTP", "Configuration", "Logging", "Submission", "SMTPServer", "SendingAPI", "Relay",
-            ], settings: lesser),
+                "CEmbeddedFiles",
+            ],
+            exclude: ["Dashboard/index.html", "Dashboard/dashboard.js", "Dashboard/dashboard.css"],
+            swiftSettings: lesser),
         .executableTarget(
             name: "baton",
             dependencies: [

@@ -80,9 +80,9 @@ class Relay:
             client.send(b"BDAT %d LAST\r\n%s" % (len(content), content))
             return client.getreply()[0]
 
-    def delivered(self, status=250):
+    def delivered(self, status=250, expected=250):
         """The one message that a submission with this status led to."""
-        check(status in (202, 250), f"rejected with {status}")
+        equal(status, expected, "status of the submission")
         self.node.await_empty()
         until(lambda: self.up.mail, "the message arrives")
         equal(len(self.up.mail), 1, "messages")
@@ -121,16 +121,17 @@ def repairs():
     ]
     with Stage() as stage:
         relay = Relay(stage)
-        for path in (relay.by_data, relay.by_bdat, relay.by_http):
+        for path, accepted in ((relay.by_data, 250), (relay.by_bdat, 250), (relay.by_http, 202)):
             for content, body, fields in cases:
                 what = f"{path.__name__} {content[:60]}"
-                mail = relay.delivered(path(content))
+                mail = relay.delivered(path(content), accepted)
                 parsed = mail.parsed()
                 equal(parsed.get_payload(decode=True), body, what)
                 equal({name: parsed[name] for name in fields}, fields, what)
                 equal(relay.signer(mail), "shop.example", what)
             for clean in (FROM + b"To: Doe, Ann <ann@example.net>\r\n\r\n.\r\n", FROM + b"\r\n" + lines):
-                check(relay.delivered(path(clean)).content.endswith(clean), f"{path.__name__} changed a clean message")
+                mail = relay.delivered(path(clean), accepted)
+                check(mail.content.endswith(clean), f"{path.__name__} changed a clean message")
         for content, _, _ in cases[:7]:
             equal(relay.by_data(content, port=relay.strict), 550, "the strict listener")
 
@@ -190,7 +191,7 @@ def foreign_authors():
         for header in [*FOREIGN, FROM + FROM, FROM + b"Sender: b@bank.example\r\n"]:
             equal(relay.by_http(header + b"\r\nx\r\n"), 403, header)
         name = '"\\"\u0301 <b@bank.example> \\"\u0301" <app@shop.example>'
-        mail = relay.delivered(relay.post({"from": name, "to": "ann@example.net", "text": "x"}))
+        mail = relay.delivered(relay.post({"from": name, "to": "ann@example.net", "text": "x"}), 202)
         equal([one.addr_spec for one in mail.parsed()["From"].addresses], ["app@shop.example"], "authors")
         equal(relay.signer(mail), "shop.example", "a display name with a combining mark")
 
@@ -204,7 +205,7 @@ def rejected_authors():
         for header in FOREIGN:
             equal(relay.by_data(header + b"\r\nx\r\n", login=True), 553, header)
         equal(relay.signer(relay.delivered(relay.by_data(FROM, login=True))), "bank.example", "SMTP")
-        equal(relay.signer(relay.delivered(relay.by_http(FROM))), "bank.example", "HTTP")
+        equal(relay.signer(relay.delivered(relay.by_http(FROM), 202)), "bank.example", "HTTP")
         equal(relay.delivered(relay.by_data(b"no header\r\n")).parsed().get_payload(), "no header\r\n", "the body")
 
 

@@ -51,7 +51,7 @@ def smtp_and_http():
             client.request("POST", "/api/v1/messages", json.dumps(body), {"Authorization": f"Bearer {key}"})
             return client.getresponse().status
 
-        equal(post() // 100, 2, "class of the HTTP status")
+        equal(post(), 202, "HTTP status")
         upstream.expect(b"Subject: posted")
 
         command(node, "suppressions", "add", GONE).check_returncode()

@@ -63,10 +63,14 @@ import Testing
             do {
                 let call = try api.read(request)
                 // A batch reports an error for each entry.
+                #expect(!call.messages.isEmpty, "\(path) finds no message in \(body)")
                 #expect(call.messages.allSatisfy { (try? $0.get()) == nil }, "\(path) accepts \(body)")
             } catch {
                 let answer = api.answer(error, now: request.time)
-                #expect(answer.status >= 400 && isInForm(answer, path), "\(path): \(body)")
+                // Postmark and Resend use 422. Baton and SendGrid report excessive nesting as too large.
+                let isTooLarge = body.hasPrefix("[[") && ["/api/v1/messages", "/v3/mail/send"].contains(path)
+                let status = path.hasPrefix("/email") ? 422 : isTooLarge ? 413 : 400
+                #expect(answer.status == status && isInForm(answer, path), "\(path): \(body)")
             }
         }
     }

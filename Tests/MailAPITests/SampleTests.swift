@@ -14,7 +14,7 @@ import Testing
         #expect(mail.recipients.first?.description == "ann@example.com")
         #expect(message.contains("From: Shop <shop@example.com>"))
         guard !name.contains("bulk"), !name.contains("template") else {
-            #expect(message.contains("Order 0") || message.contains("Order 42"))
+            #expect(message.contains(name.contains("bulk") ? "Order 0" : "Order 42"))
             return
         }
         #expect(mail.recipients.map(\.description) == ["ann@example.com", "bob@example.com", "eve@example.com"])

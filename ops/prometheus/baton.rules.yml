@@ -1,4 +1,4 @@
-# Alerts on what a person has to do something about. Check: promtool check rules ops/prometheus/baton.rules.yml
+# Alerts for conditions that need an operator. Check: promtool check rules ops/prometheus/baton.rules.yml
 # Scrape /metrics of health.listen (or of admin.listen) under the job name `baton`.
 groups:
   - name: baton
@@ -8,107 +8,107 @@ groups:
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          description: "The process is gone or hangs; its queue is on disk and waits. systemctl status baton; journalctl -u baton -n 50"
+          summary: "{{ $labels.instance }} is not responding"
+          description: "The process has exited or hangs; its queue remains on disk. Check: systemctl status baton; journalctl -u baton -n 50"
       - alert: BatonNotReady
         expr: baton_ready == 0
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} takes no mail"
-          description: "baton status says why and what to do."
+          summary: "{{ $labels.instance }} is not accepting mail"
+          description: "baton status shows the cause and the remedy."
       - alert: BatonProblem
         expr: baton_problem == 1
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }}: {{ $labels.name }}"
-          description: "baton explain {{ $labels.name }}"
+          description: "For details, run: baton explain {{ $labels.name }}"
       - alert: BatonNodeDown
         expr: max by (peer) (baton_peer_up) == 0
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: "no node hears {{ $labels.peer }}"
-          description: "Its mail has moved to the others. systemctl start baton there; gone for good: baton node forget {{ $labels.peer }}"
+          summary: "no node can reach {{ $labels.peer }}"
+          description: "The other nodes have taken over its mail. Run systemctl start baton on it, or if it is permanently lost: baton node forget {{ $labels.peer }}"
       - alert: BatonPartition
         expr: min by (peer) (baton_peer_up) == 0 and max by (peer) (baton_peer_up) == 1
         for: 1m
         labels: { severity: ticket }
         annotations:
-          summary: "some nodes hear {{ $labels.peer }}, others do not"
-          description: "A network between nodes is cut one way or in part. baton nodes; baton doctor"
+          summary: "only some nodes can reach {{ $labels.peer }}"
+          description: "The network between the nodes has a partial or one-way failure. Check: baton nodes; baton doctor"
       - alert: BatonNoneMayFail
         expr: min by (instance) (baton_nodes_may_fail) == 0 and max by (instance) (baton_copies_wanted) > 2
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }}: the loss of one more node stops acceptance"
-          description: "baton status says what is missing; touch no other node before: baton wait --for can-lose-one"
+          summary: "{{ $labels.instance }}: no mail will be accepted if one more node fails"
+          description: "baton status shows what is missing. Before stopping another node, run: baton wait --for can-lose-one"
       - alert: BatonCopyLags
         expr: sum by (peer) (baton_copy_lag_bytes) > 64 * 1024 * 1024
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.peer }} lacks {{ $value | humanize1024 }}B of its copies"
-          description: "It is down, its disk or the network to it is too slow. baton journals"
+          summary: "{{ $labels.peer }}'s copies are {{ $value | humanize1024 }}B behind"
+          description: "The node is down, or its disk or network is too slow. Check: baton journals"
       - alert: BatonClocksApart
         expr: abs(baton_clock_offset_seconds) > 5
         for: 2m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.peer }}'s clock is {{ $value | humanizeDuration }} from that of {{ $labels.instance }}"
-          description: "Stamps and retry times are off; leases do not rest on it. timedatectl on both"
+          summary: "{{ $labels.peer }}'s clock differs by {{ $value | humanizeDuration }} from that of {{ $labels.instance }}"
+          description: "Timestamps and retry times are wrong; leases are not affected. Run timedatectl on both nodes."
       - alert: BatonTakeovers
         expr: sum(increase(baton_takeovers_total[15m])) > 20
         labels: { severity: ticket }
         annotations:
-          summary: "journals changed hands {{ $value | humanize }} times in a quarter of an hour"
-          description: "Nodes die or lose each other again and again. baton events"
+          summary: "journals changed owner {{ $value | humanize }} times in 15 minutes"
+          description: "Nodes repeatedly fail or lose contact with each other. Check: baton events"
       - alert: BatonUpstreamDown
         expr: baton_upstream_up == 0
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }}: upstream {{ $labels.upstream }} takes no mail"
-          description: "baton upstreams show {{ $labels.upstream }}"
+          summary: "{{ $labels.instance }}: upstream {{ $labels.upstream }} is not accepting mail"
+          description: "Check: baton upstreams show {{ $labels.upstream }}"
       - alert: BatonNoUpstream
         expr: max by (instance) (baton_upstream_up) == 0
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }}: no upstream takes mail"
-          description: "Nothing bounces before its lifetime ends, but nothing leaves. baton status"
+          summary: "{{ $labels.instance }}: no upstream is accepting mail"
+          description: "No mail is being delivered. Messages do not bounce before their lifetime ends. Check: baton status"
       - alert: BatonMailWaits
         expr: baton_queue_oldest_seconds{state="due"} > 300
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }}: mail that is due has waited {{ $value | humanizeDuration }}"
-          description: "The upstreams are too slow or too few for what comes in. baton queue summary --by upstream"
+          description: "The upstreams are too slow or too few for the incoming volume. Check: baton queue summary --by upstream"
       - alert: BatonUncertain
         expr: increase(baton_uncertain_total[15m]) > 0
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }}: {{ $value | humanize }} deliveries may have happened twice"
-          description: "A final dot was never answered, or a node ended before it was. baton queue list --uncertain"
+          summary: "{{ $labels.instance }}: {{ $value | humanize }} recipients may have received a message twice"
+          description: "An upstream did not reply to the final dot, or a node stopped before the reply. Check: baton queue list --uncertain"
       - alert: BatonDiskFills
         expr: predict_linear(baton_disk_free_bytes[1h], 4 * 3600) < 0
         for: 15m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }}: the data directory is full within four hours"
-          description: "Below the mark no mail is taken (452). df -h; baton queue summary"
+          summary: "{{ $labels.instance }}: the data directory will be full within four hours"
+          description: "Below node.minimumFree, no mail is accepted (452). Check: df -h; baton queue summary"
       - alert: BatonSlowDisk
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(baton_sync_seconds_bucket[5m]))) > 0.25
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }}: one sync in a hundred takes more than 0.25 s"
-          description: "Every 250 waits for a sync. iostat -x 5"
+          summary: "{{ $labels.instance }}: the 99th percentile of disk sync time exceeds 0.25 s"
+          description: "Every 250 reply waits for a disk sync. Check: iostat -x 5"
       - alert: BatonCertificateExpires
         expr: baton_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }}: {{ $labels.file }} expires in {{ $value | humanizeDuration }}"
-          description: "Put the new certificate and its key in place of the old files, then: systemctl reload baton"
+          description: "Replace the certificate and key files, then run: systemctl reload baton"

@@ -350,11 +350,12 @@ package enum RecordsError: Error, Hashable, Sendable, CustomStringConvertible {
 
     package var description: String {
         switch self {
-        case .keyLength(let count): "a record's name has 1 to \(ClusterRecords.maximumKey) bytes, not \(count)"
-        case .valueLength(let count): "a record holds at most \(ClusterRecords.maximumValue) bytes, not \(count)"
+        case .keyLength(let count): "a record's name must have 1 to \(ClusterRecords.maximumKey) bytes, got \(count)"
+        case .valueLength(let count): "a record can hold at most \(ClusterRecords.maximumValue) bytes, got \(count)"
         case .full:
-            "the cluster's records are full (\(ClusterRecords.maximumRecords), or \(ClusterRecords.maximumBytes >> 20) MiB)"
-        case .clock: "the clock is beyond the year 9999"
+            "the cluster's records are full (the limit is \(ClusterRecords.maximumRecords) "
+                + "records or \(ClusterRecords.maximumBytes >> 20) MiB)"
+        case .clock: "the system clock is beyond the year 9999"
         case .unreadable(let reason): "the cluster's records cannot be read: \(reason)"
         }
     }

@@ -137,7 +137,7 @@ extension ByteReader {
 
     fileprivate mutating func readPlace() throws(MalformedBytes) -> UInt32? {
         let place = try readVariable()
-        guard place <= UInt64(UInt32.max) + 1 else { throw MalformedBytes("a place of a record") }
+        guard place <= UInt64(UInt32.max) + 1 else { throw MalformedBytes("invalid record position") }
         return place == 0 ? nil : UInt32(place - 1)
     }
 
@@ -152,13 +152,13 @@ extension ByteReader {
     private mutating func readRecord(by node: ReplicaID) throws(MalformedBytes) -> ClusterRecord {
         let key = try readText()
         guard (1...ClusterRecords.maximumKey).contains(key.utf8.count) else {
-            throw MalformedBytes("a record's name of \(key.utf8.count) bytes")
+            throw MalformedBytes("invalid record name length of \(key.utf8.count) bytes")
         }
         let wall = try readRecordTime()
         let expiry = try readRecordTime()
         let value = try readBytes()
         guard value.count <= ClusterRecords.maximumValue else {
-            throw MalformedBytes("a record of \(value.count) bytes")
+            throw MalformedBytes("invalid record size of \(value.count) bytes")
         }
         return ClusterRecord(
             key: key, value: value, version: RecordVersion(wall: wall, node: node),
@@ -168,7 +168,7 @@ extension ByteReader {
     fileprivate mutating func readRecordTime() throws(MalformedBytes) -> WallTime {
         let milliseconds = try readVariable()
         guard milliseconds <= UInt64(ClusterRecords.latestWall.milliseconds) else {
-            throw MalformedBytes("a record of a time beyond the year 9999")
+            throw MalformedBytes("a record's time is beyond the year 9999")
         }
         return WallTime(milliseconds: Int64(milliseconds))
     }

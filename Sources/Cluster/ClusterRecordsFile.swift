@@ -31,13 +31,14 @@ extension RecordsTable {
 
     init(file bytes: [UInt8]) throws(RecordsError) {
         do throws(MalformedBytes) {
-            guard let format = bytes.first else { throw MalformedBytes("it is empty") }
+            guard let format = bytes.first else { throw MalformedBytes("the file is empty") }
             self.init()
             switch format {
             case 1: try readWhole(bytes)
             case RecordsTable.format: try readParts(bytes)
             default:
-                throw MalformedBytes("it is of format \(format), and this version knows \(RecordsTable.format)")
+                throw MalformedBytes(
+                    "the file has format \(format), but this version supports format \(RecordsTable.format)")
             }
         } catch {
             throw .unreadable(error.reason)
@@ -48,7 +49,7 @@ extension RecordsTable {
         var reader = ByteReader(bytes, in: 1..<bytes.count)
         let checksum: UInt32 = try reader.read()
         guard RecordsTable.isWhole(reader.position..<bytes.count, of: bytes, checksum) else {
-            throw MalformedBytes("its checksum is wrong")
+            throw MalformedBytes("checksum mismatch")
         }
         try read(part: reader.position..<bytes.count, of: bytes)
     }
@@ -57,20 +58,20 @@ extension RecordsTable {
         var start = 1
         repeat {
             guard start + RecordsTable.partHeader < bytes.count else {
-                if start == 1 { throw MalformedBytes("it is cut off") }
+                if start == 1 { throw MalformedBytes("the file is truncated") }
                 return
             }
             var reader = ByteReader(bytes, in: start..<bytes.count)
             let length: UInt32 = try reader.read()
             let checksum: UInt32 = try reader.read()
             guard length > 0, Int(length) <= reader.remaining else {
-                if start == 1 { throw MalformedBytes("it is cut off") }
+                if start == 1 { throw MalformedBytes("the file is truncated") }
                 return
             }
             let range = reader.position..<reader.position + Int(length)
             guard RecordsTable.isWhole(range, of: bytes, checksum) else {
                 if start > 1, range.upperBound == bytes.count { return }
-                throw MalformedBytes("the checksum of its part at \(start) is wrong")
+                throw MalformedBytes("checksum mismatch in the section at byte \(start)")
             }
             try read(part: range, of: bytes)
             start = range.upperBound
@@ -87,7 +88,7 @@ extension RecordsTable {
         var reader = ByteReader(bytes, in: range)
         let heads = try reader.readHeads()
         let records = try reader.readRecords()
-        guard reader.isAtEnd else { throw MalformedBytes("it is longer than what it says") }
+        guard reader.isAtEnd else { throw MalformedBytes("unexpected data after the last record") }
         for record in records { put(record) }
         know(Dictionary(heads.map { ($0.node, $0.through) }) { max($0, $1) })
     }

@@ -93,14 +93,16 @@ package struct Hello: Hashable, Sendable {
 extension ByteReader {
     fileprivate mutating func readShortText() throws(MalformedBytes) -> String {
         let range = try readStringRange()
-        guard range.count <= Hello.maximumText else { throw MalformedBytes("a name of \(range.count) bytes") }
+        guard range.count <= Hello.maximumText else {
+            throw MalformedBytes("invalid name length of \(range.count) bytes")
+        }
         return String(decoding: bytes[range], as: UTF8.self)
     }
 
     fileprivate mutating func readRange() throws(MalformedBytes) -> ClosedRange<UInt32> {
         let lowest: UInt32 = try read()
         let highest: UInt32 = try read()
-        guard lowest <= highest else { throw MalformedBytes("a range of versions that ends before it begins") }
+        guard lowest <= highest else { throw MalformedBytes("invalid version range") }
         return lowest...highest
     }
 }

@@ -114,7 +114,7 @@ extension ByteReader {
 
     fileprivate mutating func readFlag() throws(MalformedBytes) -> Bool {
         let value: UInt8 = try read()
-        guard value < 2 else { throw MalformedBytes("neither yes nor no") }
+        guard value < 2 else { throw MalformedBytes("invalid boolean value") }
         return value == 1
     }
 
@@ -164,7 +164,7 @@ extension ByteReader {
 
     fileprivate mutating func readFingerprint() throws(MalformedBytes) -> Fingerprint {
         guard let kind = Fingerprint.Kind(rawValue: try read()) else {
-            throw MalformedBytes("an unknown kind of fingerprint")
+            throw MalformedBytes("unknown fingerprint type")
         }
         return Fingerprint(kind, high: try read(), low: try read())
     }
@@ -193,7 +193,7 @@ extension ByteReader {
             let (journal, epoch, promised) = try readTriple()
             return .refused(journal, epoch: epoch, promised: promised, expiresIn: try readDuration())
         case 4: return .buried(JournalID(try readULID()))
-        case let other: throw MalformedBytes("a claim's answer of kind \(other)")
+        case let other: throw MalformedBytes("unknown claim response type \(other)")
         }
     }
 }

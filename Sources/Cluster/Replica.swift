@@ -158,7 +158,7 @@ package struct Replica: Sendable {
     mutating func cut(to offset: UInt64, _ turn: inout ClusterTurn) {
         guard offset >= committed else {
             return turn.ask(
-                .stop("journal \(journal): asked to cut at \(offset), below what is committed (\(committed))"))
+                .stop("journal \(journal): asked to truncate at \(offset), below the committed offset (\(committed))"))
         }
         guard offset < copy.end else { return }
         copy.cut(to: offset)

@@ -139,7 +139,7 @@ extension Replica {
     func readWholeFrame(_ request: ReadRequest, _ bytes: [UInt8], _ turn: inout ClusterTurn) {
         guard let length = frameLength(bytes, of: journal, at: request.offset), length > request.count else {
             // The scan found a frame here at start-up, or this process wrote one.
-            return turn.ask(.stop("journal \(journal): bytes at \(request.offset) are not what was written"))
+            return turn.ask(.stop("journal \(journal): the bytes at \(request.offset) differ from those written"))
         }
         var longer = request
         longer.count = length

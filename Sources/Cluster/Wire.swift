@@ -147,14 +147,16 @@ package struct WireReader: Sendable {
         let length: UInt32 = try header.read()
         let checksum: UInt32 = try header.read()
         let kind: UInt8 = try header.read()
-        guard length <= UInt32(Wire.maximumBody) else { throw MalformedBytes("a message of \(length) bytes") }
+        guard length <= UInt32(Wire.maximumBody) else {
+            throw MalformedBytes("invalid message length of \(length) bytes")
+        }
         guard buffered >= Wire.headerSize + Int(length) else { return nil }
         let body = start + Wire.headerSize..<start + Wire.headerSize + Int(length)
         var found = CRC32C()
         buffer.withUnsafeBytes { all in
             found.update(UnsafeRawBufferPointer(rebasing: all[(body.lowerBound - 1)..<body.upperBound]).bytes)
         }
-        guard found.value == checksum else { throw MalformedBytes("a message's checksum is wrong") }
+        guard found.value == checksum else { throw MalformedBytes("message checksum mismatch") }
         var reader = ByteReader(buffer, in: body)
         let item: Item
         if kind == Hello.kind {
@@ -162,7 +164,7 @@ package struct WireReader: Sendable {
         } else if let kind = MessageKind(rawValue: kind) {
             item = .message(try Message(kind: kind, from: &reader))
         } else {
-            throw MalformedBytes("a message of kind \(kind)")
+            throw MalformedBytes("unknown message type \(kind)")
         }
         return (item, body.upperBound)
     }

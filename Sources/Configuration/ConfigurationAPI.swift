@@ -14,7 +14,8 @@ extension Configuration {
         if let listen = api.listen, !listen.isLoopback, api.certificateFile == nil {
             section.warning(
                 "listen",
-                "\(listen) is not a loopback address, and keys travel unencrypted: set certificateFile, unless a balancer ends TLS"
+                "\(listen) is not a loopback address, so API keys are sent unencrypted: set "
+                    + "certificateFile, unless a load balancer terminates TLS"
             )
         }
     }
@@ -24,7 +25,7 @@ extension ConfigurationSection {
     func checkCertificatePair() {
         for (key, other) in [("certificateFile", "privateKeyFile"), ("privateKeyFile", "certificateFile")]
         where value(key) == nil && value(other) != nil {
-            error(key, "missing: a certificate and its private key go together")
+            error(key, "missing: certificateFile and privateKeyFile must be set together")
         }
     }
 }

@@ -19,7 +19,7 @@ extension Configuration {
         }
         if !listen.isLoopback, admin.certificateFile == nil {
             section.warning(
-                "listen", "\(listen) is not a loopback address, and the token travels unencrypted: set certificateFile")
+                "listen", "\(listen) is not a loopback address, so the token is sent unencrypted: set certificateFile")
         }
     }
 
@@ -29,12 +29,12 @@ extension Configuration {
                 let entry = ConfigurationSection(value, at: path, keys: ["name", "role", "tokenFile"], section.report)
             else { continue }
             for key in ["name", "role", "tokenFile"] where entry.value(key) == nil {
-                entry.error(key, "missing: a user has a name, a role and a tokenFile")
+                entry.error(key, "missing: each user needs a name, a role and a tokenFile")
             }
             guard let name = entry.string("name"), let role = entry.choice("role", of: Role.allCases),
                 let file = entry.string("tokenFile")
             else { continue }
-            if admin.users.contains(where: { $0.name == name }) { entry.error("name", "\"\(name)\" is there twice") }
+            if admin.users.contains(where: { $0.name == name }) { entry.error("name", "\"\(name)\" is listed twice") }
             admin.users.append(Admin.User(name: name, role: role, tokenFile: resolve(file, directory)))
         }
     }

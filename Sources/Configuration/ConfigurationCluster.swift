@@ -20,7 +20,7 @@ extension Configuration {
         readClusterName(section)
         cluster.listen = section.hostPort("listen")
         cluster.advertise = section.hostPortOrName(
-            "advertise", "what peers dial, such as \"10.0.0.1:7400\" or \"baton-1.example.com:7400\"")
+            "advertise", "the address that peers connect to, such as \"10.0.0.1:7400\" or \"baton-1.example.com:7400\"")
         readPeers(section)
         readSecretFiles(section, directory)
         cluster.lease = section.duration("lease", in: Configuration.leaseRange) ?? cluster.lease
@@ -47,7 +47,7 @@ extension Configuration {
     }
 
     private mutating func readPeers(_ section: ConfigurationSection) {
-        let expectation = "an address or name and the port of a node such as \"10.0.0.2:7400\""
+        let expectation = "a node's address or name with a port, such as \"10.0.0.2:7400\""
         guard let items = section.strings("peers", expectation) else { return }
         if items.count > Configuration.maximumPeers {
             section.error("peers", "expected at most \(Configuration.maximumPeers) peers, got \(items.count)")
@@ -94,20 +94,20 @@ extension Configuration {
     /// Whether a node is dead is found out by a knock at its advertised address: it must be this node's and no other's.
     private mutating func checkAddresses(_ section: ConfigurationSection) {
         guard let listen = cluster.listen else { return }
-        let own = "peers knock there to see whether this node is dead, so it must be an address of this node's own"
+        let own = "peers connect to it to check whether this node is down, so it must belong to this node alone"
         if section.value("advertise") == nil {
             if listen.isUnspecified {
                 section.error(
                     "advertise",
-                    "missing: \(listen) is every address of this machine; expected one that peers reach, such as "
-                        + "\"10.0.0.1:\(listen.port)\"; \(own)")
+                    "missing: \(listen) is a wildcard address; expected one that peers can "
+                        + "reach, such as \"10.0.0.1:\(listen.port)\"; \(own)")
             } else {
                 cluster.advertise = listen
             }
         } else if let advertise = cluster.advertise, advertise.isUnspecified || advertise.port == 0 {
             section.error(
                 "advertise",
-                "expected an address that peers reach, such as \"10.0.0.1:7400\", got \"\(advertise)\"; \(own)"
+                "expected an address that peers can reach, such as \"10.0.0.1:7400\", got \"\(advertise)\"; \(own)"
             )
             cluster.advertise = nil
         }
@@ -118,7 +118,7 @@ extension Configuration {
         if section.value("secretFiles") == nil {
             section.error(
                 "secretFiles",
-                "missing: nodes know each other by a secret that all have; try: \(SecretFile.recipe("FILE"))")
+                "missing: nodes authenticate each other with a shared secret; try: \(SecretFile.recipe("FILE"))")
         }
     }
 
@@ -128,19 +128,23 @@ extension Configuration {
         let replicas = cluster.replicas
         // A name may stand for several.
         if replicas > nodes, cluster.peers.allSatisfy(\.isNumeric) {
-            let known = nodes == 1 ? "this node alone is known" : "peers name \(nodes) nodes"
-            section.error("replicas", "\(replicas) copies need \(replicas) nodes, but \(known): add peers, or lower it")
+            let known = nodes == 1 ? "only this node is configured" : "peers lists \(nodes) nodes"
+            section.error(
+                "replicas", "\(replicas) copies need \(replicas) nodes, but \(known): add peers, or lower replicas")
         } else if nodes == 2, replicas <= nodes {
-            section.warning("peers", "two nodes: two copies but no failover; a third node makes one failure harmless")
+            section.warning(
+                "peers", "two nodes give two copies but no failover; add a third node to survive one failure")
         } else if replicas == 2 {
-            section.warning("replicas", "two copies but no failover: both their nodes must be up; 3 survives a failure")
+            section.warning(
+                "replicas", "two copies give no failover, because both nodes must be up; use 3 to survive one failure")
         } else if replicas == 1, nodes > 1 {
-            section.warning("replicas", "one copy: mail waits while its node is down, and is lost with its disk; use 3")
+            section.warning(
+                "replicas", "with one copy, mail waits while its node is down and is lost if that disk fails; use 3")
         } else if replicas > 1, replicas.isMultiple(of: 2) {
             section.warning("replicas", "\(replicas) copies survive no more failures than \(replicas - 1)")
         }
         if cluster.peers.isEmpty {
-            section.warning("peers", "none: until other nodes join, this one keeps the only copy of its mail")
+            section.warning("peers", "no peers: until other nodes join, this node keeps the only copy of its mail")
         }
     }
 }
@@ -177,12 +181,12 @@ extension Configuration.Cluster {
         do throws(SecretFile.Refusal) {
             secret = try SecretFile.read(file)
         } catch {
-            throw SecretFile.Refusal(text: "\(error.text); a new one: \(SecretFile.recipe(file))")
+            throw SecretFile.Refusal(text: "\(error.text); to create a new secret: \(SecretFile.recipe(file))")
         }
         guard secret.count >= minimumSecret else {
             throw SecretFile.Refusal(
-                text: "\(file) holds a secret of \(secret.count) bytes in its first line: expected at least "
-                    + "\(minimumSecret); a new one: \(SecretFile.recipe(file))")
+                text: "the secret in the first line of \(file) has \(secret.count) bytes: expected at least "
+                    + "\(minimumSecret); to create a new secret: \(SecretFile.recipe(file))")
         }
         return secret
     }

@@ -28,37 +28,41 @@ extension Configuration {
     }
 
     private mutating func readDKIM(entry: ConfigurationSection, _ directory: String) {
-        let name = "the domain of the From addresses that it signs, such as \"example.net\""
+        let name = "the From domain to sign for, such as \"example.net\""
         let selector = "a name of your choice, such as \"baton1\": the key is published at SELECTOR._domainkey.DOMAIN"
         for (key, meaning) in [
-            ("domain", name), ("selector", selector), ("keyFile", "make one with: baton dkim keygen"),
+            ("domain", name), ("selector", selector), ("keyFile", "create one with: baton dkim keygen"),
         ] where entry.value(key) == nil {
             entry.error(key, "missing: \(meaning)")
         }
         let given = (entry.string("domain", name), entry.string("selector", selector), entry.string("keyFile"))
         guard let domain = given.0?.lowercased(), let selector = given.1, let file = given.2 else { return }
         if !isDomainName(domain) {
-            entry.error("domain", "expected \(name), got \"\(domain)\"; international names in their form xn--…")
+            entry.error("domain", "expected \(name), got \"\(domain)\"; write international names in their xn--… form")
         }
         if !isDomainName(selector) {
             entry.error("selector", "expected letters, digits, hyphens and dots, got \"\(selector)\"")
         }
         if dkim.contains(where: { $0.domain == domain && $0.selector == selector }) {
-            entry.error("selector", "\"\(selector)\" is listed twice for \(domain): each key has a selector of its own")
+            entry.error("selector", "\"\(selector)\" is listed twice for \(domain): each key needs its own selector")
         }
         if dkim.count(where: { $0.domain == domain }) == Configuration.maximumKeysPerDomain {
-            entry.error("domain", "\(domain) has more than \(Configuration.maximumKeysPerDomain) keys, which all sign")
+            entry.error(
+                "domain",
+                "\(domain) has more than \(Configuration.maximumKeysPerDomain) keys; "
+                    + "every key signs each message, so remove some")
         }
         var result = DKIM(domain: domain, selector: selector, keyFile: resolve(file, directory))
         result.signsSubdomains = entry.boolean("subdomains") ?? false
         for field in entry.strings("unsignedFields", "the name of a header field such as \"Date\"") ?? [] {
             let name = field.text.lowercased()
             if name == "from" {
-                entry.report.error(field.path, field.value.place, "a signature without From counts for nothing")
+                entry.report.error(
+                    field.path, field.value.place, "From must be signed; a signature without it is invalid")
             } else if !SignedFields.names.contains(name) {
                 let known = SignedFields.names.dropFirst().joined(separator: ", ")
                 entry.report.error(
-                    field.path, field.value.place, "\"\(field.text)\" is not signed anyway; signed are: \(known)")
+                    field.path, field.value.place, "\"\(field.text)\" is never signed; the signed fields are: \(known)")
             }
             result.unsignedFields.append(name)
         }
@@ -91,7 +95,8 @@ extension Configuration {
                 let key = try entry.readKey()
                 if key.kind == .rsa, key.bits < 2048 {
                     let text =
-                        "\(entry.keyFile) is an RSA key of \(key.bits) bits: 2048 are usual, and some receivers trust no less"
+                        "\(entry.keyFile) is an RSA key of \(key.bits) bits; use 2048, "
+                        + "because some receivers do not trust shorter keys"
                     warnings.append(ConfigurationProblem(path: place, line: 0, text: text))
                 }
                 var domainKey = DomainKey(domain: entry.domain, selector: entry.selector, key: key)

@@ -36,7 +36,8 @@ extension Configuration {
         } else if !hasRootAnchor, let index = upstreams.firstIndex(where: { $0.kind == .mx }) {
             file.report.warning(
                 "upstreams[\(index)].type", file.place,
-                "without \(DNSSettings.rootAnchorFile) no DNSSEC and no DANE: install dns-root-data, or set dns.trustAnchorFile"
+                "DNSSEC and DANE are unavailable without \(DNSSettings.rootAnchorFile): "
+                    + "install dns-root-data, or set dns.trustAnchorFile"
             )
         }
     }
@@ -44,14 +45,14 @@ extension Configuration {
     func readDirect(_ section: ConfigurationSection, into upstream: inout Upstream) {
         guard upstream.kind == .mx else {
             for key in ["port", "maximumConnectionsPerDomain"] where section.value(key) != nil {
-                section.error(key, "only for type: \"mx\"")
+                section.error(key, "valid only with type: \"mx\"")
             }
             return
         }
         // A login or a pinned key is one server's, and these are everybody's.
         let keys = ["address", "implicitTls", "serverName", "publicKeyPins", "account", "feedback"]
         for key in keys + Configuration.upstreamLoginKeys where section.value(key) != nil {
-            section.error(key, "contradicts type: \"mx\", whose hosts are those of each recipient's domain")
+            section.error(key, "not valid with type: \"mx\", which delivers to each recipient domain's MX hosts")
         }
         upstream.port = section.integer("port", in: 1...65535).map { UInt16($0) } ?? upstream.port
         upstream.maximumConnections = 200

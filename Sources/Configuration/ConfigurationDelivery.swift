@@ -20,7 +20,7 @@ extension Configuration {
             section.duration("drainTimeout", in: .seconds(1)...Duration.minutes(10)) ?? delivery.drainTimeout
         delivery.softBounce = section.boolean("softBounce") ?? delivery.softBounce
         if delivery.softBounce {
-            section.warning("softBounce", "on: what upstreams refuse for good is tried again until it expires")
+            section.warning("softBounce", "enabled: mail that upstreams reject permanently is retried until it expires")
         }
         delivery.replyRulesFile = section.string("replyRules", "a file's path").map { resolve($0, directory) }
         readBounces(section)

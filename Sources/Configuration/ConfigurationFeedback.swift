@@ -40,24 +40,25 @@ extension Configuration {
 
     private func checkListener(_ section: ConfigurationSection) {
         switch (feedback.certificateFile, feedback.privateKeyFile) {
-        case (.some, nil): section.error("privateKeyFile", "missing: certificateFile needs its key")
-        case (nil, .some): section.error("certificateFile", "missing: privateKeyFile needs its certificate")
+        case (.some, nil): section.error("privateKeyFile", "missing: certificateFile needs privateKeyFile")
+        case (nil, .some): section.error("certificateFile", "missing: privateKeyFile needs certificateFile")
         case (nil, nil):
             if let listen = feedback.listen, !listen.isLoopback {
                 section.warning(
-                    "listen", "\(listen) is not a loopback address, and secrets travel unencrypted: set certificateFile"
+                    "listen",
+                    "\(listen) is not a loopback address, so secrets are sent unencrypted: set certificateFile"
                 )
             }
         default: break
         }
         if feedback.listen != nil, upstreams.allSatisfy({ $0.feedback == nil }) {
-            section.warning("listen", "no upstream has feedback: { type: … }: whatever comes is refused")
+            section.warning("listen", "no upstream has feedback: { type: … }, so every request is rejected")
         }
     }
 
     private func checkFeedback(_ upstream: Upstream, at path: String, _ file: ConfigurationSection) {
         if upstream.feedback != nil, feedback.listen == nil {
-            file.report.error("\(path).feedback", file.place, "needs feedback.listen, where its events come in")
+            file.report.error("\(path).feedback", file.place, "needs feedback.listen to receive its events")
         }
         guard let sender = upstream.envelopeSender, let halves = EnvelopeTags.halves(of: sender) else { return }
         let domain = halves.after.split(atLast: "@")?.after.lowercased() ?? ""
@@ -84,8 +85,8 @@ extension Configuration {
                 let room = Address.Limit.localPart - EnvelopeTags.length
                 section.error(
                     "envelopeSender",
-                    "expected an address with {id} in its local part, at most \(room) octets beside it, such as "
-                        + "\"b+{id}@b.example.net\", got \"\(sender)\"")
+                    "expected an address whose local part has {id} and at most \(room) other "
+                        + "octets, such as \"b+{id}@b.example.net\", got \"\(sender)\"")
             } else {
                 upstream.envelopeSender = sender
             }
@@ -111,18 +112,23 @@ extension Configuration {
     private func checkKeys(of feedback: UpstreamFeedback, _ section: ConfigurationSection) {
         let needed: (key: String, why: String)
         switch feedback.form {
-        case .ses: needed = ("topic", "the ARN of the SNS topic: anybody can have one that is signed as well")
+        case .ses:
+            needed = (
+                "topic", "the ARN of the SNS topic; a valid signature is not enough, because anyone can create a topic"
+            )
         case .sendgrid: needed = ("publicKeyFile", "the verification key of the signed event webhook")
         case .mailgun: needed = ("secretFile", "a file with the HTTP webhook signing key")
         case .postmark:
-            needed = ("secretFile", "a file with user:password, as in the webhook's URL, or a header's secret")
-        case .plain: needed = ("secretFile", "a file with the secret that comes as Authorization: Bearer")
+            needed = (
+                "secretFile", "a file with the user:password from the webhook URL, or the secret sent in a header"
+            )
+        case .plain: needed = ("secretFile", "a file with the secret that is sent as Authorization: Bearer")
         }
         if section.value(needed.key) == nil { section.error(needed.key, "missing: \(needed.why)") }
         let used = ["type", needed.key] + (feedback.form == .ses ? ["certificateFile"] : [])
         for key in ["secretFile", "publicKeyFile", "topic", "certificateFile"]
         where !used.contains(key) && section.value(key) != nil {
-            section.error(key, "has no meaning with type \"\(feedback.form.rawValue)\"; remove it")
+            section.error(key, "not used with type \"\(feedback.form.rawValue)\"; remove it")
         }
     }
 

@@ -25,7 +25,7 @@ extension Configuration {
             guard let rate = rate(item, section) else { continue }
             if result.contains(where: { $0.period == rate.period && $0.counted == rate.counted }) {
                 section.report.error(
-                    item.path, item.value.place, "\"\(item.text)\" is a second rate of the same period; give one")
+                    item.path, item.value.place, "\"\(item.text)\" is a second rate for the same period; keep only one")
             }
             result.append(rate)
         }
@@ -58,12 +58,12 @@ extension Configuration {
         upstream.budgetPerDay = budget.number("day", in: range)
         upstream.budgetPerMonth = budget.number("month", in: range)
         if section.value("price") == nil {
-            section.error("budget", "nothing counts against it without a price, such as price: \"0.10/1000\"")
+            section.error("budget", "has no effect without a price, such as price: \"0.10/1000\"")
         } else if budget.value("day") == nil, budget.value("month") == nil {
             section.error("budget", "expected { day: 5 }, { month: 100 } or both, in the price's currency")
         }
         if let day = upstream.budgetPerDay, let month = upstream.budgetPerMonth, day > month {
-            budget.warning("day", "more than the month's: the month's is the limit")
+            budget.warning("day", "exceeds the monthly budget, which therefore is the limit")
         }
     }
 
@@ -74,23 +74,25 @@ extension Configuration {
             plan.error(key, "missing: expected \(example)")
         }
         func daily(_ key: String) -> Rate? {
-            guard let text = plan.string(key, "a day's rate such as \"200/d\"") else { return nil }
+            guard let text = plan.string(key, "a daily rate such as \"200/d\"") else { return nil }
             guard let rate = Rate(text: text), rate.period == .days(1), rate.count >= 1 else {
-                plan.error(key, "expected a day's rate such as \"200/d\", got \"\(text)\"")
+                plan.error(key, "expected a daily rate such as \"200/d\", got \"\(text)\"")
                 return nil
             }
             return rate
         }
         let (from, to) = (daily("from"), daily("to"))
         let over = plan.duration("over", in: .days(1)...Duration.days(365))
-        let since = plan.string("since", "a day such as \"2026-12-01\"").flatMap { text in
+        let since = plan.string("since", "a date such as \"2026-12-01\"").flatMap { text in
             let day = WallTime(day: text)
-            if day == nil { plan.error("since", "expected a day such as \"2026-12-01\", got \"\(text)\"") }
+            if day == nil { plan.error("since", "expected a date such as \"2026-12-01\", got \"\(text)\"") }
             return day
         }
         guard let from, let to, let over else { return nil }
-        if from.counted != to.counted { plan.error("to", "counts other things than from: both recipients or messages") }
-        if from.count > to.count { plan.error("to", "is less than from: a warm-up grows") }
+        if from.counted != to.counted {
+            plan.error("to", "must use the same unit as from: both recipients or both messages")
+        }
+        if from.count > to.count { plan.error("to", "is less than from; a warm-up rate must increase") }
         return WarmUp(from: from, to: to, over: over, since: since)
     }
 
@@ -109,7 +111,7 @@ extension Configuration {
             }
             if name != "*", !isName || name.isEmpty || name.utf8.count > 64 {
                 providers.error(
-                    name, "expected a provider's name such as \"google\", or \"*\" for each, got \"\(name)\"")
+                    name, "expected a provider name such as \"google\", or \"*\" for each provider, got \"\(name)\"")
                 continue
             }
             guard let limits = providers.section(name, keys: ["rate", "maximumConnections"]) else { continue }

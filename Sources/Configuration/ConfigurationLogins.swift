@@ -13,12 +13,13 @@ extension Configuration {
             entry.boolean("authenticationWithoutTls") ?? listener.authenticationWithoutTLS
         guard listener.authentication != .off else { return }
         if listener.authenticationWithoutTLS {
-            entry.warning("authenticationWithoutTls", "true: whoever is on the way can read the passwords of clients")
+            entry.warning("authenticationWithoutTls", "enabled: anyone on the network path can read client passwords")
         } else if listener.tls == .off {
             entry.error(
                 "authentication",
-                "needs TLS, or passwords travel in the clear: set tls: \"required\", or authenticationWithoutTls: true where "
-                    + "the way is safe, as behind a balancer that ends TLS")
+                "needs TLS, or passwords are sent unencrypted: set tls: \"required\", or "
+                    + "authenticationWithoutTls: true on a trusted network, such as behind a load balancer that "
+                    + "terminates TLS")
         }
     }
 
@@ -27,26 +28,27 @@ extension Configuration {
         if asks, smtp.usersFile == nil, section.value("usersFile") == nil {
             section.error(
                 "usersFile",
-                "missing: a listener with authentication needs the users; a line of it: baton user hash NAME")
+                "missing: a listener with authentication needs a users file; "
+                    + "create an entry with: baton user hash NAME")
         } else if !asks, smtp.usersFile != nil {
-            section.warning("usersFile", "of no use: no listener has authentication: \"optional\" or \"required\"")
+            section.warning("usersFile", "has no effect: no listener has authentication: \"optional\" or \"required\"")
         }
     }
 
     func readLogin(_ section: ConfigurationSection, into upstream: inout Upstream, _ directory: String) {
         let password = section.string("passwordFile").map { resolve($0, directory) }
         let token = section.string("tokenFile").map { resolve($0, directory) }
-        guard let user = section.string("user", "the name to log in with") else {
+        guard let user = section.string("user", "the user name to log in with") else {
             if section.value("user") == nil,
                 let file = ["passwordFile", "tokenFile"].first(where: { section.value($0) != nil })
             {
-                section.error("user", "missing: \(file) needs the name to log in with")
+                section.error("user", "missing: \(file) needs a user name to log in with")
             }
             return
         }
         switch (password, token) {
         case (.some, .some):
-            section.error("tokenFile", "contradicts passwordFile: an upstream wants the one or the other")
+            section.error("tokenFile", "conflicts with passwordFile: set only one of them")
         case (let file?, nil): upstream.login = UpstreamLogin(user: user, secret: .password(file: file))
         case (nil, let file?): upstream.login = UpstreamLogin(user: user, secret: .token(file: file))
         case (nil, nil):
@@ -57,12 +59,12 @@ extension Configuration {
         upstream.login?.isAllowedWithoutTLS = section.boolean("authenticationWithoutTls") ?? false
         guard upstream.tls == .off || upstream.tls == .opportunistic, !upstream.implicitTLS else { return }
         if upstream.login?.isAllowedWithoutTLS == true {
-            section.warning("authenticationWithoutTls", "true: whoever is on the way can read the password")
+            section.warning("authenticationWithoutTls", "enabled: anyone on the network path can read the password")
         } else {
             section.error(
                 "tls",
-                "\"\(upstream.tls.rawValue)\" may send the password in the clear: use \"verify\" (the default with user) or "
-                    + "\"required\", or say authenticationWithoutTls: true")
+                "\"\(upstream.tls.rawValue)\" may send the password unencrypted: use \"verify\" (the default "
+                    + "with user) or \"required\", or set authenticationWithoutTls: true")
         }
     }
 }

@@ -73,10 +73,10 @@ extension Configuration {
             if name.utf8.count <= 32, allowed {
                 node.name = name
             } else {
-                section.error("name", "expected up to 32 of a-z, 0-9 and -, got \"\(name)\"")
+                section.error("name", "expected up to 32 characters from a-z, 0-9 and -, got \"\(name)\"")
             }
         } else if section.value("name") == nil {
-            section.error("name", "missing: expected a short name of this node, such as \"a\"")
+            section.error("name", "missing: expected a short name for this node, such as \"a\"")
         }
         if let given = section.string("dataDirectory") { node.dataDirectory = resolve(given, directory) }
         node.zone = section.string("zone")

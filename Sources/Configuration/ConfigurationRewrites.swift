@@ -76,7 +76,8 @@ extension Configuration {
                 } else {
                     section.error(
                         key,
-                        "expected a mail address, with or without a name (one with a comma in quotes), got \"\(text)\"")
+                        "expected a mail address with an optional display name (quote a "
+                            + "name that has a comma), got \"\(text)\"")
                 }
             }
             rewrite.replaced += fields(section, "replace")
@@ -100,7 +101,7 @@ extension Configuration {
         return object.keys.compactMap { name in
             guard let text = object.string(name), isChangeable(name, section, key) else { return nil }
             guard Configuration.isOneLine(text) else {
-                object.error(name, "expected text without line ends, up to 900 bytes")
+                object.error(name, "expected text without line breaks, up to 900 bytes")
                 return nil
             }
             return Rewrite.Field(name: name, value: text)
@@ -114,9 +115,10 @@ extension Configuration {
     private func isChangeable(_ name: String, _ section: ConfigurationSection, _ key: String) -> Bool {
         let isName = (1...76).contains(name.utf8.count) && name.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7f && $0 != 0x3a }
         if !isName {
-            section.error(key, "\"\(name)\" is no name of a header field")
+            section.error(key, "\"\(name)\" is not a valid header field name")
         } else if Configuration.fixedFields.contains(name.lowercased()) {
-            section.error(key, "\(name) can't be changed this way; from and replyTo have keys of their own")
+            section.error(
+                key, "\(name) cannot be changed this way; for From and Reply-To, use the keys from and replyTo")
         } else {
             return true
         }

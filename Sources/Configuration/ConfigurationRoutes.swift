@@ -19,7 +19,7 @@ extension Configuration {
             return
         }
         if items.isEmpty {
-            file.error("routes", "expected at least one route, got none; leave the key out for all upstreams")
+            file.error("routes", "expected at least one route, got none; omit the key to use all upstreams")
         }
         for item in items {
             guard
@@ -34,10 +34,11 @@ extension Configuration {
     private func checkRoutes(_ file: ConfigurationSection) {
         if let last = routes.last, !last.takesAll {
             file.warning(
-                "routes", "no route takes all mail: what matches none takes any upstream; end with { upstreams: […] }")
+                "routes",
+                "no catch-all route: unmatched mail may use any upstream; end the list with { upstreams: […] }")
         }
         if let early = routes.dropLast().firstIndex(where: \.takesAll) {
-            file.warning("routes", "routes[\(early)] takes all mail: the routes after it are never used")
+            file.warning("routes", "routes[\(early)] matches all mail: the routes after it are never used")
         }
         let marked = routes.count(where: \.asksOfMessage)
         if marked > Router.maximumMarkedRoutes {
@@ -50,16 +51,19 @@ extension Configuration {
         if fields.count > Configuration.maximumHeaderFields {
             file.error(
                 "routes",
-                "expected at most \(Configuration.maximumHeaderFields) header fields in all routes (priority looks at 3), got \(fields.count)"
+                "expected at most \(Configuration.maximumHeaderFields) header fields across "
+                    + "all routes (priority uses 3), got \(fields.count)"
             )
         }
     }
 
     private mutating func readRoute(_ section: ConfigurationSection) {
         var route = Route(upstreams: names(section, "upstreams"))
-        if section.value("upstreams") == nil { section.error("upstreams", "missing: expected names of upstreams") }
+        if section.value("upstreams") == nil {
+            section.error("upstreams", "missing: expected a list of upstream names")
+        }
         if case .array(let items)? = section.value("upstreams")?.kind, items.isEmpty {
-            section.error("upstreams", "expected at least one name of an upstream, got none")
+            section.error("upstreams", "expected at least one upstream name, got none")
         }
         route.fallback = readTiers(section, after: route.upstreams)
         route.recipientDomains = domains(section, "recipientDomain")
@@ -88,13 +92,13 @@ extension Configuration {
                 if item.value.isList {
                     let given = section.strings(in: item.value, at: item.path, Configuration.nameExpectation) ?? []
                     if given.isEmpty {
-                        section.report.error(item.path, item.value.place, "expected at least one name of an upstream")
+                        section.report.error(item.path, item.value.place, "expected at least one upstream name")
                     }
                     tiers.append(names(given, section.report))
                 } else {
                     section.report.error(
                         item.path, item.value.place,
-                        "expected a list of names, as the others here, got \(item.value.described)")
+                        "expected a list of names, like the other tiers, got \(item.value.described)")
                 }
             }
         } else {
@@ -106,13 +110,13 @@ extension Configuration {
         }
         var seen = Set(primary)
         for name in tiers.joined() where !seen.insert(name).inserted {
-            section.warning("fallback", "\"\(name)\" stands in the route twice: the first place counts")
+            section.warning("fallback", "\"\(name)\" appears twice in the route; only the first occurrence is used")
         }
         return tiers
     }
 
     private func readMessageKeys(_ section: ConfigurationSection, into route: inout Route) {
-        route.users = (section.strings("user", "a user's name such as \"shop\" or \"news-*\"") ?? []).map {
+        route.users = (section.strings("user", "a user name such as \"shop\" or \"news-*\"") ?? []).map {
             Glob($0.text)
         }
         let hasUsers = api.listen != nil || smtp.listeners.contains { $0.authentication != .off }
@@ -138,7 +142,7 @@ extension Configuration {
                 section.error("size", "expected { over: \"5MiB\" }, { upTo: \"5MiB\" } or both")
             }
             if let over = route.sizeOver, let upTo = route.sizeUpTo, over >= upTo {
-                section.error("size", "no message is over \(over) and at most \(upTo)")
+                section.error("size", "no message can be over \(over) and at most \(upTo)")
             }
         }
         for item in section.strings("priority", "\"low\", \"normal\" or \"high\"") ?? [] {
@@ -158,7 +162,7 @@ extension Configuration {
         }
         var headers: [Route.Header] = []
         if header.keys.isEmpty {
-            section.error("header", "expected a field and a pattern, { \"X-Campaign\": \"news*\" }")
+            section.error("header", "expected a header field and a pattern, such as { \"X-Campaign\": \"news*\" }")
         }
         for name in header.keys {
             let isName = !name.isEmpty && name.utf8.allSatisfy { (0x21...0x7e).contains($0) && $0 != 0x3a }

@@ -40,7 +40,7 @@ extension Configuration {
             }
         } else if section.value("hostname") == nil {
             section.error(
-                "hostname", "missing: expected the name that this relay greets with, such as \"relay.example.net\"")
+                "hostname", "missing: expected the host name for the SMTP greeting, such as \"relay.example.net\"")
         }
         if let domain = section.string("domain") {
             if isDomainName(domain) {
@@ -90,7 +90,7 @@ extension Configuration {
         let proxies = readRanges(entry, "xclient", "a proxy's address or network such as \"10.0.0.9/32\"")
         for (key, ranges) in [("proxyProtocol", balancers), ("xclient", proxies)] {
             if let open = ranges.first(where: { $0.prefixLength == 0 }) {
-                entry.warning(key, "\(open) is everybody: any client may then claim to be any other")
+                entry.warning(key, "\(open) matches every address: any client could impersonate any other")
             }
         }
         guard let address = entry.hostPort("address") else { return }
@@ -115,27 +115,29 @@ extension Configuration {
     private mutating func readRelayFrom(_ section: ConfigurationSection) {
         smtp.relayFrom = readRanges(section, "relayFrom", "an address or a network such as \"10.0.0.0/8\"")
         for range in smtp.relayFrom where range.prefixLength == 0 {
-            section.warning("relayFrom", "\(range) is everybody: an open relay is abused within hours")
+            section.warning(
+                "relayFrom", "\(range) matches every address: this is an open relay, and will be abused within hours")
         }
         let balancers = Set(smtp.listeners.flatMap(\.proxyProtocol))
         for balancer in balancers.sorted(by: { $0.description < $1.description }) {
             guard smtp.relayFrom.contains(where: { $0.overlaps(balancer) }) else { continue }
             section.warning(
                 "relayFrom",
-                "takes in the balancer \(balancer): a connection whose client it does not name (LOCAL, UNKNOWN) may then "
-                    + "send mail anywhere")
+                "includes the load balancer \(balancer): a connection for which it names no "
+                    + "client (LOCAL, UNKNOWN) may relay to any address")
         }
         for proxy in Set(smtp.listeners.flatMap(\.xclient)).sorted(by: { $0.description < $1.description }) {
             guard smtp.relayFrom.contains(where: { $0.overlaps(proxy) }) else { continue }
             section.warning(
-                "relayFrom", "takes in the proxy \(proxy): what it sends without XCLIENT may then go anywhere")
+                "relayFrom",
+                "includes the proxy \(proxy): mail that it sends without XCLIENT may be relayed to any address")
         }
         let takesLogins = smtp.listeners.contains { $0.authentication != .off }
         if smtp.relayFrom.isEmpty, !takesLogins, section.value("relayFromCertificates") == nil,
             section.report.errors.isEmpty
         {
             section.warning(
-                "relayFrom", "empty: every client is refused with 550 5.7.1; list the networks that may send")
+                "relayFrom", "empty: every client is rejected with 550 5.7.1; list the networks that may relay")
         }
     }
 
@@ -206,7 +208,8 @@ extension Configuration {
             let given = members.first(where: { $0.key == "maximumMessageSize" })
         {
             file.report.warning(
-                "smtp.maximumMessageSize", given.place, "no upstream takes more than \(largest): larger mail is refused"
+                "smtp.maximumMessageSize", given.place,
+                "no upstream accepts more than \(largest), so larger mail is rejected"
             )
         }
     }

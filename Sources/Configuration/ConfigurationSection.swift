@@ -23,7 +23,7 @@ struct ConfigurationSection {
         for member in members where !keys.contains(member.key) {
             let full = self.path(member.key)
             if reserved.contains(member.key) {
-                report.error(full, member.place, "not in this version; remove the key")
+                report.error(full, member.place, "not supported in this version; remove the key")
             } else if let best = nearest(member.key, of: keys) ?? nearest(member.key, of: reserved) {
                 report.error(full, member.place, "unknown key; did you mean \(best)?")
             } else {
@@ -64,7 +64,7 @@ struct ConfigurationSection {
     // MARK: Plain values
 
     /// A text that is not empty.
-    func string(_ key: String, _ expectation: String = "a text in quotes") -> String? {
+    func string(_ key: String, _ expectation: String = "a quoted string") -> String? {
         value(key).flatMap { string($0, path(key), expectation) }
     }
 
@@ -191,7 +191,7 @@ struct ConfigurationSection {
     }
 
     /// A list of texts; one text alone is a list of one.
-    func strings(_ key: String, _ expectation: String = "a text in quotes") -> [(
+    func strings(_ key: String, _ expectation: String = "a quoted string") -> [(
         text: String, value: JSON5, path: String
     )]? {
         value(key).flatMap { strings(in: $0, at: path(key), expectation) }

@@ -27,14 +27,16 @@ extension Configuration {
         listener.clientCertificate = asks ?? (listener.clientCAFile == nil ? .off : .optional)
         switch listener.clientCertificate {
         case .off:
-            if listener.clientCAFile != nil { entry.error("clientCaFile", "of no use with clientCertificate: \"off\"") }
+            if listener.clientCAFile != nil {
+                entry.error("clientCaFile", "has no effect with clientCertificate: \"off\"")
+            }
         case .optional, .required:
             if listener.tls == .off {
                 let key = asks == nil ? "clientCaFile" : "clientCertificate"
                 entry.error(key, "needs TLS: set tls to \"optional\", \"required\" or \"implicit\"")
             }
             if listener.clientCertificate == .required, entry.value("clientCaFile") == nil {
-                entry.error("clientCaFile", "missing: expected the authorities (PEM) whose clients may connect")
+                entry.error("clientCaFile", "missing: expected the CA certificates (PEM) for verifying clients")
             }
         }
     }
@@ -44,9 +46,9 @@ extension Configuration {
         smtp.privateKeyFile = section.string("privateKeyFile").map { resolve($0, directory) }
         switch (smtp.certificateFile, smtp.privateKeyFile) {
         case (.some, nil) where section.value("privateKeyFile") == nil:
-            section.error("privateKeyFile", "missing: certificateFile needs its private key")
+            section.error("privateKeyFile", "missing: certificateFile needs privateKeyFile")
         case (nil, .some) where section.value("certificateFile") == nil:
-            section.error("certificateFile", "missing: privateKeyFile needs its certificate")
+            section.error("certificateFile", "missing: privateKeyFile needs certificateFile")
         default: break
         }
         let items = section.list("certificates") ?? []
@@ -62,7 +64,7 @@ extension Configuration {
             }
             let found = keys.map { key in
                 if entry.value(key) == nil {
-                    entry.error(key, "missing: a certificate and its private key go together")
+                    entry.error(key, "missing: certificateFile and privateKeyFile must be set together")
                 }
                 return entry.string(key).map { resolve($0, directory) }
             }
@@ -79,7 +81,7 @@ extension Configuration {
     }
 
     mutating func readRelayFromCertificates(_ section: ConfigurationSection) {
-        let expectation = "a name in clients' certificates, \"*\" for each that is verified, or a SHA-256 fingerprint"
+        let expectation = "a name in a client certificate, \"*\" for any verified certificate, or a SHA-256 fingerprint"
         for item in section.strings("relayFromCertificates", expectation) ?? [] {
             if let digest = TLSCertificate.digest(item.text) {
                 smtp.relayFromCertificates.digests.insert(digest)
@@ -93,12 +95,13 @@ extension Configuration {
         if !smtp.listeners.contains(where: { $0.clientCertificate != .off }) {
             section.error(
                 "relayFromCertificates",
-                "no listener asks for certificates: set clientCertificate: \"optional\", and clientCaFile for names")
+                "no listener requests client certificates: set clientCertificate: "
+                    + "\"optional\", and clientCaFile to match names")
         } else if !smtp.relayFromCertificates.names.isEmpty,
             !smtp.listeners.contains(where: { $0.clientCAFile != nil })
         {
             section.error(
-                "relayFromCertificates", "names prove nothing without an authority: set clientCaFile of the listener")
+                "relayFromCertificates", "names cannot be verified without a CA: set the listener's clientCaFile")
         }
     }
 
@@ -110,7 +113,7 @@ extension Configuration {
         let isPort465 = !upstream.addresses.isEmpty && upstream.addresses.allSatisfy { $0.hasSuffix(":465") }
         upstream.implicitTLS = section.boolean("implicitTls") ?? (isPort465 && upstream.tls != .off)
         if upstream.implicitTLS, upstream.tls == .off {
-            section.error("implicitTls", "contradicts tls: \"off\"; use tls: \"required\" or \"verify\"")
+            section.error("implicitTls", "conflicts with tls: \"off\"; use tls: \"required\" or \"verify\"")
         }
         upstream.serverName = section.string("serverName")
         if let name = upstream.serverName, !isDomainName(name) {
@@ -121,14 +124,14 @@ extension Configuration {
         upstream.privateKeyFile = section.string("privateKeyFile").map { resolve($0, directory) }
         if (section.value("certificateFile") == nil) != (section.value("privateKeyFile") == nil) {
             let missing = section.value("certificateFile") == nil ? "certificateFile" : "privateKeyFile"
-            section.error(missing, "missing: a certificate and its private key go together")
+            section.error(missing, "missing: certificateFile and privateKeyFile must be set together")
         }
         readPins(section, into: &upstream)
         if upstream.tls == .verify, upstream.serverName == nil,
             let numeric = upstream.addresses.first(where: { HostPort(text: $0)?.isNumeric == true })
         {
             section.error(
-                "serverName", "missing: tls \"verify\" with \(numeric) needs the name that its certificate bears")
+                "serverName", "missing: tls \"verify\" with \(numeric) needs the name in the upstream's certificate")
         }
     }
 
@@ -144,7 +147,8 @@ extension Configuration {
         if !upstream.publicKeyPins.isEmpty, upstream.tls == .off || upstream.tls == .opportunistic {
             section.error(
                 "publicKeyPins",
-                "proves nothing with tls: \"\(upstream.tls.rawValue)\", which may send in the clear; use \"required\" or \"verify\""
+                "gives no protection with tls: \"\(upstream.tls.rawValue)\", which may "
+                    + "send unencrypted; use \"required\" or \"verify\""
             )
         }
     }

@@ -23,7 +23,7 @@ extension Configuration {
             return
         }
         if items.isEmpty {
-            file.warning("upstreams", "none: the node accepts no mail until there is one")
+            file.warning("upstreams", "empty: the node accepts no mail until an upstream is configured")
         }
         if items.count > Configuration.maximumUpstreams {
             file.error("upstreams", "expected at most \(Configuration.maximumUpstreams) upstreams, got \(items.count)")
@@ -59,7 +59,7 @@ extension Configuration {
 
     private func readSenderPolicy(_ section: ConfigurationSection, into upstream: inout Upstream) {
         let expectation =
-            "what an SPF record must have for it, such as \"include:spf.example.com\" or \"ip4:203.0.113.7\""
+            "the SPF mechanism that this upstream needs, such as \"include:spf.example.com\" or \"ip4:203.0.113.7\""
         for item in section.strings("spf", expectation) ?? [] {
             if let record = try? SPFRecord("v=spf1 \(item.text)"), record.terms.count == 1 {
                 upstream.spf.append(item.text)
@@ -80,9 +80,9 @@ extension Configuration {
         if !allowed || name.utf8.count > 32 {
             section.error("name", "expected up to 32 letters, digits, dots, hyphens or underscores, got \"\(name)\"")
         } else if ["explain", "reset"].contains(name) {
-            section.error("name", "\"\(name)\" is a command of baton upstreams; choose another")
+            section.error("name", "\"\(name)\" is reserved as a subcommand of baton upstreams; choose another name")
         } else if upstreams.contains(where: { $0.name == name }) {
-            section.error("name", "two upstreams are named \"\(name)\"; names are unique")
+            section.error("name", "two upstreams are named \"\(name)\"; names must be unique")
         }
         return name
     }
@@ -134,7 +134,8 @@ extension Configuration {
         if upstream.timeouts.finalDot < .minutes(1) {
             timeouts.warning(
                 "finalDot",
-                "short: a slow answer then counts as none, and the message may arrive twice (RFC 5321 says 10 minutes)")
+                "too short: a slow reply counts as no reply, so the message may be "
+                    + "delivered twice (RFC 5321 recommends 10 minutes)")
         }
     }
 }

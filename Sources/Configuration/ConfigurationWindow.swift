@@ -12,7 +12,7 @@ extension Configuration {
         let hours = section.string("hours") ?? "00:00-24:00"
         let times = hours.split(separator: "-").map { Configuration.minute(String($0)) }
         guard times.count == 2, let opens = times[0], let closes = times[1] else {
-            section.error("hours", "expected a time of day from and to such as \"08:00-20:00\", got \"\(hours)\"")
+            section.error("hours", "expected a time range such as \"08:00-20:00\", got \"\(hours)\"")
             return nil
         }
         var days: Set<Int> = []
@@ -26,7 +26,7 @@ extension Configuration {
         }
         if section.value("days") == nil { days = Set(0..<7) }
         if case .array(let items)? = section.value("days")?.kind, items.isEmpty {
-            section.error("days", "expected at least one day, got none; leave the key out for every day")
+            section.error("days", "expected at least one day, got none; omit the key for every day")
         }
         let zone = section.string("timeZone") ?? "UTC"
         guard let offsets = TimeZoneFile.offsets(of: zone, from: Clock.wall()) else {

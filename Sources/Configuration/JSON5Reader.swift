@@ -51,7 +51,7 @@ struct JSON5Reader {
             position = start
             if word.isEmpty { throw error("expected a value, got \(name(byte))") }
             try refuseTypography(word)
-            throw error("expected a value, got \(word); a text needs quotes: \"\(word)\"")
+            throw error("expected a value, got \(word); a string needs quotes: \"\(word)\"")
         }
     }
 
@@ -62,7 +62,7 @@ struct JSON5Reader {
         while true {
             try skipSpace()
             guard let byte = peek else {
-                throw error("expected } for the { of line \(opened), got the end of the file")
+                throw error("expected } for the { in line \(opened), got the end of the file")
             }
             if byte == UInt8(ascii: "}") {
                 advance()
@@ -73,10 +73,10 @@ struct JSON5Reader {
             let key = quoted ? try readString() : readWord()
             try refuseTypography(quoted ? "" : key)
             guard quoted || !key.isEmpty else {
-                throw error("expected a key or } (for the { of line \(opened)), got \(name(byte))")
+                throw error("expected a key or } (for the { in line \(opened)), got \(name(byte))")
             }
             if let first = members.first(where: { $0.key == key }) {
-                throw JSON5Error(place: place, text: "\(key) stands twice: first in line \(first.place.line)")
+                throw JSON5Error(place: place, text: "duplicate key \(key): first used in line \(first.place.line)")
             }
             try skipSpace()
             guard peek == UInt8(ascii: ":") else {
@@ -155,20 +155,22 @@ struct JSON5Reader {
             advance()
             switch byte {
             case quote:
-                guard let valid = String(validating: text, as: UTF8.self) else { throw error("the text is not UTF-8") }
+                guard let valid = String(validating: text, as: UTF8.self) else {
+                    throw error("the string is not valid UTF-8")
+                }
                 return valid
             case UInt8(ascii: "\\"): try readEscape(into: &text)
             case 0x0a, 0x0d:
                 throw JSON5Error(
-                    place: .init(line: opened, column: 1), text: "a text in quotes does not end in its line")
+                    place: .init(line: opened, column: 1), text: "unterminated string: the line has no closing quote")
             default: text.append(byte)
             }
         }
-        throw error("the text in quotes of line \(opened) does not end")
+        throw error("unterminated string, opened in line \(opened)")
     }
 
     private mutating func readEscape(into text: inout [UInt8]) throws(JSON5Error) {
-        guard let byte = peek else { throw error("the file ends within a text") }
+        guard let byte = peek else { throw error("the file ends within a string") }
         advance()
         switch byte {
         case UInt8(ascii: "n"): text.append(0x0a)
@@ -267,7 +269,7 @@ struct JSON5Reader {
                 return
             }
         }
-        throw error("the comment that begins in line \(opened) does not end")
+        throw error("unterminated comment, opened in line \(opened)")
     }
 
     private var peek: UInt8? { position < bytes.count ? bytes[position] : nil }

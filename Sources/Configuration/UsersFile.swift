@@ -30,7 +30,7 @@ package enum UsersFile {
         }
         guard let file = ConfigurationSection(anyKeysOf: root, at: "", report) else { return [:] }
         if file.keys.isEmpty {
-            report.error("", file.place, "nobody: expected a line for each user; baton user hash NAME")
+            report.error("", file.place, "no users: expected one entry per user; create one with: baton user hash NAME")
         }
         if file.keys.count > maximumUsers {
             report.error("", file.place, "expected at most \(maximumUsers) users, got \(file.keys.count)")
@@ -39,7 +39,7 @@ package enum UsersFile {
         for name in file.keys.prefix(maximumUsers) {
             guard let section = file.section(name, keys: keys) else { continue }
             if let problem = problem(of: name) { file.error(name, problem) }
-            if users[name] != nil { file.error(name, "this user stands here twice") }
+            if users[name] != nil { file.error(name, "this user is listed twice") }
             if let user = read(name, section) { users[name] = user }
         }
         return users
@@ -49,20 +49,21 @@ package enum UsersFile {
     package static func problem(of name: String) -> String? {
         let isFit = name.unicodeScalars.allSatisfy { $0.value > 0x20 && $0.value != 0x7f && $0 != "," }
         return isFit && (1...128).contains(name.utf8.count)
-            ? nil : "expected a name of up to 128 bytes without spaces, commas and control characters"
+            ? nil : "expected a name of up to 128 bytes without spaces, commas or control characters"
     }
 
     private static func read(_ name: String, _ section: ConfigurationSection) -> User? {
         var user: User?
         if section.value("password") == nil {
-            section.error("password", "missing: baton user hash \(name.shellQuoted)")
+            section.error("password", "missing: create a password hash with: baton user hash \(name.shellQuoted)")
         } else if let text = section.string("password") {
             if let password = StoredPassword(text: text) {
                 user = User(name: name, password: password, senders: [])
             } else {
                 section.error(
                     "password",
-                    "expected the hash of a password, \"SCRAM-SHA-256$…\"; to make one: baton user hash \(name.shellQuoted)"
+                    "expected a password hash, \"SCRAM-SHA-256$…\"; create one "
+                        + "with: baton user hash \(name.shellQuoted)"
                 )
             }
         }

@@ -74,9 +74,9 @@ package enum DNSError: Error, Hashable, Sendable, CustomStringConvertible {
 
     package var description: String {
         switch self {
-        case .timedOut(let name): "\(name): the DNS did not answer within 20 s"
+        case .timedOut(let name): "\(name): no DNS response within 20 s"
         case .failed(let name, let reason): "\(name): \(reason)"
-        case .bogus(let name, let reason): "\(name): its DNSSEC signatures are wrong (\(reason))"
+        case .bogus(let name, let reason): "\(name): DNSSEC validation failed (\(reason))"
         }
     }
 }

@@ -35,7 +35,7 @@ package final class DNSResolver {
             ("outgoing-range:", "1024"), ("num-queries-per-thread:", "1024"), ("outgoing-num-tcp:", "64"),
             ("infra-keep-probing:", "yes"), ("infra-host-ttl:", "60"),
         ] {
-            try DNSResolver.check(ub_ctx_set_option(context, name, value), "libunbound's option \(name)")
+            try DNSResolver.check(ub_ctx_set_option(context, name, value), "libunbound option \(name)")
         }
         for server in settings.servers {
             let text = "\(server.host)@\(server.port ?? 53)"
@@ -68,7 +68,7 @@ package final class DNSResolver {
     /// Asks for the records of one type at a name; CNAMEs are followed. It ends within `timeout`, whatever becomes of the task.
     package func lookUp(_ name: String, _ type: DNSRecordType) async throws(DNSError) -> DNSAnswer {
         guard waiting < DNSResolver.maximumQuestions else {
-            throw .failed(name: name, reason: "too many names are being looked up")
+            throw .failed(name: name, reason: "too many DNS lookups in progress")
         }
         waiting += 1
         defer { waiting -= 1 }
@@ -151,11 +151,11 @@ private final class Question {
     /// RFC 1035 §4.1.1.
     private static func text(ofCode code: Int32) -> String {
         switch code {
-        case 1: "the name server found the question malformed (FORMERR)"
+        case 1: "the name server rejected the query as malformed (FORMERR)"
         case 2: "the name server could not answer (SERVFAIL)"
-        case 4: "the name server does not know the question (NOTIMP)"
+        case 4: "the name server does not support the query (NOTIMP)"
         case 5: "the name server refused to answer (REFUSED)"
-        default: "the name server answered with the error \(code)"
+        default: "the name server returned error \(code)"
         }
     }
 }

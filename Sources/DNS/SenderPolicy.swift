@@ -72,7 +72,7 @@ package struct SenderPolicy {
         }
         guard let text = texts.first else { return (.none, "\(macros.domain) has no SPF record") }
         guard texts.count == 1 else {
-            throw .permanent("\(macros.domain) has \(texts.count) SPF records: one is allowed")
+            throw .permanent("\(macros.domain) has \(texts.count) SPF records, but only one is allowed")
         }
         let record: SPFRecord
         do throws(SPFRecord.Malformed) {
@@ -90,7 +90,7 @@ package struct SenderPolicy {
                 }
             return (result, "\(term.text) of \(macros.domain)")
         }
-        guard let redirect = record.redirect else { return (.neutral, "no term of \(macros.domain) applies") }
+        guard let redirect = record.redirect else { return (.neutral, "no SPF term of \(macros.domain) matches") }
         let next = try await descend(to: redirect, macros, "redirect=\(redirect)")
         guard next.0 != .none else { throw .permanent("redirect=\(redirect): \(next.1)") }
         return next
@@ -152,7 +152,7 @@ package struct SenderPolicy {
             voidLookups += 1
             guard voidLookups <= SenderPolicy.maximumVoidLookups else {
                 throw .permanent(
-                    "more than \(SenderPolicy.maximumVoidLookups) names of it do not exist, the last: \(name)")
+                    "more than \(SenderPolicy.maximumVoidLookups) lookups returned nothing, the last for \(name)")
             }
         }
         return answer.records

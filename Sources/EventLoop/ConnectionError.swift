@@ -26,7 +26,7 @@ package enum ConnectionError: Error, Hashable, Sendable, CustomStringConvertible
         case .unreachable(let number): "unreachable (\(textOfError(number)))"
         case .cancelled: "cancelled"
         case .tls(let text): "TLS failed: \(text)"
-        case .inputLimit: "more input than may be buffered"
+        case .inputLimit: "input buffer limit exceeded"
         case .system(let error): error.description
         }
     }

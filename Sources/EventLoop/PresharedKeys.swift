@@ -27,7 +27,7 @@ package struct PresharedKey: Hashable, Sendable {
         var bytes = [UInt8](repeating: 0, count: count)
         guard
             baton_hkdf_sha256(secret, secret.count, salt, salt.count, info, info.count, &bytes, count) == 1
-        else { throw TLSConfigurationError(description: "OpenSSL derives no key (\(takeTLSErrors()))") }
+        else { throw TLSConfigurationError(description: "OpenSSL key derivation failed (\(takeTLSErrors()))") }
         return bytes
     }
 }
@@ -45,7 +45,7 @@ package final class PresharedTLSContext: @unchecked Sendable {
     package let names: [String]
 
     package init(_ keys: [PresharedKey]) throws(TLSConfigurationError) {
-        guard !keys.isEmpty else { throw TLSConfigurationError(description: "no key to offer") }
+        guard !keys.isEmpty else { throw TLSConfigurationError(description: "no pre-shared key is configured") }
         names = keys.map(\.name)
         let held = HeldKeys(keys)
         server = try PresharedTLSContext.make(TLS_server_method(), held)

@@ -11,7 +11,7 @@ package enum ResolveError: Error, Hashable, Sendable, CustomStringConvertible {
 
     package var description: String {
         switch self {
-        case .timedOut(let host): "\(host): the name service did not answer within 5 s"
+        case .timedOut(let host): "\(host): name lookup timed out after 5 s"
         case .failed(let host, let reason): "\(host): \(reason)"
         case .cancelled: "cancelled"
         }
@@ -69,7 +69,7 @@ package final class Resolver: Sendable {
             return (true, true)
         }
         guard accepted else {
-            return lookup.finish(.failure(.failed(host: lookup.host, reason: "too many names are being looked up")))
+            return lookup.finish(.failure(.failed(host: lookup.host, reason: "too many DNS lookups in progress")))
         }
         if grows, !startThread() { queue.withLock { $0.started -= 1 } }
         eventfd_write(bell.raw, 1)

@@ -56,7 +56,7 @@ final class TLSContext: @unchecked Sendable {
         }
         guard SSL_CTX_check_private_key(pointer) == 1 else {
             throw TLSConfigurationError(
-                description: "\(files.key): not the key of \(files.certificate) (\(takeTLSErrors()))")
+                description: "\(files.key): the key does not match \(files.certificate) (\(takeTLSErrors()))")
         }
         guard let certificate = SSL_CTX_get0_certificate(pointer) else {
             throw TLSConfigurationError(description: "\(files.certificate): no certificate (\(takeTLSErrors()))")

@@ -146,7 +146,9 @@ package final class TLSStream {
         if !verification.publicKeys.isEmpty, !verification.publicKeys.contains(peer?.publicKey ?? []) {
             if let resumption { resumption.sessions.forget(resumption.key) }
             return .failed(
-                .tls("the server's public key is none of the pinned ones, but \(hexadecimal(peer?.publicKey ?? []))"))
+                .tls(
+                    "the server's public key matches none of the pinned keys; its hash "
+                        + "is \(hexadecimal(peer?.publicKey ?? []))"))
         }
         let cipher = SSL_get_current_cipher(ssl)
         let isVerified =
@@ -185,7 +187,7 @@ package final class TLSStream {
                 readWaitsForRoom = true
                 return .wouldBlock
             case SSL_ERROR_ZERO_RETURN: return .end
-            default: return .failed(failure("the stream broke off"))
+            default: return .failed(failure("the connection ended unexpectedly"))
             }
         }
         return .moved(total)
@@ -203,7 +205,7 @@ package final class TLSStream {
         switch SSL_get_error(ssl, count) {
         case SSL_ERROR_WANT_READ, SSL_ERROR_WANT_WRITE: return .wouldBlock
         case SSL_ERROR_ZERO_RETURN: return .end
-        default: return .failed(failure("the stream broke off"))
+        default: return .failed(failure("the connection ended unexpectedly"))
         }
     }
 

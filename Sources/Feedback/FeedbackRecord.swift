@@ -87,7 +87,7 @@ package struct FeedbackRecord: Hashable, Sendable {
                 hasMessage = true
             case .kind:
                 guard let known = FeedbackKind(rawValue: String(decoding: value, as: UTF8.self)) else {
-                    throw MalformedBytes("an unknown kind")
+                    throw MalformedBytes("unknown record type")
                 }
                 kind = known
             case .recipient: recipient = value
@@ -103,6 +103,6 @@ package struct FeedbackRecord: Hashable, Sendable {
             case nil: break
             }
         }
-        guard hasMessage else { throw MalformedBytes("no message") }
+        guard hasMessage else { throw MalformedBytes("missing message id") }
     }
 }

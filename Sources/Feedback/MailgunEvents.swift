@@ -20,9 +20,9 @@ package enum MailgunEvents {
         let (timestamp, token) = (signature["timestamp"].text, signature["token"].text)
         let expected = hmacSHA256(key: secret, Array((timestamp + token).utf8))
         guard constantTimeEqual(Array(hexadecimal(expected).utf8), Array(signature["signature"].text.lowercased().utf8))
-        else { return .forged("the signature is not made with the key of secretFile") }
+        else { return .forged("the signature does not match the key in secretFile") }
         guard let made = WallTime(seconds: Double(timestamp)), now - made <= age, made - now <= .hours(1) else {
-            return .forged("the signature is of \(timestamp), which is not now")
+            return .forged("the signature's timestamp \(timestamp) is too old or in the future")
         }
         guard let event = json["event-data"] else { return .malformed("expected event-data") }
         let kind: FeedbackKind

@@ -11,7 +11,7 @@ package enum PlainEvents {
         _ request: EventRequest, secret: [UInt8], tags: EnvelopeTags?, at now: WallTime
     ) -> EventsReading {
         guard SharedSecret.isGiven(secret, by: request) else {
-            return .forged("expected Authorization: Bearer and the secret of secretFile")
+            return .forged("expected Authorization: Bearer with the secret from secretFile")
         }
         let items: [JSONValue]
         switch JSONValue(request.body) {

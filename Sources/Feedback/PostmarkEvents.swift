@@ -11,7 +11,7 @@ package enum PostmarkEvents {
 
     package static func read(_ request: EventRequest, secret: [UInt8]) -> EventsReading {
         guard SharedSecret.isGiven(secret, by: request) else {
-            return .forged("expected the secret of secretFile: user:password of the webhook's URL, or a header")
+            return .forged("expected the secret from secretFile, as user:password in the webhook URL or in a header")
         }
         guard let event = JSONValue(request.body) else { return .malformed("expected JSON") }
         let kind: FeedbackKind

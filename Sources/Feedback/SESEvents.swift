@@ -8,7 +8,9 @@ package enum SESEvents {
         // What SES says once to each new topic.
         if message.message.hasPrefix("Successfully validated SNS topic") { return .events([], others: 1) }
         guard let event = JSONValue(Array(message.message.utf8)) else {
-            return .malformed("the notification holds no JSON: is raw message delivery off, and the topic one of SES?")
+            return .malformed(
+                "the notification contains no JSON; check that raw message delivery is "
+                    + "off and that the topic receives SES events")
         }
         let type = event["eventType"].text.isEmpty ? event["notificationType"].text : event["eventType"].text
         var found: [ReportedEvent] = []
@@ -70,7 +72,7 @@ package enum SESEvents {
                 report.text = "rejected by SES: \(event["reject"]?["reason"].text ?? "")"
                 found.append(report)
             }
-        case "": return .malformed("the notification is none of SES's")
+        case "": return .malformed("the notification is not an SES event")
         default: return .events([], others: 1)
         }
         guard found.count <= EventsReading.maximumEvents else { return .malformed("too many recipients") }

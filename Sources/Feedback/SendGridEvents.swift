@@ -8,7 +8,7 @@ package enum SendGridEvents {
             let timestamp = request.header("x-twilio-email-event-webhook-timestamp"),
             let signature = Base64.decode(Array(given.utf8)),
             key.verifies(signature, of: Array(timestamp.utf8) + request.body, .sha256)
-        else { return .forged("the signature is missing, or not made with the key of publicKeyFile") }
+        else { return .forged("the signature is missing or does not match the key in publicKeyFile") }
         guard case .array(let items)? = JSONValue(request.body) else { return .malformed("expected a list of events") }
         guard items.count <= EventsReading.maximumEvents else { return .malformed("too many events") }
         var found: [ReportedEvent] = []

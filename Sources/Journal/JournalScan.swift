@@ -47,13 +47,13 @@ package struct Damage: Hashable, Sendable, CustomStringConvertible {
     package var description: String {
         let what =
             switch reason {
-            case .badHeader: "no frame's header"
+            case .badHeader: "invalid frame header"
             case .badBody: "a frame's body does not match its checksum"
             case .truncated: "the file ends within a frame"
-            case .bytesAfterEnd: "zeros and then other bytes"
-            case .epochWentBack: "a frame of an older epoch"
-            case .malformed(let why): "a frame that makes no sense (\(why))"
-            case .newerFormat(let format): "a frame of format \(format), which a newer version of baton wrote"
+            case .bytesAfterEnd: "unexpected data after the zero padding"
+            case .epochWentBack: "a frame from an older epoch"
+            case .malformed(let why): "a malformed frame (\(why))"
+            case .newerFormat(let format): "a frame in format \(format), written by a newer version of baton"
             }
         return "\(what) at byte \(at)"
     }

@@ -108,7 +108,7 @@ private struct RecordReader {
         while fields.position < end {
             let tag = try fields.readVariable()
             let range = try fields.readStringRange()
-            guard range.upperBound <= end else { throw MalformedBytes("a field ends beyond its record") }
+            guard range.upperBound <= end else { throw MalformedBytes("a field extends beyond its record") }
             switch tag {
             case AcceptTag.reversePath: accept.reversePath = bytes(range)
             case AcceptTag.recipient: accept.recipients.append(bytes(range))
@@ -155,7 +155,7 @@ private struct RecordReader {
             }
         }
         // An empty message has an empty content field. Without any, this version would deliver nothing in its place.
-        guard hasContent else { throw MalformedBytes("an accept without content") }
+        guard hasContent else { throw MalformedBytes("an accept record has no content") }
         return accept
     }
 
@@ -179,7 +179,7 @@ private struct RecordReader {
         case AcceptTag.recipientOptions:
             let index: UInt32 = try narrow(try value.readVariable())
             let notify: UInt8 = try value.read()
-            guard Int(index) < recipients else { throw MalformedBytes("options of no recipient") }
+            guard Int(index) < recipients else { throw MalformedBytes("options refer to an unknown recipient") }
             options.set(
                 RecipientOptions(
                     notify: notify & 0x80 == 0 ? nil : .init(rawValue: notify & 0x7f),
@@ -234,7 +234,7 @@ private struct RecordReader {
         var reader = ByteReader(fields.bytes, in: range)
         let recipient: UInt32 = try narrow(try reader.readVariable())
         guard let status = RecipientResult.Status(rawValue: try reader.read()) else {
-            throw MalformedBytes("an unknown status of a recipient")
+            throw MalformedBytes("unknown recipient status")
         }
         var result = RecipientResult(
             recipient: recipient, status: status, code: try narrow(try reader.readVariable()),
@@ -313,7 +313,9 @@ private struct RecordReader {
 
     /// Refuses a count that the bytes left can't hold, before anything is reserved for it.
     private func counted(_ count: UInt64, in reader: ByteReader, each size: Int) throws(MalformedBytes) -> Int {
-        guard count <= UInt64(reader.remaining / size) else { throw MalformedBytes("a count is beyond the end") }
+        guard count <= UInt64(reader.remaining / size) else {
+            throw MalformedBytes("a count exceeds the remaining data")
+        }
         return Int(count)
     }
 

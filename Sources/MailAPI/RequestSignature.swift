@@ -37,12 +37,12 @@ package struct RequestSignature: Hashable, Sendable {
     /// Throws unless the request was signed with this secret, lately, and came unchanged.
     package func check(_ request: MailAPIRequest, secret: String) throws(RequestError) {
         guard signedHeaders.contains("host"), let date = request.header("X-Amz-Date") else {
-            throw RequestError(.wrongSignature, "Authorization", "host and x-amz-date have to be signed")
+            throw RequestError(.wrongSignature, "Authorization", "host and x-amz-date must be signed")
         }
         if request.header("X-Amz-Security-Token") != nil {
             throw RequestError(
                 .wrongKey, "X-Amz-Security-Token",
-                "keys of an AWS role can't be checked here; use a key of baton's: baton key add NAME --ses")
+                "temporary AWS role credentials cannot be verified; create a key with: baton key add NAME --ses")
         }
         try checkTime(date, now: request.time)
         let body = request.body.withBytes(0..<request.body.count) { bytes in
@@ -51,7 +51,7 @@ package struct RequestSignature: Hashable, Sendable {
             return hexadecimal(hash.finish())
         }
         if let claimed = request.header("X-Amz-Content-SHA256"), claimed != body {
-            throw RequestError(.wrongSignature, "X-Amz-Content-SHA256", "is not the hash of the body that came")
+            throw RequestError(.wrongSignature, "X-Amz-Content-SHA256", "does not match the hash of the request body")
         }
         let canonical = canonicalRequest(request, body: body)
         let text = "AWS4-HMAC-SHA256\n\(date)\n\(scope)\n\(hexadecimal(SHA256.hash(Array(canonical.utf8))))"
@@ -61,7 +61,7 @@ package struct RequestSignature: Hashable, Sendable {
         else {
             throw RequestError(
                 .wrongSignature,
-                "the signature is not that of this key: its secret is another one, or something changed the request on its way"
+                "the signature does not match: the secret key is wrong, or the request was modified in transit"
             )
         }
     }

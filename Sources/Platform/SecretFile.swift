@@ -36,7 +36,7 @@ package enum SecretFile {
         var status = stat()
         guard stat(path, &status) == 0 else { return "\(path): \(systemError())" }
         if status.st_mode & 0o007 != 0 {
-            return "\(path) is accessible to every user of this machine; run: chmod o= \(path)"
+            return "\(path) is readable or writable by every user of this machine; try: chmod o= \(path)"
         }
         if status.st_size == 0 { return "\(path) is empty: expected the secret in its first line" }
         return nil

@@ -74,7 +74,7 @@ public struct ByteReader: Sendable {
     /// As many bytes as the type has.
     @inlinable public mutating func read<T: FixedWidthInteger>(_ type: T.Type = T.self) throws(MalformedBytes) -> T {
         let size = MemoryLayout<T>.size
-        guard remaining >= size else { throw MalformedBytes("ends within a number") }
+        guard remaining >= size else { throw MalformedBytes("the data ends within a number") }
         let value = bytes.withUnsafeBytes { $0.loadUnaligned(fromByteOffset: position, as: T.self) }
         position += size
         return T(littleEndian: value)
@@ -91,7 +91,7 @@ public struct ByteReader: Sendable {
         var value: UInt64 = 0
         var shift: UInt64 = 0
         while true {
-            guard position < end else { throw MalformedBytes("ends within a number") }
+            guard position < end else { throw MalformedBytes("the data ends within a number") }
             let byte = bytes[position]
             position += 1
             guard shift < 63 || (shift == 63 && byte <= 1) else { throw MalformedBytes("a number is too long") }
@@ -108,14 +108,14 @@ public struct ByteReader: Sendable {
     /// A length and so many bytes; the range of the bytes in `self.bytes`.
     package mutating func readStringRange() throws(MalformedBytes) -> Range<Int> {
         let count = try readVariable()
-        guard count <= UInt64(remaining) else { throw MalformedBytes("a length is beyond the end") }
+        guard count <= UInt64(remaining) else { throw MalformedBytes("a length exceeds the remaining data") }
         let range = position..<position + Int(count)
         position = range.upperBound
         return range
     }
 
     package mutating func readBytes(count: Int) throws(MalformedBytes) -> [UInt8] {
-        guard count >= 0, count <= remaining else { throw MalformedBytes("a length is beyond the end") }
+        guard count >= 0, count <= remaining else { throw MalformedBytes("a length exceeds the remaining data") }
         defer { position += count }
         return bytes(in: position..<position + count)
     }

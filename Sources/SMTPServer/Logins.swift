@@ -86,7 +86,7 @@ final class Logins {
     func banReply(for client: IPAddress) -> Reply? {
         guard let ban = node.ban(of: client.network) else { return nil }
         let left = ban.until - Clock.wall()
-        return Reply(421, 4, 7, 0, "Too many failed logins from \(ban.address); try again in \(left.short)")
+        return Reply(421, 4, 7, 0, "Too many failed logins from \(ban.address): try again in \(left.short)")
     }
 
     /// - Parameters:

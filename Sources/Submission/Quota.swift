@@ -24,11 +24,11 @@ package struct Quota: Sendable {
 
     private func reply(_ result: HourlyUse.Taken, recipients: Int) -> Reply? {
         let amounts = [limits.messages.map { "\($0) messages" }, limits.recipients.map { "\($0) recipients" }]
-        let limit = "\(user.printableASCII) may send \(amounts.compactMap(\.self).joined(separator: " and ")) an hour"
+        let limit = "\(user.printableASCII) may send \(amounts.compactMap(\.self).joined(separator: " and ")) per hour"
         return switch result {
         case .granted: nil
         case .wait(let time): Reply(450, 4, 7, 1, "\(limit); try again in \(time.short)")
-        case .never: Reply(554, 5, 7, 1, "\(limit), and this message has \(recipients) recipients: send it to fewer")
+        case .never: Reply(554, 5, 7, 1, "\(limit), but this message has \(recipients) recipients: send it to fewer")
         }
     }
 }

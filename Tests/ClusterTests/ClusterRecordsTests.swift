@@ -211,7 +211,7 @@ struct ClusterRecordsTests {
             #expect(throws: RecordsError.self) { try ClusterRecords(me: a.me, file: damaged) }
             #expect(throws: RecordsError.self) { try ClusterRecords(me: a.me, file: Array(bytes[..<index])) }
         }
-        #expect(throws: RecordsError.unreadable("it is of format 3, and this version knows 2")) {
+        #expect(throws: RecordsError.unreadable("the file has format 3, but this version supports format 2")) {
             try ClusterRecords(me: a.me, file: [3] + bytes.dropFirst())
         }
     }

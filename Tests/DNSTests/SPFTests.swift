@@ -96,7 +96,7 @@ struct SPFTests {
             ("v=spf1 redirect=none.example", "none.example has no SPF record"),
             ("v=spf1 include:loop.example -all", "more than 10 lookups"),
             ("v=spf1 include:two.example", "2 SPF records"),
-            ("v=spf1 a:x1.example a:x2.example a:x3.example -all", "more than 2 names"),
+            ("v=spf1 a:x1.example a:x2.example a:x3.example -all", "more than 2 lookups returned nothing"),
             ("v=spf1 exists:%{z}", "macro"),
         ])
     func errors(record: String, reason: String) async throws {

@@ -55,7 +55,8 @@ struct TLSVerificationTests {
                 try await handshake(certificates, TLSVerification(trust: trust, publicKeys: [other, key])) == nil)
             #expect(
                 try await handshake(certificates, TLSVerification(trust: trust, publicKeys: [other]))
-                    == "TLS failed: the server's public key is none of the pinned ones, but \(hexadecimal(key))")
+                    == "TLS failed: the server's public key matches none of the pinned keys; its hash is \(hexadecimal(key))"
+            )
         }
         #expect(
             try await handshake(

@@ -43,7 +43,7 @@ struct UpgradeTests {
         simulation.kill(2)
         for node in 0..<2 { simulation.install(Simulation.newer, on: node) }
         simulation.run(for: .seconds(10))
-        #expect(simulation.finalize(at: 0)?.contains("upgrade it first, or forget it: baton node forget c") == true)
+        #expect(simulation.finalize(at: 0)?.contains("upgrade it first, or remove it: baton node forget c") == true)
         simulation.forget("c", at: 1)
         simulation.run(for: .seconds(3))
         #expect(simulation.finalize(at: 0) == nil)

@@ -76,7 +76,7 @@ extension AdminAPI {
         let own: [AuditEntry]
         switch await services.audit.find(query) {
         case .success(let entries): own = entries
-        case .failure(let error): throw BadRequest("the audit log can't be read: \(error)", status: 500)
+        case .failure(let error): throw BadRequest("cannot read the audit log: \(error)", status: 500)
         }
         var answer = AuditAnswer(entries: own.map { AuditAnswer.Entry($0) }, silent: [])
         guard !isLocal(request) else { return answer }

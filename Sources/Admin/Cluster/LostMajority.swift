@@ -48,12 +48,15 @@ extension AdminAPI {
 
     func salvage(_ request: HTTPRequest) async throws(BadRequest) -> DoneAnswer {
         guard let asked = try? JSONDecoder().decode(SalvageRequest.self, from: Data(request.body)) else {
-            throw BadRequest("expected {\"lost\": [{\"node\", \"disk\"}]}, as GET tells it")
+            throw BadRequest("expected {\"lost\": [{\"node\", \"disk\"}]}, as returned by GET")
         }
         let plan = await salvagePlan(request)
-        guard !plan.lost.isEmpty else { throw BadRequest("every journal has a majority of its copies", status: 409) }
+        guard !plan.lost.isEmpty else {
+            throw BadRequest("nothing to salvage: every journal has a majority of its copies", status: 409)
+        }
         guard Set(plan.lost.map(\.disk)) == Set(asked.lost.map(\.disk)) else {
-            throw BadRequest("other copies are missing now than when it was asked: look again", status: 409)
+            throw BadRequest(
+                "the set of missing copies has changed since the plan was made; review it again", status: 409)
         }
         let disks = asked.lost.compactMap { lost in
             ULID(text: lost.disk).map { ReplicaID(node: lost.node, disk: DiskID($0)) }
@@ -62,7 +65,8 @@ extension AdminAPI {
             services.records.giveUp(disks),
             as: .init("without the disks of \(plan.lostNodes.joined(separator: ", "))"), request)
         return DoneAnswer(
-            done: true, text: "\(plan.messages) messages go on without \(plan.lostNodes.joined(separator: " and "))",
+            done: true,
+            text: "recovered \(plan.messages) messages without \(plan.lostNodes.joined(separator: " and "))",
             silent: plan.silent)
     }
 }

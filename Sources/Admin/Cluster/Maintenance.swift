@@ -20,10 +20,10 @@ extension AdminAPI {
         let status = await status(request)
         guard let found = status.nodes.first(where: { $0.name == node }) else { throw AdminAPI.unknown(node, status) }
         guard !status.drainedNodes.contains(node) else {
-            return DoneAnswer(done: true, text: "\(node) is \(found.state), as asked before", silent: [])
+            return DoneAnswer(done: true, text: "\(node) is \(found.state); a drain was already requested", silent: [])
         }
         try await confirm(services.records.record("drain/\(node)", value(request, status)), as: .init(node), request)
-        return DoneAnswer(done: true, text: "\(node) hands over its work", silent: [])
+        return DoneAnswer(done: true, text: "\(node) is handing over its journals", silent: [])
     }
 
     func resume(_ node: String, _ request: HTTPRequest) async throws(BadRequest) -> DoneAnswer {
@@ -34,7 +34,7 @@ extension AdminAPI {
             return DoneAnswer(done: true, text: "\(node) is not drained", silent: [])
         }
         try await confirm(services.records.record("drain/\(node)", nil), as: .init(node), request)
-        return DoneAnswer(done: true, text: "\(node) takes part again", silent: [])
+        return DoneAnswer(done: true, text: "\(node) is back in service", silent: [])
     }
 
     /// A node that is gone for good: nobody waits for it any more. One that lives would come back at once.
@@ -43,15 +43,18 @@ extension AdminAPI {
         guard let found = status.nodes.first(where: { $0.name == node }) else { throw AdminAPI.unknown(node, status) }
         guard !found.alive else {
             throw BadRequest(
-                "\(node) is alive; drain and stop it first: baton drain \(node), systemctl stop baton (on \(node))",
+                "\(node) is still running; drain and stop it first: "
+                    + "baton drain \(node), systemctl stop baton (on \(node))",
                 status: 409)
         }
         let only = status.journals.filter { journal in
             journal.unfinished > 0 && journal.copies.allSatisfy { $0.node == node || $0.lost }
         }
         try await confirm(services.records.forget(node), as: .init(node), request)
-        let lost = only.isEmpty ? "" : "; \(only.count) journals were on its disk alone"
-        return DoneAnswer(done: true, text: "\(node) is forgotten\(lost)", silent: status.silent.filter { $0 != node })
+        let lost = only.isEmpty ? "" : "; \(only.count) journals had their only copy on its disk"
+        return DoneAnswer(
+            done: true, text: "\(node) was removed from the cluster\(lost)", silent: status.silent.filter { $0 != node }
+        )
     }
 
     // MARK: The configuration
@@ -62,10 +65,10 @@ extension AdminAPI {
         switch await services.state.reload() {
         case .success(let outcome):
             let keys = outcome.changed.joined(separator: ", ")
-            await audit(.init(keys.isEmpty ? "nothing had changed" : keys), request)
+            await audit(.init(keys.isEmpty ? "no changes" : keys), request)
             return ReloadAnswer(changed: outcome.changed, restart: outcome.restart)
         case .failure(let refusal):
-            throw BadRequest("the old configuration stays in force: \(refusal.text)", status: 409)
+            throw BadRequest("the old configuration stays in effect: \(refusal.text)", status: 409)
         }
     }
 
@@ -81,7 +84,7 @@ extension AdminAPI {
         try await confirm(
             services.records.finalize(version, reason: value(request, await status(request))),
             as: .init("version \(version)"), request)
-        return DoneAnswer(done: true, text: "the cluster writes version \(version) from now on", silent: [])
+        return DoneAnswer(done: true, text: "the cluster now writes version \(version)", silent: [])
     }
 
     func switchUpstream(
@@ -111,7 +114,8 @@ extension AdminAPI {
             pending.subject += ", not yet confirmed by a majority"
             await audit(pending, request)
             throw BadRequest(
-                "a majority of the nodes must know it, and too few answered; it comes into force when they do (baton status)",
+                "too few nodes responded; the change takes effect once a majority of "
+                    + "the nodes has stored it (see baton status)",
                 status: 503)
         }
     }
@@ -138,10 +142,10 @@ extension DrainCheckAnswer {
         let liveAfter = status.nodes.count { $0.alive && $0.name != name }
         let serving = status.nodes.count { $0.state == "serving" && $0.name != name }
         var reasons: [String] = []
-        if serving == 0 { reasons.append("no other node is serving: nobody would take mail") }
+        if serving == 0 { reasons.append("no other node is serving, so no node would accept mail") }
         if liveAfter < status.copies.needed, status.copies.wanted > 1 {
             reasons.append(
-                "\(liveAfter) of \(status.copies.nodes) nodes would be left, \(status.copies.needed) are needed")
+                "\(liveAfter) of \(status.copies.nodes) nodes would be left, but \(status.copies.needed) are needed")
         }
         let live = Set(status.nodes.filter { $0.alive && $0.name != name }.map(\.name))
         let short = status.journals.filter { journal in
@@ -157,8 +161,8 @@ extension DrainCheckAnswer {
         let healing = short.filter(\.isLackingCopy).reduce(0) { $0 + $1.unfinished }
         if healing > 0 {
             reasons.append(
-                "\(healing) messages would be lost with the disk of \(name): the copies that others lost are still being made; "
-                    + "baton wait --for can-lose-one says when they are there")
+                "\(healing) messages would be lost with the disk of \(name), because copies lost on other "
+                    + "nodes are still being rebuilt; wait for them with: baton wait --for can-lose-one")
         }
         self.init(
             node: name, state: found.state, safe: reasons.isEmpty, reasons: reasons,

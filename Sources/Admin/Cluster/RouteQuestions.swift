@@ -136,7 +136,7 @@ extension AdminAPI {
                 facts.size = size.bytes
             case "header":
                 guard let (field, rest) = value.split(atFirst: ":"), !field.isEmpty else {
-                    throw BadRequest("header: expected a field such as X-Campaign: news, got \(value)")
+                    throw BadRequest("header: expected a header field such as X-Campaign: news, got \(value)")
                 }
                 let text = String(rest.unicodeScalars.drop { $0 == " " })
                 facts.headerFields.append(Array("\(field.lowercased()):\(text)".utf8))
@@ -154,7 +154,7 @@ extension AdminAPI {
             if await services.routing.trust(of: upstream, at: nil) == nil {
                 throw BadRequest("no upstream is named \(upstream)", status: 404)
             }
-            throw BadRequest("at: no mailbox provider is known as \(provider ?? "")", status: 404)
+            throw BadRequest("at: unknown mailbox provider \(provider ?? "")", status: 404)
         }
         return TrustAnswer(found, node: await services.state.facts().name)
     }

@@ -16,13 +16,14 @@ extension AdminAPI {
         let lines =
             own + others + AdminAPI.clocks(all)
             + peers.silent.map { silent in
-                .init(silent, .fail, "answer", "does not answer \(all.from): is it running? \(address(silent, all))")
+                .init(
+                    silent, .fail, "answer", "does not respond to \(all.from): is it running? \(address(silent, all))")
             }
         return ExaminationAnswer(lines: lines.sorted { $0.node < $1.node }, silent: peers.silent)
     }
 
     private func address(_ node: String, _ status: StatusAnswer) -> String {
-        status.nodes.first { $0.name == node }.map { "its address: \($0.address)" } ?? ""
+        status.nodes.first { $0.name == node }.map { "address: \($0.address)" } ?? ""
     }
 
     private static func clocks(_ status: StatusAnswer) -> [ExaminationAnswer.Line] {

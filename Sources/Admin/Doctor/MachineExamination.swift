@@ -67,9 +67,9 @@ struct MachineExamination: Sendable {
             times.record(Clock.instant() - began)
         }
         let p99 = times.quantile(0.99)
-        let since = syncTimes.count > 0 ? "; since its start p99 \(syncTimes.quantile(0.99).short)" : ""
+        let since = syncTimes.count > 0 ? "; p99 since startup \(syncTimes.quantile(0.99).short)" : ""
         let text = "4 KiB: median \(times.quantile(0.5).short), p99 \(p99.short)\(since)"
-        if p99 > .milliseconds(250) { return line(.fail, "sync", text + ": every 250 waits for it") }
+        if p99 > .milliseconds(250) { return line(.fail, "sync", text + ": this delays every 250 reply") }
         return line(p99 > .milliseconds(50) ? .warn : .pass, "sync", text)
     }
 
@@ -77,7 +77,7 @@ struct MachineExamination: Sendable {
         let share = status.diskTotal.bytes > 0 ? Double(status.diskFree.bytes) / Double(status.diskTotal.bytes) : 0
         let text = "\(status.diskFree) of \(status.diskTotal) free in \(configuration.node.dataDirectory)"
         if status.problems.contains(where: { $0.kind == .diskLow }) {
-            return line(.fail, "space", text + ": no mail is taken below node.minimumFree")
+            return line(.fail, "space", text + ": below node.minimumFree, so no mail is accepted")
         }
         return line(share < 0.15 ? .warn : .pass, "space", text)
     }
@@ -86,21 +86,23 @@ struct MachineExamination: Sendable {
     private var files: ExaminationAnswer.Line {
         let allowed = OpenFiles.limit
         let wanted = configuration.smtp.maximumConnections + configuration.filesBesideClients
-        let text = "\(allowed) open files allowed, \(wanted) may be wanted"
+        let text = "\(allowed) open files allowed, up to \(wanted) needed"
         guard allowed < wanted else { return line(.pass, "files", text) }
-        return line(.warn, "files", text + ": fewer clients are let in; LimitNOFILE= of its unit")
+        return line(.warn, "files", text + ": fewer clients can connect; raise LimitNOFILE= in the systemd unit")
     }
 
     /// What is in force, and whether the file has been renewed since.
     private func line(_ shown: ShownCertificate) -> ExaminationAnswer.Line {
         guard let present = TLSCertificate(file: shown.file) else {
-            return line(.fail, "certificate", "\(shown.file) cannot be read any more: the next start would fail")
+            return line(.fail, "certificate", "\(shown.file) is no longer readable: the next start would fail")
         }
         let left = (shown.certificate.expiry ?? status.time) - status.time
         let names = shown.certificate.names.prefix(3).joined(separator: ", ")
         let text = "\(shown.file) (\(names)) " + (left > .zero ? "expires in \(left.short)" : "has expired")
         if present.fingerprint != shown.certificate.fingerprint {
-            return line(.warn, "certificate", "\(text); another one is in the file now: systemctl reload baton")
+            return line(
+                .warn, "certificate",
+                "\(text); the file now holds a different certificate, load it with: systemctl reload baton")
         }
         return line(left < .days(3) ? .fail : left < .days(14) ? .warn : .pass, "certificate", text)
     }
@@ -112,19 +114,19 @@ struct MachineExamination: Sendable {
         let name = configuration.smtp.hostname
         let reserved = [".invalid", ".test", ".example", ".localhost"]
         if reserved.contains(where: name.hasSuffix) {
-            return line(.pass, "name", "\(name) is a name for tests: not looked up")
+            return line(.pass, "name", "\(name) is reserved for testing and was not looked up")
         }
         do throws(ResolveError) {
             let found = try SocketAddress.lookUp(name, port: 25)
-            return line(.pass, "name", "smtp.hostname \(name) is \(found.first?.host ?? "known")")
+            return line(.pass, "name", "smtp.hostname \(name) resolves to \(found.first?.host ?? "an address")")
         } catch {
-            return line(.warn, "name", "smtp.hostname \(error); upstreams may refuse such a HELO name")
+            return line(.warn, "name", "smtp.hostname \(error); upstreams may reject this HELO name")
         }
     }
 
     private func upstream(_ upstream: Upstream, _ address: String) -> ExaminationAnswer.Line {
         guard let place = HostPort(text: address) else {
-            return line(.fail, "upstream", "\(upstream.name): \(address) is no address")
+            return line(.fail, "upstream", "\(upstream.name): \(address) is not a valid address")
         }
         let found: [SocketAddress]
         do throws(ResolveError) {
@@ -137,7 +139,7 @@ struct MachineExamination: Sendable {
             let began = Clock.instant()
             switch greeting(of: address, isSilent: upstream.implicitTLS) {
             case .success(let said):
-                let words = "\(upstream.name): \(place) answers in \((Clock.instant() - began).short): \(said)"
+                let words = "\(upstream.name): \(place) responded in \((Clock.instant() - began).short): \(said)"
                 return line(said.hasPrefix("2") || upstream.implicitTLS ? .pass : .fail, "upstream", words)
             case .failure(let failure): last = failure.text
             }
@@ -156,7 +158,7 @@ struct MachineExamination: Sendable {
         defer { close(descriptor) }
         let result = address.connect(descriptor)
         guard result == 0 || errno == EINPROGRESS else { return .failure(Failure(text: systemError())) }
-        guard wait(descriptor, POLLOUT) else { return .failure(Failure(text: "no answer within 3 s")) }
+        guard wait(descriptor, POLLOUT) else { return .failure(Failure(text: "no response within 3 s")) }
         var error: Int32 = 0
         var length = socklen_t(MemoryLayout<Int32>.size)
         getsockopt(descriptor, SOL_SOCKET, SO_ERROR, &error, &length)
@@ -165,7 +167,7 @@ struct MachineExamination: Sendable {
         guard wait(descriptor, POLLIN) else { return .failure(Failure(text: "connected, but no greeting within 3 s")) }
         var buffer = [UInt8](repeating: 0, count: 512)
         let count = read(descriptor, &buffer, buffer.count)
-        guard count > 0 else { return .failure(Failure(text: "it closed the connection without a greeting")) }
+        guard count > 0 else { return .failure(Failure(text: "connection closed without a greeting")) }
         _ = send(descriptor, "QUIT\r\n", 6, Int32(MSG_NOSIGNAL))
         let said = buffer[..<count].prefix { $0 != 0x0d && $0 != 0x0a }
         return .success(String(decoding: said.prefix(80), as: UTF8.self))

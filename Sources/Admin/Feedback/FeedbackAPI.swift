@@ -42,7 +42,7 @@ package final class FeedbackAPI: HTTPService {
     package func refusal(of head: HTTPRequest) -> HTTPResponse? {
         guard let upstream = FeedbackAPI.upstream(of: head) else { return .text("", status: 404) }
         guard proofs.withLock({ $0[upstream] }) != nil else {
-            return refuse(head, upstream, 404, "no upstream with feedback is called so")
+            return refuse(head, upstream, 404, "no upstream with this name has feedback configured")
         }
         return head.method == "POST" ? nil : .error(405, "expected POST, got \(head.method)")
     }
@@ -61,7 +61,7 @@ package final class FeedbackAPI: HTTPService {
         switch proof.form {
         case .ses: return await answerSNS(request, upstream, proof)
         case .sendgrid:
-            guard let key = proof.key else { return .error(500, "no key") }
+            guard let key = proof.key else { return .error(500, "no public key is configured for this upstream") }
             return await record(SendGridEvents.read(given, key: key), request, upstream)
         case .mailgun:
             return await record(MailgunEvents.read(given, secret: proof.secret, at: Clock.wall()), request, upstream)
@@ -97,7 +97,7 @@ package final class FeedbackAPI: HTTPService {
     private func refuse(_ request: HTTPRequest, _ upstream: String, _ status: Int, _ why: String) -> HTTPResponse {
         // Who has proved nothing is told no more. Others may have the same address, a balancer's, and are heard all the same.
         guard refusals.withLock({ $0.isToldWhy(request.client, at: Clock.instant()) }) else {
-            return .error(429, "too many refused requests from \(request.client); wait a minute")
+            return .error(429, "too many rejected requests from \(request.client); wait a minute")
         }
         desk.count(status == 403 ? "forged" : "malformed", at: status == 404 ? "" : upstream)
         if refusals.withLock({ $0.refused(request.client, at: Clock.instant()) }) {
@@ -115,25 +115,26 @@ package final class FeedbackAPI: HTTPService {
 
     private func answerSNS(_ request: HTTPRequest, _ upstream: String, _ proof: Proof) async -> HTTPResponse {
         guard let message = SNSMessage(request.body) else {
-            return refuse(request, upstream, 403, "not a signed message of SNS")
+            return refuse(request, upstream, 403, "not a signed SNS message")
         }
         guard proof.topics.contains(message.topic) else {
-            return refuse(request, upstream, 403, "topic \(message.topic.prefix(128)) is not the one of feedback.topic")
+            return refuse(request, upstream, 403, "topic \(message.topic.prefix(128)) does not match feedback.topic")
         }
         var key = proof.key
         if key == nil {
             guard SNSMessage.isAmazon(message.certificateURL) else {
-                return refuse(request, upstream, 403, "its certificate is not at https://sns.REGION.amazonaws.com/")
+                return refuse(
+                    request, upstream, 403, "the signing certificate is not at https://sns.REGION.amazonaws.com/")
             }
             do throws(WebFetch.Failure) {
                 key = PublicKey.certificate(pem: try await certificates.certificate(at: message.certificateURL))
             } catch {
                 log.log("feedback-certificate", .error, [.init("upstream", upstream), .init("reason", error.text)])
-                return .error(503, "try again: the certificate cannot be had now")
+                return .error(503, "try again: the signing certificate cannot be fetched now")
             }
         }
         guard let key, message.isSigned(by: key) else {
-            return refuse(request, upstream, 403, "the signature is not good")
+            return refuse(request, upstream, 403, "the signature is invalid")
         }
         switch message.kind {
         case .notification: return await record(SESEvents.read(message), request, upstream)

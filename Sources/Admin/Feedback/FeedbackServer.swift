@@ -81,13 +81,13 @@ package final class FeedbackServer: Sendable {
                 proof.key = PublicKey.publicKey(text: Array(try text(of: file, "\(name).publicKeyFile").utf8))
                 guard proof.key != nil else {
                     throw HTTPServerError(
-                        text: "\(name).publicKeyFile: \(file) holds no public key (PEM, or base64 of DER)")
+                        text: "\(name).publicKeyFile: \(file) contains no public key (PEM, or base64 of DER)")
                 }
             }
             if let file = feedback.certificateFile {
                 proof.key = PublicKey.certificate(pem: Array(try text(of: file, "\(name).certificateFile").utf8))
                 guard proof.key != nil else {
-                    throw HTTPServerError(text: "\(name).certificateFile: \(file) holds no certificate (PEM)")
+                    throw HTTPServerError(text: "\(name).certificateFile: \(file) contains no certificate (PEM)")
                 }
             }
             proofs[upstream.name] = proof

@@ -19,7 +19,7 @@ extension TraceAnswer {
             let (words, mark): (String, String?)
             switch outcome.kind {
             case .delivered:
-                (words, mark) = ("delivered there", "confirmed")
+                (words, mark) = ("delivery confirmed", "confirmed")
                 said.delivered += 1
             case .deferred:
                 (words, mark) = ("deferred after 250", nil)
@@ -35,8 +35,10 @@ extension TraceAnswer {
             events.append(
                 Event(
                     time: outcome.at.rfc3339, node: node,
-                    text: "\(String(decoding: outcome.recipient, as: UTF8.self)): \(words), by "
-                        + "\(outcome.source == "report" ? "a report on" : "an event of") \(outcome.upstream)"
+                    text: "\(String(decoding: outcome.recipient, as: UTF8.self)): \(words), "
+                        + "according to "
+                        + "\(outcome.source == "report" ? "a report for" : "an event from") "
+                        + "\(outcome.upstream)"
                         + outcome.words, mark: mark))
         }
         events = events.enumerated().sorted { ($0.element.time, $0.offset) < ($1.element.time, $1.offset) }

@@ -17,7 +17,7 @@ extension NodeServices {
 extension Result where Failure == DatabaseError {
     /// The value, or an error response for a history that cannot be read.
     func fromHistory() throws(BadRequest) -> Success {
-        try mapError { BadRequest("the history cannot be read: \($0)", status: 500) }.get()
+        try mapError { BadRequest("cannot read the message history: \($0)", status: 500) }.get()
     }
 }
 
@@ -88,7 +88,7 @@ extension AdminAPI {
 
     static func idRange(_ prefix: String) throws(BadRequest) -> ClosedRange<ULID> {
         guard let range = ULID.range(prefix: prefix) else {
-            throw BadRequest("\(prefix) is not the beginning of a message id")
+            throw BadRequest("\(prefix) is not a message id or the start of one")
         }
         return range
     }
@@ -140,7 +140,9 @@ extension AdminAPI {
     func findFinished(_ prefix: String, _ request: HTTPRequest) async throws(BadRequest) -> ULID? {
         guard services.history != nil else { return nil }
         let ids = Set(try await queries(request).mail(id: prefix, limit: 100).mail.map(\.id))
-        guard ids.count <= 1 else { throw BadRequest("\(prefix) begins several ids: give more of it", status: 409) }
+        guard ids.count <= 1 else {
+            throw BadRequest("\(prefix) matches several message ids; give more characters", status: 409)
+        }
         return ids.first.flatMap { ULID(text: $0) }
     }
 
@@ -168,7 +170,7 @@ extension AdminAPI {
         switch await services.history?.erase(address) {
         case nil: break
         case .success(let count): answer.removed = count
-        case .failure(let error): throw BadRequest("the history can't be changed: \(error)", status: 500)
+        case .failure(let error): throw BadRequest("cannot update the message history: \(error)", status: 500)
         }
         if !isLocal(request) {
             var peers = await services.askPeers(request, timeout: PeerTimeout.command)
@@ -190,13 +192,13 @@ extension AdminAPI {
         for (name, command) in [("to", "baton queue list --to"), ("from", "baton queue list --from")] {
             question.query = [(name: name, value: address), (name: "limit", value: "1")]
             guard let matched = try? await list(question).matched, matched > 0 else { continue }
-            remains.append("\(matched) unfinished messages \(name) it: \(command) \(address)")
+            remains.append("\(matched) queued messages \(name) this address: \(command) \(address)")
         }
         if (try? await suppression(address)) != nil {
-            remains.append("an entry of the suppression list: baton suppressions remove \(address.shellQuoted)")
+            remains.append("a suppression list entry: baton suppressions remove \(address.shellQuoted)")
         }
-        remains.append("what baton trace reads, without contents: for 7 days at most")
-        remains.append("the log, wherever it is kept")
+        remains.append("the records that baton trace reads (no message content), kept for at most 7 days")
+        remains.append("the log, wherever it is stored")
         return remains
     }
 }

@@ -79,7 +79,7 @@ extension AdminAPI {
             default: throw BadRequest("unknown parameter \(name)")
             }
         }
-        guard query.since < query.until else { throw BadRequest("since: it has to be earlier than until") }
+        guard query.since < query.until else { throw BadRequest("since: must be earlier than until") }
         // As the sums are kept: by the hour.
         query.since = WallTime(milliseconds: query.since.milliseconds / 3_600_000 * 3_600_000)
         return query

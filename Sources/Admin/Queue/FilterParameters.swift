@@ -71,7 +71,7 @@ extension ActionRequest.Filter {
         }
         for id in ids {
             guard let range = ULID.range(prefix: id) else {
-                throw BadRequest("\(id) is not the beginning of a message id")
+                throw BadRequest("\(id) is not a message id or the start of one")
             }
             result.ids.append(range)
         }

@@ -179,15 +179,15 @@ extension AdminAPI {
         let whole = Set(known)
         for id in ids {
             guard let range = ULID.range(prefix: id) else {
-                throw BadRequest("\(id) is not the beginning of a message id")
+                throw BadRequest("\(id) is not a message id or the start of one")
             }
             // Thousands of whole ids are usual.
             let isWhole = range.lowerBound == range.upperBound
             let named = isWhole ? whole.contains(range.lowerBound) ? 1 : 0 : known.count(where: range.contains)
             if named == 0 {
-                throw BadRequest("no unfinished message has the id \(id)\(AdminAPI.missing(all.silent))", status: 404)
+                throw BadRequest("no queued message has the id \(id)\(AdminAPI.missing(all.silent))", status: 404)
             }
-            if named > 1 { throw BadRequest("\(id) begins \(named) ids: give more of it", status: 409) }
+            if named > 1 { throw BadRequest("\(id) matches \(named) message ids; give more characters", status: 409) }
         }
         guard !filter.isEmpty else { return all }
         // Those of them that the filter means too.

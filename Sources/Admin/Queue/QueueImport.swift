@@ -43,7 +43,7 @@ extension AdminAPI {
             await audit(.init(id.description, count: 1), request)
             return ImportAnswer(id: id.description)
         case .refused(let reply):
-            throw BadRequest("the node refuses it: \(reply)", status: reply.isTransient ? 503 : 409)
+            throw BadRequest("the node rejected the message: \(reply)", status: reply.isTransient ? 503 : 409)
         }
     }
 }

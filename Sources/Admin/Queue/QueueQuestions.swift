@@ -93,10 +93,10 @@ extension ClusterQueries {
         let answer = try await list(.init(), ids: [prefix], limit: 2)
         let missing = AdminAPI.missing(answer.silent)
         guard let message = answer.messages.first else {
-            throw BadRequest("no unfinished message has the id \(prefix)\(missing)", status: 404)
+            throw BadRequest("no queued message has the id \(prefix)\(missing)", status: 404)
         }
         guard answer.messages.count == 1 else {
-            throw BadRequest("\(prefix) begins \(answer.matched) ids: give more of it", status: 409)
+            throw BadRequest("\(prefix) matches \(answer.matched) message ids; give more characters", status: 409)
         }
         return message
     }
@@ -131,7 +131,7 @@ extension AdminAPI {
     }
 
     static func missing(_ silent: [String]) -> String {
-        silent.isEmpty ? "" : " (not answered by: \(silent.joined(separator: ", ")))"
+        silent.isEmpty ? "" : " (no response from: \(silent.joined(separator: ", ")))"
     }
 
     /// Whole in memory: one person's question, bounded by `smtp.maximumMessageSize`.

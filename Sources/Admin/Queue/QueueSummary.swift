@@ -40,7 +40,7 @@ extension NodeStatus.DestinationStatus {
         let now =
             switch state {
             case .closed: "deferred, \(parked) parked, next try in \((nextProbe ?? .zero).short)"
-            case .probing: "deferred, \(parked) parked, being tried"
+            case .probing: "deferred, \(parked) parked, probing now"
             case .opening: "opening, \(parked) parked"
             }
         return lastReply.isEmpty ? now : "\(now): \(lastReply)"

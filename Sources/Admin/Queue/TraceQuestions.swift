@@ -25,7 +25,7 @@ extension AdminAPI {
         let (trace, silent) = await queries(request).trace(MessageID(id))
         guard var all = trace else {
             throw BadRequest(
-                "nothing is known of \(prefix): not in the queue, and no longer in the history"
+                "message \(prefix) was not found in the queue or in the history"
                     + AdminAPI.missing(silent), status: 404)
         }
         all.message = message

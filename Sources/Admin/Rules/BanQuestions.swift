@@ -57,6 +57,6 @@ extension AdminAPI {
         try await confirm(
             services.records.write(writes, by: request.person(asked.by)), as: .init(listing: addresses), request)
         return DoneAnswer(
-            done: true, text: "logins are taken again from \(asked.addresses.joined(separator: ", "))", silent: [])
+            done: true, text: "logins are allowed again from \(asked.addresses.joined(separator: ", "))", silent: [])
     }
 }

@@ -71,17 +71,18 @@ extension AdminAPI {
         if let problem = UsersFile.problem(of: asked.name) { throw BadRequest("\(asked.name): \(problem)") }
         let senders = asked.senders ?? []
         guard !senders.isEmpty else {
-            throw BadRequest("senders: expected as whom it may send, or [\"*\"] for anybody")
+            throw BadRequest("senders: expected the addresses or domains that the key may send as, or [\"*\"] for any")
         }
         if let wrong = senders.first(where: { !UsersFile.isSender($0) }) {
             throw BadRequest("senders: expected addresses, domains or *, got \(wrong)")
         }
         let known = await services.records.records(prefix: SendingKey.prefix).compactMap { SendingKey($0) }
         if known.contains(where: { $0.name == asked.name }) {
-            throw BadRequest("a key is named \(asked.name) already; remove it first, or take another name", status: 409)
+            throw BadRequest(
+                "a key named \(asked.name) already exists; remove it first, or choose another name", status: 409)
         }
         guard known.count < SendingKey.maximumCount else {
-            throw BadRequest("there are \(known.count) keys already, which is the most", status: 409)
+            throw BadRequest("the limit of \(known.count) keys is reached; remove one first", status: 409)
         }
         let secret =
             asked.key
@@ -89,7 +90,7 @@ extension AdminAPI {
         guard (AdminAPI.minimumKey...500).contains(secret.utf8.count),
             secret.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7f })
         else {
-            throw BadRequest("key: expected \(AdminAPI.minimumKey) to 500 characters in ASCII, without spaces")
+            throw BadRequest("key: expected \(AdminAPI.minimumKey) to 500 ASCII characters without spaces")
         }
         var id = asked.accessKeyId
         if id == nil, asked.ses == true { id = "BATON\(AdminAPI.random(15, of: "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567"))" }
@@ -102,7 +103,7 @@ extension AdminAPI {
         key.messagesPerHour = asked.messagesPerHour
         key.recipientsPerHour = asked.recipientsPerHour
         if let other = known.first(where: { $0.hash == key.hash || (id != nil && $0.accessKeyID == id) }) {
-            throw BadRequest("\(other.name) has this key already", status: 409)
+            throw BadRequest("\(other.name) already uses this key", status: 409)
         }
         try await confirm(services.records.write([key.write], by: key.by), as: .init(key.name), request)
         // Whoever reads the answer may use the key at once, on any node.
@@ -120,7 +121,8 @@ extension AdminAPI {
         let write = RecordWrite(key: SendingKey.prefix + asked.name, value: nil)
         try await confirm(
             services.records.write([write], by: request.person(asked.by)), as: .init(asked.name), request)
-        return DoneAnswer(done: true, text: "the key \(asked.name) ends within a second, on every node", silent: [])
+        return DoneAnswer(
+            done: true, text: "the key \(asked.name) is revoked; every node rejects it within a second", silent: [])
     }
 
     private static func random(_ count: Int, of letters: String) -> String {

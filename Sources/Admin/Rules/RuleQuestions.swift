@@ -16,12 +16,12 @@ extension AdminAPI {
         var action: MailRule.Action
         switch (asked.action, subject) {
         case ("reject", .userAt), ("reject", .clientAt):
-            throw BadRequest("provider: mail to one provider can be held, not refused")
+            throw BadRequest("provider: mail to a single provider can be held, but not rejected")
         case ("reject", _): action = .reject
         case ("hold", _): action = .hold
         case ("redirect", .toDomain):
             guard let upstream = asked.upstream, !upstream.isEmpty else {
-                throw BadRequest("upstream: expected the name of one")
+                throw BadRequest("upstream: expected the name of an upstream")
             }
             let names = status.upstreams.map(\.name)
             guard names.contains(upstream) else {
@@ -29,20 +29,20 @@ extension AdminAPI {
                     "no upstream is named \(upstream); known: \(names.joined(separator: ", "))", status: 404)
             }
             action = .redirect(upstream: upstream)
-        case ("redirect", _): throw BadRequest("redirect: only a destination can be redirected (toDomain)")
+        case ("redirect", _): throw BadRequest("redirect: only mail to a recipient domain (toDomain) can be redirected")
         default: throw BadRequest("action: expected reject, hold or redirect, got \(asked.action)")
         }
         let until = try AdminAPI.end(asked.until, from: status.time)
         let rule = MailRule(
             subject, action, by: request.person(asked.by), reason: asked.reason ?? "", at: status.time, until: until)
-        guard rule.key.utf8.count <= ClusterRecords.maximumKey else { throw BadRequest("value: it is too long") }
+        guard rule.key.utf8.count <= ClusterRecords.maximumKey else { throw BadRequest("value: too long") }
         let isNew = !status.rules.contains { $0.key == rule.key }
         guard !isNew || status.rules.count < MailRule.maximumCount else {
-            throw BadRequest("there are \(MailRule.maximumCount) rules already, the most there may be", status: 409)
+            throw BadRequest("the limit of \(MailRule.maximumCount) rules is reached; remove one first", status: 409)
         }
         var change = AuditedChange(
             "\(asked.auditSubject) \(asked.action)", verb: asked.action == "redirect" ? "redirect" : "suspend")
-        if case .redirect(let upstream) = action { change.subject += " by \(upstream)" }
+        if case .redirect(let upstream) = action { change.subject += " via \(upstream)" }
         if let until { change.subject += " until \(until.rfc3339)" }
         try await confirm(services.records.write([rule.write], by: rule.by), as: change, request)
         return DoneAnswer(done: true, text: AdminAPI.words(rule), silent: [])
@@ -61,16 +61,16 @@ extension AdminAPI {
             services.records.write([RecordWrite(key: key, value: nil)], by: request.person(asked.by)),
             as: .init(asked.auditSubject), request)
         return DoneAnswer(
-            done: true, text: isRedirect ? "\(what) takes its route again" : "\(what) is taken again", silent: [])
+            done: true, text: isRedirect ? "\(what) follows its route again" : "\(what) is accepted again", silent: [])
     }
 
     private static func words(_ rule: MailRule) -> String {
         let what = "mail \(rule.subject.words)"
-        let end = rule.until.map { " until \($0.rfc3339)" } ?? ", until it is taken back"
+        let end = rule.until.map { " until \($0.rfc3339)" } ?? ", until the rule is removed"
         switch rule.action {
-        case .reject: return "\(what) is refused from now on\(end) (\(rule.until == nil ? "550" : "450"))"
+        case .reject: return "\(what) is rejected from now on\(end) (\(rule.until == nil ? "550" : "450"))"
         case .hold: return "\(what) is held from now on\(end)"
-        case .redirect(let upstream): return "\(what) goes by \(upstream) from now on\(end)"
+        case .redirect(let upstream): return "\(what) is sent via \(upstream) from now on\(end)"
         }
     }
 
@@ -89,7 +89,7 @@ extension AdminAPI {
         if let provider = asked.provider?.lowercased() {
             guard !provider.isEmpty, !provider.contains(bytes: "/"), !asked.value.isEmpty,
                 let subject = MailRule.Subject(asked.mail, asked.value, at: provider)
-            else { throw BadRequest("provider: expected it with a user or client") }
+            else { throw BadRequest("provider: valid only with a user or client") }
             return subject
         }
         switch asked.mail {
@@ -110,7 +110,9 @@ extension AdminAPI {
     }
 
     static func mailbox(_ text: String, _ name: String) throws(BadRequest) -> String {
-        guard let address = try? Address(path: text.utf8) else { throw BadRequest("\(name): \(text) is no address") }
+        guard let address = try? Address(path: text.utf8) else {
+            throw BadRequest("\(name): \(text) is not a valid address")
+        }
         guard !address.domain.isEmpty else { throw BadRequest("\(name): \(text) has no domain") }
         return address.description
     }

@@ -92,7 +92,7 @@ extension AdminAPI {
             if known.contains(key) {
                 keys.insert(key)
             } else {
-                change.refused.append(.init(index: index, address: entry.address, text: "it is not on the list"))
+                change.refused.append(.init(index: index, address: entry.address, text: "not on the suppression list"))
             }
         }
         change.removed = keys.count
@@ -129,7 +129,7 @@ extension AdminAPI {
             text.hasPrefix(bytes: "@")
             ? "@" + (try domain(String(text.unicodeScalars.dropFirst()), "address")) : try mailbox(text, "address")
         guard address.utf8.count <= Suppression.maximumAddress else {
-            throw BadRequest("address: it is longer than \(Suppression.maximumAddress) bytes")
+            throw BadRequest("address: longer than \(Suppression.maximumAddress) bytes")
         }
         let own = try end(entry.until.flatMap { $0.isEmpty ? nil : $0 }, from: now)
         return Suppression(

@@ -46,10 +46,10 @@ struct ClusterProblems {
         return problem(
             .tooFewNodes, .degraded, "\(copies.nodes) of \(copies.wanted) nodes are known",
             effect: status.ready
-                ? "mail goes on in the journals that are open; no new one can be opened when they are full (451)"
-                : "no mail is accepted (451) until this node has met \(copies.wanted - copies.nodes) more",
-            baton: "tries the addresses of cluster.peers all the time, and opens journals once it has met enough",
-            you: "start the other nodes; they run already: baton doctor", nodes: [status.from])
+                ? "open journals still accept mail; once they are full, no new one can be opened (451)"
+                : "no mail is accepted (451) until this node has connected to \(copies.wanted - copies.nodes) more",
+            baton: "keeps trying the addresses in cluster.peers, and opens journals once enough nodes have joined",
+            you: "start the other nodes; if they are already running: baton doctor", nodes: [status.from])
     }
 
     private var noMajority: ProblemAnswer? {
@@ -58,11 +58,11 @@ struct ClusterProblems {
         let names = down.map(\.name)
         return problem(
             .noMajority, .degraded,
-            "\(copies.liveNodes) of \(copies.nodes) nodes answer, \(copies.needed) are needed",
-            effect: "no mail is accepted (451) and none is delivered; nothing that was accepted is lost",
-            baton: "keeps what it holds, tries the others all the time, and goes on by itself when one is back",
-            you: "start \(list(names, "or")): systemctl start baton  ·  they run already: baton doctor  ·  "
-                + "their disks are gone for good: baton journal salvage", nodes: names)
+            "\(copies.liveNodes) of \(copies.nodes) nodes respond, but \(copies.needed) are needed",
+            effect: "no mail is accepted (451) or delivered; accepted mail is not lost",
+            baton: "keeps its queue, keeps trying the other nodes, and resumes automatically when one returns",
+            you: "start \(list(names, "or")): systemctl start baton  ·  if they are already running: "
+                + "baton doctor  ·  if their disks are permanently lost: baton journal salvage", nodes: names)
     }
 
     private func nodeDown(_ node: StatusAnswer.NodeAnswer) -> ProblemAnswer {
@@ -70,17 +70,18 @@ struct ClusterProblems {
         var why: [String] = []
         if let silent = node.silentSeconds, let time = WallTime(rfc3339: status.time) {
             let last = (time + .milliseconds(-Int64(silent * 1000))).rfc3339
-            why.append("last word \(last.dropFirst(11).prefix(8))Z")
+            why.append("last seen \(last.dropFirst(11).prefix(8))Z")
         }
         if node.provedDead { why.append("its port refuses connections") }
         let since =
-            node.silentSeconds.map { "has been silent for \(Duration.seconds($0).short)" } ?? "was not heard yet"
+            node.silentSeconds.map { "has been unreachable for \(Duration.seconds($0).short)" }
+            ?? "has not been seen yet"
         let copies = status.copies
         let effect: String
         if copies.wanted == 1 {
-            effect = "what it accepted waits on its disk (cluster.replicas is 1)"
+            effect = "the mail that it accepted waits on its disk (cluster.replicas is 1)"
         } else if !copies.majority {
-            effect = "too few are left: see no-majority"
+            effect = "too few nodes are left: see no-majority"
         } else {
             let lacking = copies.fewest < copies.wanted ? "\(copies.fewest) copies instead of \(copies.wanted); " : ""
             let others = live.map(\.name)
@@ -88,14 +89,16 @@ struct ClusterProblems {
                 lacking
                 + (copies.mayFail > 0
                     ? "\(copies.mayFail) more may fail"
-                    : "losing \(others.count > 3 ? "one more" : list(others, "or")) too stops acceptance (451) until one is back")
+                    : "if \(others.count > 3 ? "one more" : list(others, "or")) fails too, "
+                        + "mail is refused (451) until a node returns")
         }
         let heirs = Set(status.takeovers.filter { $0.from == name }.map(\.to)).sorted()
         let moved = heirs.isEmpty ? "" : "moved \(name)'s leases to \(list(heirs, "and")); "
         return problem(
             .nodeDown, .degraded, "\(name) \(since)\(why.isEmpty ? "" : " (\(why.joined(separator: "; ")))")",
-            effect: effect, baton: "\(moved)\(name) catches up by itself when it returns",
-            you: "restart it: systemctl start baton (on \(name))  ·  gone for good: baton node forget \(name)",
+            effect: effect, baton: "\(moved)\(name) catches up automatically when it returns",
+            you: "restart it: systemctl start baton (on \(name))  ·  "
+                + "if permanently lost: baton node forget \(name)",
             nodes: [name])
     }
 
@@ -105,11 +108,11 @@ struct ClusterProblems {
         guard status.copies.majority, !journals.isEmpty else { return nil }
         let messages = journals.reduce(0) { $0 + $1.unfinished }
         return problem(
-            .journalOwnerless, .degraded, "\(journals.count) of \(status.journals.count) journals have no owner now",
-            effect: "their \(messages) messages wait",
-            baton: "claims them as soon as a majority of their copies answers, usually within seconds",
-            you: "it stays so: baton journals names the copies that are missing; start their nodes  ·  "
-                + "those disks are gone for good: baton journal salvage", nodes: [])
+            .journalOwnerless, .degraded, "\(journals.count) of \(status.journals.count) journals have no owner",
+            effect: "their \(messages) messages are delayed",
+            baton: "takes them over as soon as a majority of their replicas responds, usually within seconds",
+            you: "if this persists, start the nodes whose copies baton journals lists as missing  ·  "
+                + "if those disks are permanently lost: baton journal salvage", nodes: [])
     }
 
     // MARK: Connectivity
@@ -119,10 +122,10 @@ struct ClusterProblems {
         guard !names.isEmpty else { return nil }
         return problem(
             .noAnswer, .warning,
-            "\(list(names, "and")) \(names.count == 1 ? "is" : "are") alive but did not answer in time",
-            effect: "what \(names.count == 1 ? "it owns" : "they own") is missing in these figures",
-            baton: "goes on; mail is not touched by it",
-            you: "ask again; it stays so: baton doctor", nodes: names)
+            "\(list(names, "and")) \(names.count == 1 ? "is" : "are") alive but did not respond in time",
+            effect: "these figures omit the journals that \(names.count == 1 ? "it owns" : "they own")",
+            baton: "continues normally; mail is not affected",
+            you: "try again; if this persists: baton doctor", nodes: names)
     }
 
     /// Pairs of nodes that do not hear each other while both are alive to somebody.
@@ -131,14 +134,14 @@ struct ClusterProblems {
         var cuts: [String] = []
         for node in live where answered.contains(node.name) {
             let blind = answered.subtracting(node.seenBy).subtracting([node.name]).sorted()
-            if !blind.isEmpty, answered.count > 1 { cuts.append("\(list(blind, "and")) cannot hear \(node.name)") }
+            if !blind.isEmpty, answered.count > 1 { cuts.append("\(list(blind, "and")) cannot reach \(node.name)") }
         }
         guard !cuts.isEmpty else { return nil }
         return problem(
             .partition, .warning, cuts.joined(separator: "; "),
-            effect: "journals may change hands, and commit with fewer copies",
-            baton: "delivers nothing twice because of it: who cannot prove its lease stops",
-            you: "look at the network between them: baton doctor", nodes: [])
+            effect: "journals may change owner, and may commit with fewer copies",
+            baton: "prevents duplicate deliveries: a node that cannot renew its lease stops delivering",
+            you: "check the network between these nodes: baton doctor", nodes: [])
     }
 
     private var clock: ProblemAnswer? {
@@ -151,9 +154,9 @@ struct ClusterProblems {
         }
         return problem(
             .clock, .warning, words.joined(separator: ", "),
-            effect: "times in mail, logs and traces are wrong, and retries come early or late after a takeover",
-            baton: "leases do not rest on it: nothing is lost or sent twice",
-            you: "see which clock is wrong: timedatectl (on each node)", nodes: off.map(\.name))
+            effect: "timestamps in mail, logs and traces are wrong, and retries run early or late after a takeover",
+            baton: "does not use the wall clock for leases, so no mail is lost or sent twice",
+            you: "find the wrong clock: timedatectl (on each node)", nodes: off.map(\.name))
     }
 
     // MARK: Copies
@@ -166,7 +169,7 @@ struct ClusterProblems {
         let fewest = journals.map { journal in journal.copies.count { !$0.lost } }.min() ?? 0
         let left = journals.reduce(0) { $0 + $1.committed - min($1.committed, $1.joining?.acknowledged ?? 0) }
         let canHeal = status.copies.liveNodes >= status.copies.wanted
-        let lostThem = "lost the copy on a former disk of \(list(lost, "and"))"
+        let lostThem = "lost a copy with the former disk of \(list(lost, "and"))"
         return problem(
             .copyLacking, .warning,
             canHeal
@@ -174,8 +177,10 @@ struct ClusterProblems {
                     + "they \(lostThem)" : "\(count(journals.count, "journal")) \(lostThem)",
             effect:
                 "\(count(messages, "message")) in them \(messages == 1 ? "has" : "have") \(count(fewest, "copy", "copies"))",
-            baton: canHeal ? "makes the copies again" : "makes them again once \(status.copies.wanted) nodes are there",
-            you: "before touching another node: baton wait --for can-lose-one", nodes: lost)
+            baton: canHeal
+                ? "rebuilds the lost copies"
+                : "rebuilds the lost copies once \(status.copies.wanted) nodes are available",
+            you: "before stopping another node: baton wait --for can-lose-one", nodes: lost)
     }
 
     private var singleCopies: ProblemAnswer? {
@@ -184,25 +189,28 @@ struct ClusterProblems {
         let messages = journals.reduce(0) { $0 + $1.unfinished }
         return problem(
             .singleCopy, .warning,
-            "\(count(journals.count, "journal")) of one copy, from before this was a cluster of several",
-            effect: "losing that disk loses \(count(messages, "message"))",
-            baton: "gives new mail all its copies; retires the old journals as their messages finish",
-            you: "see them: baton journals --lacking", nodes: Set(journals.compactMap(\.owner)).sorted())
+            "\(count(journals.count, "journal")) with a single copy, created before other nodes joined",
+            effect: "\(count(messages, "message")) would be lost with that disk",
+            baton: "fully replicates new mail, and retires the old journals as their messages leave the queue",
+            you: "list them: baton journals --lacking", nodes: Set(journals.compactMap(\.owner)).sorted())
     }
 
     // MARK: What people did
 
     private func drained(_ name: String) -> ProblemAnswer {
         problem(
-            .nodeDrained, .warning, "\(name) was drained by hand and takes no part",
-            effect: "the others do its work; it keeps its copies", baton: "leaves it so, through restarts too",
-            you: "when the work on it is done: baton resume \(name)", nodes: [name])
+            .nodeDrained, .warning, "\(name) was drained by an operator and is out of service",
+            effect: "the other nodes handle its mail; it still stores its copies",
+            baton: "keeps it drained, even after a restart",
+            you: "when maintenance is finished: baton resume \(name)", nodes: [name])
     }
 
     private func upstreamOff(_ name: String) -> ProblemAnswer {
         problem(
-            .upstreamOff, .warning, "\(name) is switched off by hand", effect: "its mail goes by others, or waits",
-            baton: "leaves it so, on all nodes and through restarts", you: "baton upstreams enable \(name)", nodes: [],
+            .upstreamOff, .warning, "\(name) was disabled by an operator",
+            effect: "its mail uses other upstreams, or waits",
+            baton: "keeps it disabled on all nodes, even after a restart", you: "baton upstreams enable \(name)",
+            nodes: [],
             subject: name)
     }
 
@@ -214,9 +222,10 @@ struct ClusterProblems {
         }
         return problem(
             .versionSkew, .warning, "nodes run different versions: \(words.joined(separator: ", "))",
-            effect: "nothing new is written that the older ones could not read",
-            baton: "speaks what all understand",
-            you: "finish the upgrade, one node at a time: baton drain --check says when", nodes: live.map(\.name))
+            effect: "data formats that the older nodes cannot read are not used",
+            baton: "uses the protocol version that all nodes support",
+            you: "finish the upgrade one node at a time; baton drain --check shows when the next can stop",
+            nodes: live.map(\.name))
     }
 
     private var notFinalized: ProblemAnswer? {
@@ -225,10 +234,12 @@ struct ClusterProblems {
         return problem(
             .versionSkew, .warning,
             "version \(version.newest) is not in use yet: the nodes write version \(version.active)",
-            effect: "older builds still start on this data", baton: "writes nothing that they could not read",
+            effect: "older builds can still start with this data",
+            baton: "writes nothing that older builds cannot read",
             you: kept.isEmpty
-                ? "once you need no way back: baton cluster finalize \(version.newest)"
-                : "upgrade \(list(kept, "and")), or forget who is gone: baton node forget", nodes: live.map(\.name))
+                ? "once you no longer need to downgrade: baton cluster finalize \(version.newest)"
+                : "upgrade \(list(kept, "and")), or remove nodes that no longer exist: baton node forget",
+            nodes: live.map(\.name))
     }
 
     private var configurations: ProblemAnswer? {
@@ -241,10 +252,10 @@ struct ClusterProblems {
         let words = groups.values.sorted { $0.count > $1.count }.map { list($0, "and") }
         return problem(
             .configurationSkew, .warning,
-            "upstreams, routes or delivery differ: \(words.joined(separator: " have one, ")) another",
-            effect: "a message's way depends on which node owns it",
-            baton: "runs each node by its own file",
-            you: "make the files alike, then on each: baton reload; restart a node that shows restart-needed",
+            "the upstreams, routes or delivery settings differ between nodes: \(words.joined(separator: " versus "))",
+            effect: "a message's routing depends on which node owns it",
+            baton: "uses each node's own configuration file",
+            you: "make the files match, then run baton reload on each node; restart any node that shows restart-needed",
             nodes: known.map(\.name))
     }
 
@@ -267,12 +278,12 @@ extension Problem {
         if peer.isNameTaken {
             return Problem(
                 .nodeNameTaken, severity: .warning, subject: peer.reason, summary: "\(peer.address): \(peer.reason)",
-                effect: "one of the two nodes of that name takes no part",
-                baton: "speaks to the one that it met first", you: "give the other one a node.name of its own")
+                effect: "one of the two nodes with this name is excluded from the cluster",
+                baton: "uses the one that connected first", you: "give the other node a unique node.name")
         }
         return Problem(
             .peerRefused, severity: .warning, subject: peer.reason, summary: "\(peer.address): \(peer.reason)",
-            effect: "nothing of it is heard", baton: "tries again every second",
-            you: peer.remedy.isEmpty ? "see what the reason names; both ends: baton doctor" : peer.remedy)
+            effect: "this node cannot communicate with that peer", baton: "retries every second",
+            you: peer.remedy.isEmpty ? "fix the cause given above; run baton doctor on both nodes" : peer.remedy)
     }
 }

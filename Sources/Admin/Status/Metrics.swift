@@ -21,23 +21,25 @@ struct Metrics {
     }
 
     private mutating func messages(_ status: NodeStatus, _ facts: NodeFacts) {
-        header("baton_messages_accepted_total", "counter", "Messages answered with 250 since the process began.")
+        header("baton_messages_accepted_total", "counter", "Messages accepted with 250 since the process started.")
         sample("baton_messages_accepted_total", [], Double(status.counters.accepted))
         header(
             "baton_messages_repeated_total", "counter",
-            "Messages that clients sent again without having heard the first 250, and that are sent once.")
+            "Duplicate submissions from clients that missed the first 250; each is delivered once.")
         sample("baton_messages_repeated_total", [], Double(status.counters.repeated))
-        header("baton_smtp_refusals_total", "counter", "Commands and messages of clients refused, by code and reason.")
+        header("baton_smtp_refusals_total", "counter", "Client commands and messages rejected, by code and reason.")
         for (key, count) in facts.refusals.sorted(by: { ($0.key.code, $0.key.reason) < ($1.key.code, $1.key.reason) }) {
             sample("baton_smtp_refusals_total", [("code", String(key.code)), ("reason", key.reason)], Double(count))
         }
         results(status.counters.results)
-        header("baton_feedback_total", "counter", "What was heard of mail after its 250, by upstream and event.")
+        header(
+            "baton_feedback_total", "counter",
+            "Feedback events received after an upstream's 250, by upstream and event.")
         let heard = facts.feedback.sorted { ($0.key.upstream, $0.key.event) < ($1.key.upstream, $1.key.event) }
         for (key, count) in heard {
             sample("baton_feedback_total", [("upstream", key.upstream), ("event", key.event)], Double(count))
         }
-        header("baton_takeovers_total", "counter", "Journals claimed, at each start and from other nodes.")
+        header("baton_takeovers_total", "counter", "Journals claimed, at startup or from other nodes.")
         sample("baton_takeovers_total", [], Double(status.counters.takeovers))
         header(
             "baton_uncertain_total", "counter", "Recipients that may have been delivered without a recorded outcome.")
@@ -46,12 +48,14 @@ struct Metrics {
             "baton_suppressed_total", "counter",
             "Recipients refused or failed because they are on the suppression list.")
         sample("baton_suppressed_total", [], Double(status.counters.suppressed))
-        header("baton_bounces_dropped_total", "counter", "Bounces given up because nobody would take them.")
+        header("baton_bounces_dropped_total", "counter", "Bounces dropped because they could not be delivered.")
         sample("baton_bounces_dropped_total", [], Double(status.counters.bouncesDropped))
     }
 
     private mutating func results(_ counts: [NodeCounters.ResultKey: UInt64]) {
-        header("baton_results_total", "counter", "Results of recipients, by upstream, provider, status and class.")
+        header(
+            "baton_results_total", "counter", "Delivery results per recipient, by upstream, provider, status and class."
+        )
         let named = Metrics.largest(counts.map { ($0.key.provider, Double($0.value)) })
         var sums: [NodeCounters.ResultKey: UInt64] = [:]
         for (key, count) in counts {
@@ -94,31 +98,34 @@ struct Metrics {
     }
 
     private mutating func queue(_ status: NodeStatus, _ queue: QueueStatus) {
-        header("baton_queue_messages", "gauge", "Unfinished messages by state.")
+        header("baton_queue_messages", "gauge", "Queued messages by state.")
         let states = [
             ("due", queue.due), ("sending", queue.sending), ("retrying", queue.retrying),
             ("waiting_for_upstream", queue.waitingForUpstream), ("held", queue.held),
             ("scheduled", queue.scheduled), ("cancelled", queue.cancelled ?? 0),
         ]
         for (state, count) in states { sample("baton_queue_messages", [("state", state)], Double(count)) }
-        header("baton_queue_bytes", "gauge", "Bytes of unfinished messages.")
+        header("baton_queue_bytes", "gauge", "Total size of queued messages in bytes.")
         sample("baton_queue_bytes", [], Double(queue.bytes))
         header(
             "baton_queue_oldest_seconds", "gauge",
-            "Age of the oldest message (any) and how long the longest due waits (due).")
+            "Age of the oldest message (any), and the longest wait of a message that is due (due).")
         let oldest = max(0, queue.oldest?.ageSeconds ?? 0)
         sample("baton_queue_oldest_seconds", [("state", "any")], oldest)
         sample("baton_queue_oldest_seconds", [("state", "due")], queue.oldestDueSeconds ?? 0)
     }
 
     private mutating func times(_ status: NodeStatus, _ facts: NodeFacts) {
-        histogram("baton_accept_seconds", "From a message's last byte to its 250.", status.counters.acceptTime)
-        histogram("baton_sync_seconds", "Time of each write and sync of the disk.", facts.syncTime)
-        histogram("baton_time_to_send_seconds", "From acceptance to an upstream's 250.", status.counters.timeToSend)
+        histogram(
+            "baton_accept_seconds", "Time from a message's last byte to the 250 reply.", status.counters.acceptTime)
+        histogram("baton_sync_seconds", "Duration of each disk write and sync.", facts.syncTime)
+        histogram(
+            "baton_time_to_send_seconds", "Time from acceptance to an upstream's 250 reply.", status.counters.timeToSend
+        )
     }
 
     private mutating func upstreams(_ status: NodeStatus) {
-        header("baton_upstream_up", "gauge", "Whether an upstream takes mail.")
+        header("baton_upstream_up", "gauge", "Whether an upstream accepts mail.")
         for upstream in status.upstreams {
             let isUp = upstream.state == .up || upstream.state == .ramping
             sample("baton_upstream_up", [("upstream", upstream.name)], isUp ? 1 : 0)
@@ -127,7 +134,7 @@ struct Metrics {
         for upstream in status.upstreams {
             sample("baton_upstream_connections", [("upstream", upstream.name)], Double(upstream.connections))
         }
-        header("baton_upstream_limit_used_ratio", "gauge", "Of an upstream's limits, the part in use, by limit.")
+        header("baton_upstream_limit_used_ratio", "gauge", "Fraction of an upstream's limit that is in use, by limit.")
         for upstream in status.upstreams {
             let share = Double(upstream.connections) / Double(max(1, upstream.maximumConnections))
             sample(
@@ -143,7 +150,7 @@ struct Metrics {
 
     /// 0 to 100, of pairs that have evidence against them; the rest is fully trusted.
     private mutating func trust(_ pairs: [NodeStatus.PairTrust]) {
-        header("baton_trust", "gauge", "How well a provider trusts an upstream, 0 to 100, where it is below 100.")
+        header("baton_trust", "gauge", "Trust score of an upstream at a mailbox provider, 0 to 100; omitted at 100.")
         let named = Metrics.largest(pairs.map { ($0.provider, Double(100 - $0.trust)) })
         var lowest: [String: [String: Int]] = [:]
         for pair in pairs {
@@ -166,47 +173,51 @@ struct Metrics {
             let label = role.rawValue.replacing(" ", with: "_")
             sample("baton_journals", [("role", label)], Double(status.journals.count { $0.role == role }))
         }
-        header("baton_journals_lacking_copy", "gauge", "Journals owned here that lost a copy with its disk.")
+        header("baton_journals_lacking_copy", "gauge", "Journals owned by this node that lost a copy with a disk.")
         let mine = view.journals.filter { $0.owner == facts.name }
         sample("baton_journals_lacking_copy", [], Double(mine.count { $0.isLackingCopy }))
-        header("baton_copy_lag_bytes", "gauge", "What another node lacks of the journals owned here.")
+        header(
+            "baton_copy_lag_bytes", "gauge",
+            "Bytes by which a peer's copies lag behind the journals owned by this node.")
         for node in view.nodes where node.name != facts.name {
             let lag = mine.flatMap(\.copies).filter { $0.node == node.name && !$0.lost }.compactMap(\.lagBytes)
             sample("baton_copy_lag_bytes", [("peer", node.name)], Double(lag.reduce(0, +)))
         }
-        header("baton_peer_up", "gauge", "Whether this node hears another.")
+        header("baton_peer_up", "gauge", "Whether this node receives heartbeats from a peer.")
         for node in view.nodes where node.name != facts.name {
             sample("baton_peer_up", [("peer", node.name)], node.alive ? 1 : 0)
         }
-        header("baton_clock_offset_seconds", "gauge", "By how much another node's wall clock is ahead of this one's.")
+        header("baton_clock_offset_seconds", "gauge", "Seconds by which a peer's wall clock is ahead of this node's.")
         for (node, offset) in clocks.sorted(by: { $0.key < $1.key }) {
             sample("baton_clock_offset_seconds", [("peer", node)], offset)
         }
-        header("baton_nodes_may_fail", "gauge", "So many nodes may fail, as this one sees it, and mail still moves.")
+        header(
+            "baton_nodes_may_fail", "gauge",
+            "Number of nodes that can fail without stopping mail, as seen by this node.")
         sample("baton_nodes_may_fail", [], Double(view.copies.mayFail))
-        header("baton_copies_fewest", "gauge", "Copies on live nodes of the message that has the fewest.")
+        header("baton_copies_fewest", "gauge", "Lowest number of copies that any message has on live nodes.")
         sample("baton_copies_fewest", [], Double(view.copies.fewest))
-        header("baton_copies_wanted", "gauge", "Copies that a new message gets (cluster.replicas).")
+        header("baton_copies_wanted", "gauge", "Number of copies of each new message (cluster.replicas).")
         sample("baton_copies_wanted", [], Double(view.copies.wanted))
     }
 
     private mutating func machine(_ status: NodeStatus, _ facts: NodeFacts, _ view: StatusAnswer) {
-        header("baton_ready", "gauge", "Whether the node may accept mail.")
+        header("baton_ready", "gauge", "Whether the node can accept mail.")
         sample("baton_ready", [], status.isReady ? 1 : 0)
-        header("baton_smtp_connections", "gauge", "Open connections of clients.")
+        header("baton_smtp_connections", "gauge", "Open SMTP client connections.")
         sample("baton_smtp_connections", [], Double(facts.clientConnections))
         header("baton_disk_free_bytes", "gauge", "Free space of the data directory's file system.")
         sample("baton_disk_free_bytes", [], Double(status.diskFree.bytes))
         if !facts.certificates.isEmpty {
             let name = "baton_certificate_expiry_timestamp_seconds"
-            header(name, "gauge", "When a certificate expires that clients or upstreams are shown.")
+            header(name, "gauge", "Expiry time of a certificate that is presented to clients or upstreams.")
             // Two upstreams may be shown the same one; a metric may not stand twice.
             let expiries = facts.certificates.map { ($0.file, $0.certificate.expiry?.milliseconds ?? 0) }
             for (file, expiry) in Dictionary(expiries, uniquingKeysWith: min).sorted(by: { $0.key < $1.key }) {
                 sample(name, [("file", file)], Double(expiry) / 1000)
             }
             header(
-                "baton_tls_handshakes_total", "counter", "TLS handshakes that clients began, by what became of them.")
+                "baton_tls_handshakes_total", "counter", "TLS handshakes started by clients, by result.")
             let results = [
                 ("done", facts.handshakes.succeeded), ("failed", facts.handshakes.failed),
                 ("refused", facts.handshakes.refused),
@@ -218,7 +229,7 @@ struct Metrics {
         for name in Set(view.problems.map(\.name)).sorted() { sample("baton_problem", [("name", name)], 1) }
         header("baton_build_info", "gauge", "Always 1; the version is the label.")
         sample("baton_build_info", [("version", BatonVersion.current)], 1)
-        header("baton_uptime_seconds", "gauge", "Since the process began.")
+        header("baton_uptime_seconds", "gauge", "Seconds since the process started.")
         sample("baton_uptime_seconds", [], facts.upFor.inSeconds)
     }
 

@@ -11,15 +11,16 @@ extension ProblemAnswer.Action {
         switch problem.kind {
         case .nodeDrained:
             guard let node = nodes.first else { return nil }
-            self.init(label: "Let \(node) take part again", path: "nodes/\(node)/resume", body: [:])
+            self.init(label: "Resume \(node)", path: "nodes/\(node)/resume", body: [:])
         case .upstreamOff:
             guard let upstream else { return nil }
-            self.init(label: "Switch \(upstream) on", path: "upstreams/\(upstream)/enable", body: [:])
+            self.init(label: "Enable \(upstream)", path: "upstreams/\(upstream)/enable", body: [:])
         case .upstreamDown, .upstreamLoginFailed, .upstreamRefusing, .upstreamBlocked, .bounceStorm:
             guard let upstream else { return nil }
             let provider = problem.provider.map { "?at=\($0.percentEncoded)" } ?? ""
             self.init(
-                label: "It is solved: use \(upstream) again", path: "upstreams/\(upstream)/reset\(provider)", body: [:])
+                label: "Mark as fixed and use \(upstream) again", path: "upstreams/\(upstream)/reset\(provider)",
+                body: [:])
         case .diskLow, .foreignFrom, .reloadRefused, .restartNeeded, .certificateExpiry, .diskBroken, .queueFull,
             .destinationDeferred,
             .journalDamaged, .journalNewer, .nodeDown, .noMajority, .tooFewNodes, .journalOwnerless, .noAnswer,

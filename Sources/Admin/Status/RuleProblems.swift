@@ -16,8 +16,8 @@ struct RuleProblems {
         if rest > 0 {
             problems.append(
                 problem(
-                    .suspended, "\(rest) more rules for mail to come", effect: "as each of them says",
-                    you: "see them all: baton queue suspend --list"))
+                    .suspended, "\(rest) more mail rules", effect: "depends on the rule",
+                    you: "list them all: baton queue suspend --list"))
         }
         return problems
     }
@@ -26,7 +26,7 @@ struct RuleProblems {
         var problem = words(rule)
         var body = ["mail": rule.mail, "value": rule.value, "action": rule.action]
         if let provider = rule.provider { body["provider"] = provider }
-        problem.action = .init(label: "Take it back", path: "rules/remove", body: body)
+        problem.action = .init(label: "Remove rule", path: "rules/remove", body: body)
         return problem
     }
 
@@ -36,26 +36,29 @@ struct RuleProblems {
         switch rule.action {
         case "redirect":
             return problem(
-                .redirected, "\(rule.subject) goes by \(rule.upstream ?? "?") \(who)",
+                .redirected, "\(rule.subject) is redirected to \(rule.upstream ?? "?") \(who)",
                 effect:
-                    "its route is not looked at while that upstream is in the configuration; it waits when that takes no mail",
-                you: "take it back: baton queue redirect --to-domain \(rule.value.shellQuoted) --off")
+                    "its route is ignored while that upstream is configured; the mail "
+                    + "waits if that upstream is unavailable",
+                you: "remove the rule: baton queue redirect --to-domain \(rule.value.shellQuoted) --off")
         case "hold":
             return problem(
                 .suspended, "\(rule.subject) is held \(who)",
-                effect: "it is accepted and waits for a person; it is neither delivered nor bounced",
+                effect: "the mail is accepted and held for an operator; it is neither delivered nor bounced",
                 you: rule.provider != nil
-                    ? "look: baton queue list --state held \(option(rule))  ·  take it back and let go what is held: "
-                        + "baton queue release \(option(rule))"
+                    ? "list it: baton queue list --state held \(option(rule))  ·  remove the rule and "
+                        + "release the held mail: baton queue release \(option(rule))"
                     : rule.mail == "toDomain"
-                        ? "take it back and let go what is held: baton queue release --to-domain \(rule.value.shellQuoted)"
-                        : "look: baton queue list --state held  ·  take it back: baton queue resume \(option(rule))")
+                        ? "remove the rule and release the held mail: "
+                            + "baton queue release --to-domain \(rule.value.shellQuoted)"
+                        : "list it: baton queue list --state held  ·  remove the rule: "
+                            + "baton queue resume \(option(rule))")
         default:
             return problem(
-                .suspended, "\(rule.subject) is refused \(who)",
+                .suspended, "\(rule.subject) is rejected \(who)",
                 effect: rule.until == nil
-                    ? "clients hear 550 5.7.1 and bounce it" : "clients hear 450 4.7.1 and try again later",
-                you: "take it back: baton queue resume \(option(rule))")
+                    ? "clients get 550 5.7.1 and bounce the mail" : "clients get 450 4.7.1 and try again later",
+                you: "remove the rule: baton queue resume \(option(rule))")
         }
     }
 
@@ -63,7 +66,7 @@ struct RuleProblems {
         ProblemAnswer(
             Problem(
                 kind, severity: .warning, summary: summary, effect: effect,
-                baton: "does so on all nodes, and through restarts", you: you), nodes: [])
+                baton: "applies the rule on all nodes, even after a restart", you: you), nodes: [])
     }
 
     private func option(_ rule: RuleAnswer) -> String {

@@ -72,7 +72,7 @@ extension AdminAPI {
         for part in text.split(separator: ",") {
             let words = part.split(separator: "=")
             guard words.count == 2, let number = UInt64(words[1]) else {
-                throw BadRequest("after: expected the cursor of an earlier answer, got \(text)")
+                throw BadRequest("after: expected the cursor from an earlier response, got \(text)")
             }
             result[String(words[0])] = number
         }

@@ -40,7 +40,7 @@ struct FormField: Sendable {
                     let name = BodyText(body: body, range: position..<(equals ?? end), form: .percent)
                     let value = BodyText(body: body, range: (equals.map { $0 + 1 } ?? end)..<end, form: .percent)
                     guard let text = name.string else {
-                        throw RequestError(.malformed, "the form has a name that is no UTF-8")
+                        throw RequestError(.malformed, "a form field's name is not valid UTF-8")
                     }
                     fields.append(FormField(name: text, value: value))
                 }
@@ -59,7 +59,7 @@ struct FormField: Sendable {
 
     private static func readParts(_ body: RequestBody, boundary: [UInt8]) throws(RequestError) -> [FormField] {
         try body.withBytes(body.all) { (bytes) throws(RequestError) in
-            let ending = RequestError(.malformed, "the form does not end with its boundary: it came in part only")
+            let ending = RequestError(.malformed, "the form is incomplete: its closing boundary is missing")
             guard var position = find(boundary, in: bytes, from: 0) else { throw ending }
             position += boundary.count
             var fields: [FormField] = []

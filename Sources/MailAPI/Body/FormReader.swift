@@ -41,7 +41,7 @@ struct FormReader {
     }
 
     func end() throws(RequestError) {
-        if let name = left.sorted().first { throw RequestError(.malformed, name, "is not a field that baton knows") }
+        if let name = left.sorted().first { throw RequestError(.malformed, name, "is not a known field") }
     }
 
     private static func text(_ field: FormField) throws(RequestError) -> String {

@@ -17,7 +17,7 @@ enum JSONNode: Sendable {
         case .null: "null"
         case .boolean: "true or false"
         case .number: "a number"
-        case .text: "a text"
+        case .text: "a string"
         case .numbers, .list: "a list"
         case .object: "an object"
         }
@@ -50,7 +50,7 @@ struct JSONReader {
     }
 
     private func error(_ expectation: String) -> RequestError {
-        RequestError(.malformed, "the body is no JSON: expected \(expectation) at byte \(position + 1)")
+        RequestError(.malformed, "the body is not valid JSON: expected \(expectation) at byte \(position + 1)")
     }
 
     private var next: UInt8? { position < bytes.count ? bytes[position] : nil }
@@ -72,7 +72,8 @@ struct JSONReader {
         guard depth < JSONReader.maximumDepth, values <= JSONReader.maximumValues else {
             throw RequestError(
                 .tooLarge,
-                "the JSON has more than \(JSONReader.maximumValues) values, or \(JSONReader.maximumDepth) within each other"
+                "the JSON has more than \(JSONReader.maximumValues) values or more than "
+                    + "\(JSONReader.maximumDepth) levels of nesting"
             )
         }
         switch next {
@@ -161,14 +162,14 @@ struct JSONReader {
                 position += 1
                 return BodyText(body: body, range: start..<position - 1, form: hasEscape ? .json : .plain)
             }
-            if byte < 0x20 { throw error("no control character within a text: write it as an escape") }
+            if byte < 0x20 { throw error("an escape sequence instead of a control character in a string") }
             if byte == 0x5c {
                 hasEscape = true
                 try checkEscape()
             }
             position += 1
         }
-        throw error("the quotation mark that ends a text")
+        throw error("the closing quotation mark of a string")
     }
 
     /// Moves to the last byte of the escape.
@@ -182,7 +183,7 @@ struct JSONReader {
             }
             position += 4
         case 0x22, 0x5c, 0x2f, 0x62, 0x66, 0x6e, 0x72, 0x74: break
-        default: throw error("an escape")
+        default: throw error("a valid escape sequence")
         }
     }
 }

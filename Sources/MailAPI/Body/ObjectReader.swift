@@ -39,7 +39,7 @@ struct ObjectReader {
     func end() throws(RequestError) {
         for name in left.sorted() {
             if case .null? = members[name] { continue }
-            throw RequestError(.malformed, path(name), "is not a field that baton knows")
+            throw RequestError(.malformed, path(name), "is not a known field")
         }
     }
 
@@ -47,7 +47,7 @@ struct ObjectReader {
 
     mutating func source(_ name: String) throws(RequestError) -> BodyText? {
         guard let node = value(name) else { return nil }
-        guard case .text(let text) = node else { throw error(name, "a text", node) }
+        guard case .text(let text) = node else { throw error(name, "a string", node) }
         return text
     }
 
@@ -81,10 +81,10 @@ struct ObjectReader {
     mutating func texts(_ name: String) throws(RequestError) -> [String] {
         guard let node = value(name) else { return [] }
         if case .text(let text) = node { return [try string(text, path(name))] }
-        guard case .list(let items) = node else { throw error(name, "a list of texts", node) }
+        guard case .list(let items) = node else { throw error(name, "a list of strings", node) }
         var texts: [String] = []
         for (index, item) in items.enumerated() {
-            guard case .text(let text) = item else { throw error("\(name)[\(index)]", "a text", item) }
+            guard case .text(let text) = item else { throw error("\(name)[\(index)]", "a string", item) }
             texts.append(try string(text, path("\(name)[\(index)]")))
         }
         return texts
@@ -140,7 +140,7 @@ struct ObjectReader {
             case .text(let text), .number(let text): pairs.append((key, try string(text, path("\(name).\(key)"))))
             case .boolean(let flag): pairs.append((key, "\(flag)"))
             case .null: break
-            default: throw error("\(name).\(key)", "a text", value)
+            default: throw error("\(name).\(key)", "a string", value)
             }
         }
         return pairs

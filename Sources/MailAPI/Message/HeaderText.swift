@@ -16,7 +16,7 @@ enum HeaderText {
             case 0x0d where index + 1 < bytes.count && bytes[index + 1] == 0x0a: break
             case 0x0a where index + 1 < bytes.count && (bytes[index + 1] == 0x20 || bytes[index + 1] == 0x09): break
             case 0x00..<0x20, 0x7f:
-                throw RequestError(.malformed, field, "expected text without line ends and control characters")
+                throw RequestError(.malformed, field, "expected text without line breaks or control characters")
             default: result.append(byte)
             }
         }
@@ -30,7 +30,8 @@ enum HeaderText {
         let field = EncodedField(name.lowercased(), bytes + [0x0d, 0x0a]).bytes
         guard field.split(separator: 0x0a).allSatisfy({ $0.count <= maximumLineLength + 1 }) else {
             throw RequestError(
-                .malformed, name, "has more than \(maximumLineLength) characters without a place for a line end")
+                .malformed, name,
+                "has more than \(maximumLineLength) characters without a space at which to fold the line")
         }
         return field
     }
@@ -44,11 +45,13 @@ enum HeaderText {
     /// A field that the application adds by name.
     static func checkName(_ name: String, _ field: String) throws(RequestError) {
         guard (1...76).contains(name.utf8.count), name.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7f && $0 != 0x3a }) else {
-            throw RequestError(.malformed, field, "\"\(name)\" is no name of a header field")
+            throw RequestError(.malformed, field, "\"\(name)\" is not a valid header field name")
         }
         if reserved.contains(name.lowercased()) {
             throw RequestError(
-                .malformed, field, "\(name) can't be set this way: it has a field of its own, or baton writes it")
+                .malformed, field,
+                "\(name) cannot be set as a custom header: the request has a "
+                    + "separate field for it, or baton generates it")
         }
     }
 }

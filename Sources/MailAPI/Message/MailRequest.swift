@@ -87,7 +87,9 @@ package struct MailRequest: Sendable {
             attachments[index].name = try HeaderText.unfolded(attachment.name, field)
             let type = attachment.type
             let isType = type.split(separator: "/").count == 2 && type.utf8.allSatisfy { $0 >= 0x20 && $0 < 0x7f }
-            guard isType else { throw RequestError(.malformed, field, "\"\(type)\" is no type such as text/csv") }
+            guard isType else {
+                throw RequestError(.malformed, field, "\"\(type)\" is not a media type such as text/csv")
+            }
             if var id = attachment.contentID {
                 // As it stands in the header, it comes with its angle brackets.
                 id = id.removing(prefix: "<")?.removing(suffix: ">") ?? id
@@ -97,7 +99,8 @@ package struct MailRequest: Sendable {
         let size = labels.reduce(0) { $0 + $1.name.utf8.count + $1.value.utf8.count }
         guard size <= MailRequest.maximumLabels, labels.count <= 200 else {
             throw RequestError(
-                .malformed, "labels", "expected at most 200 labels, and \(MailRequest.maximumLabels) bytes of them")
+                .malformed, "labels",
+                "expected at most 200 labels, with at most \(MailRequest.maximumLabels) bytes in total")
         }
         // Nothing can fail later.
         originators = Originators(ofStuffed: DotStuffing.stuffed(try MessageWriter.header(self)) + rawHeader)
@@ -131,8 +134,8 @@ package struct MailRequest: Sendable {
         guard size * copies > MailRequest.maximumTexts else { return }
         throw RequestError(
             .tooLarge,
-            "texts that differ for each recipient take \(size * copies) bytes, and may take "
-                + "\(MailRequest.maximumTexts): send to fewer at once")
+            "the personalized content totals \(size * copies) bytes, but the limit is "
+                + "\(MailRequest.maximumTexts); send to fewer recipients per request")
     }
 
     /// Takes the sender and recipients from a raw message unless the request names them. Returns the repaired header.

@@ -11,7 +11,7 @@ package struct Mailbox: Hashable, Sendable {
         do throws(PathError) {
             address = try Address(path: text.utf8, isLenient: true)
         } catch {
-            throw RequestError(.malformed, field, "\"\(text)\" is no mail address")
+            throw RequestError(.malformed, field, "\"\(text)\" is not a valid mail address")
         }
         guard !address.domain.isEmpty else { throw RequestError(.malformed, field, "\"\(text)\" has no domain") }
         self.name = try HeaderText.unfolded(name, field)
@@ -26,7 +26,7 @@ package struct Mailbox: Hashable, Sendable {
             if addresses.isEmpty, piece.contains(0x3a), piece.last(where: { $0 != 0x20 }) == 0x3b { continue }
             guard addresses.count == 1 else {
                 let shown = String(decoding: piece, as: UTF8.self)
-                throw RequestError(.malformed, field, "\"\(shown)\" is no mail address")
+                throw RequestError(.malformed, field, "\"\(shown)\" is not a valid mail address")
             }
             var name = ""
             if let angle = end(ofName: piece) {

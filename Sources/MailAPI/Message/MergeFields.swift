@@ -26,7 +26,8 @@ struct MergeFields: Sendable {
         case .text(let text), .number(let text): values[path] = text.string
         case .boolean(let flag): values[path] = "\(flag)"
         case .null: values[path] = ""
-        case .list, .numbers: throw RequestError(.malformed, path, "lists can't be filled in: baton keeps no templates")
+        case .list, .numbers:
+            throw RequestError(.malformed, path, "lists cannot be substituted: baton does not support templates")
         }
     }
 
@@ -40,7 +41,7 @@ struct MergeFields: Sendable {
             let name = String(decoding: rest[start.upperBound..<end.lowerBound], as: UTF8.self).trimmingBlanks
             guard let value = values[name] else {
                 throw RequestError(
-                    .malformed, field, "nothing is given for {{\(name)}}; baton fills in plain fields only")
+                    .malformed, field, "no value is given for {{\(name)}}; baton substitutes plain fields only")
             }
             result += rest[..<start.lowerBound]
             result += value.utf8

@@ -34,7 +34,7 @@ struct MailgunAPI: MailAPI {
         let isTest = try readTestMode(&form, mail)
         let variables = try form.text("recipient-variables")
         if form.all({ $0 == "template" || $0.hasPrefix("t:") }).contains(where: { !$0.value.range.isEmpty }) {
-            throw RequestError(.unknownTemplate, "template", "baton keeps no templates: send text and html")
+            throw RequestError(.unknownTemplate, "template", "baton does not store templates: send text and html")
         }
         try form.end()
         var call = MailCall(try personalized(mail, variables))
@@ -102,7 +102,8 @@ struct MailgunAPI: MailAPI {
         for text in [mail.subject, mail.text, mail.html] + mail.headers.map(\.value)
         where text?.contains(bytes: "unsubscribe_url%") == true {
             throw RequestError(
-                .malformed, "text", "baton makes no unsubscribe links: put your own in place of the variable")
+                .malformed, "text", "baton does not generate unsubscribe links: replace the variable with your own link"
+            )
         }
         guard let variables, !variables.isEmpty else {
             var mail = mail
@@ -111,7 +112,8 @@ struct MailgunAPI: MailAPI {
         }
         if mail.raw != nil {
             throw RequestError(
-                .malformed, "recipient-variables", "baton fills nothing into a whole message: use /messages")
+                .malformed, "recipient-variables",
+                "baton does not substitute variables in a MIME message: use /messages")
         }
         try mail.checkTexts(copies: mail.to.count)
         guard mail.to.count <= MailgunAPI.maximumRecipients else {
@@ -137,7 +139,7 @@ struct MailgunAPI: MailAPI {
             for text in [own.subject, own.text, own.html] + own.headers.map(\.value)
             where text?.contains(bytes: "%recipient.") == true {
                 throw RequestError(
-                    .malformed, "recipient-variables", "not every %recipient.…% has a value for \(address)")
+                    .malformed, "recipient-variables", "a %recipient.…% variable has no value for \(address)")
             }
             try own.check()
             messages.append(.success(own))

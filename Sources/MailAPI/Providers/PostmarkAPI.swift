@@ -14,7 +14,8 @@ struct PostmarkAPI: MailAPI {
     private func readMessages(_ request: MailAPIRequest) throws(RequestError) -> MailCall {
         let path = request.path.lowercased()
         if path.contains("withtemplate") {
-            throw RequestError(.unknownTemplate, "TemplateId", "baton keeps no templates: send TextBody and HtmlBody")
+            throw RequestError(
+                .unknownTemplate, "TemplateId", "baton does not store templates: send TextBody and HtmlBody")
         }
         let node = try JSONReader.read(request.body)
         guard path.contains("batch") else {
@@ -64,7 +65,7 @@ struct PostmarkAPI: MailAPI {
         mail.labels += try fields.pairs("Metadata").map { MailRequest.Label(name: $0.name, value: $0.value) }
         fields.ignore("TrackOpens", "TrackLinks", "MessageStream", "InlineCss")
         for name in ["TemplateId", "TemplateAlias", "TemplateModel"] {
-            try fields.refuse(name, "baton keeps no templates: send TextBody and HtmlBody")
+            try fields.refuse(name, "baton does not store templates: send TextBody and HtmlBody")
         }
         try fields.end()
         return mail

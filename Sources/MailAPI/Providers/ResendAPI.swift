@@ -39,7 +39,7 @@ struct ResendAPI: MailAPI {
         mail.html = try fields.text("html")
         mail.headers = try fields.pairs("headers")
         for var file in try fields.objects("attachments") {
-            try file.refuse("path", "baton fetches no URL for clients: send the content itself")
+            try file.refuse("path", "baton does not fetch URLs: send the content in the request")
             let name = try file.text("filename") ?? ""
             var attachment = MailRequest.Attachment(
                 name: name, declaredType: try file.text("content_type"),
@@ -66,8 +66,9 @@ struct ResendAPI: MailAPI {
                     "expected ISO 8601 or words such as \"in 10 min\", got \"\(text)\"")
             }
         }
-        try fields.refuse("template", "baton keeps no templates: send the text itself")
-        try fields.refuse("topic_id", "baton keeps no topics, and those who left one would get it")
+        try fields.refuse("template", "baton does not store templates: send the content in the request")
+        try fields.refuse(
+            "topic_id", "baton does not support topics, so recipients who unsubscribed would get this message")
         try fields.end()
         return mail
     }

@@ -16,7 +16,7 @@ struct SESAPI: MailAPI {
     /// A client that wants to know whether its key is good sends to `invalid@invalid`, and expects to be refused.
     static func refuseTestAddress(_ mail: MailRequest) throws(RequestError) {
         guard mail.recipients.allSatisfy({ $0.domainKey == "invalid" }) else { return }
-        throw RequestError(.refusedContent, "no mail goes to the domain \"invalid\"")
+        throw RequestError(.refusedContent, "mail to the domain \"invalid\" is not accepted")
     }
 
     private func readSingle(_ fields: ObjectReader) throws(RequestError) -> MailRequest {
@@ -30,7 +30,8 @@ struct SESAPI: MailAPI {
         mail.labels = try fields.namedValues("EmailTags", name: "Name", value: "Value").map {
             MailRequest.Label(name: $0.name, value: $0.value)
         }
-        try fields.refuse("ListManagementOptions", "baton keeps no contact lists, and a missing link does harm")
+        try fields.refuse(
+            "ListManagementOptions", "baton does not support contact lists, so the unsubscribe link would be missing")
         try fields.end()
         if var raw = try content.object("Raw") {
             guard let data = try raw.source("Data") else {
@@ -111,7 +112,7 @@ struct SESAPI: MailAPI {
         for name in ["TemplateName", "TemplateArn"] {
             guard template.value(name) == nil else {
                 throw RequestError(
-                    .unknownTemplate, template.path(name), "baton keeps no templates: use TemplateContent")
+                    .unknownTemplate, template.path(name), "baton does not store templates: use TemplateContent")
             }
         }
         if var content = try template.object("TemplateContent") {

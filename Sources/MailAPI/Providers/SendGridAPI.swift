@@ -16,8 +16,8 @@ struct SendGridAPI: MailAPI {
         common.sendAt = try time(&fields)
         common.labels = try fields.texts("categories").map { MailRequest.Label(name: "category", value: $0) }
         let arguments = try fields.pairs("custom_args")
-        try fields.refuse("template_id", "baton keeps no templates: send the text itself")
-        try fields.refuse("asm", "baton keeps no unsubscribe groups, and a missing link does harm")
+        try fields.refuse("template_id", "baton does not store templates: send the content in the request")
+        try fields.refuse("asm", "baton does not support unsubscribe groups, so the unsubscribe link would be missing")
         fields.ignore("tracking_settings", "ip_pool_name", "batch_id")
         let isTest = try readSettings(&fields, into: &common)
         let entries = try fields.objects("personalizations")
@@ -49,7 +49,7 @@ struct SendGridAPI: MailAPI {
         var own = MergeFields(arguments)
         own.merge(MergeFields(try entry.pairs("custom_args")))
         mail.labels += own.values.sorted { $0.key < $1.key }.map { MailRequest.Label(name: $0.key, value: $0.value) }
-        try entry.refuse("dynamic_template_data", "baton keeps no templates: send the text itself")
+        try entry.refuse("dynamic_template_data", "baton does not store templates: send the content in the request")
         let substitutions = MergeFields(try entry.pairs("substitutions"))
         if !substitutions.values.isEmpty {
             try mail.checkTexts(copies: copies)
@@ -102,7 +102,8 @@ struct SendGridAPI: MailAPI {
             "bypass_unsubscribe_management",
         ] {
             guard var setting = try settings.object(name), try setting.boolean("enable") == true else { continue }
-            throw RequestError(.malformed, settings.path(name), "is not in baton, and recipients would notice")
+            throw RequestError(
+                .malformed, settings.path(name), "is not supported, and ignoring it would change what recipients get")
         }
         settings.ignore("spam_check")
         if var copy = try settings.object("bcc"), try copy.boolean("enable") == true {

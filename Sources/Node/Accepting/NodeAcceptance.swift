@@ -20,13 +20,13 @@ extension Node {
 
     private mutating func room() -> Reply? {
         if configuration.upstreams.isEmpty {
-            return Reply(451, 4, 3, 5, "No upstream is configured here: set upstreams in baton.json5, then reload it")
+            return Reply(451, 4, 3, 5, "No upstream is configured: set upstreams in baton.json5, then reload it")
         }
         if storage.disk.isLow { return Reply(452, 4, 3, 1, "Disk space is low, try again later") }
         guard let current = journals.current, isActive(current) else {
-            return Reply(451, 4, 3, 2, "Too few servers of the cluster can be reached, try again later")
+            return Reply(451, 4, 3, 2, "Too few cluster nodes are reachable, try again later")
         }
-        if !journals.hasRoom { return Reply(452, 4, 3, 1, "Disk space is low on other servers, try again later") }
+        if !journals.hasRoom { return Reply(452, 4, 3, 1, "Disk space is low on other cluster nodes, try again later") }
         if queue.count >= configuration.maximumQueuedMessages {
             return Reply(452, 4, 3, 1, "Too many messages are queued, try again later")
         }

@@ -74,7 +74,7 @@ extension LaneConnection {
         if !capabilities.smtputf8, message.needsSMTPUTF8(for: recipients),
             !mayDowngrade || !message.hasASCIIEnvelope(for: recipients)
         {
-            return Reply(550, 5, 6, 7, "The next server does not take internationalized mail (SMTPUTF8)")
+            return Reply(550, 5, 6, 7, "The next server does not support internationalized mail (SMTPUTF8)")
         }
         // A bounce is never lost for it (RFC 8689 §5).
         if message.options.tls == .required, message.reversePath != nil {
@@ -87,10 +87,10 @@ extension LaneConnection {
         }
         // Only of a connection that can't change content on its way, as those of `Relay` can.
         if message.isEightBit, !capabilities.eightBitMIME {
-            return Reply(550, 5, 6, 3, "The next server does not take 8-bit mail (8BITMIME)")
+            return Reply(550, 5, 6, 3, "The next server does not support 8-bit mail (8BITMIME)")
         }
         if let sizeLimit, message.contentCount > sizeLimit {
-            return Reply(552, 5, 3, 4, "The message is larger than the next server takes (\(sizeLimit) bytes)")
+            return Reply(552, 5, 3, 4, "The message is larger than the next server accepts (\(sizeLimit) bytes)")
         }
         return nil
     }

@@ -252,7 +252,7 @@ extension Node {
 
     /// No upstream of its route can carry it: it is bounced rather than mangled.
     mutating func refuseForLack(_ key: JobKey, _ now: Now, _ effects: inout [NodeEffect]) {
-        let reply = queue.jobs[key].lack ?? Reply(550, 5, 6, 3, "No next server can take this message")
+        let reply = queue.jobs[key].lack ?? Reply(550, 5, 6, 3, "No next server can accept this message")
         let verdict: Verdict = configuration.softBounce ? .deferred(reply) : .failed(reply)
         end(key, with: queue.jobs[key].recipients.map { ($0, verdict) }, now, &effects)
     }
@@ -299,7 +299,7 @@ extension Node {
         if var next {
             // A connection that was closed over a concurrency limit does not count against the message behind.
             if router.health[lane].isConcurrencyLimited { next.isAhead = true }
-            endStale(next, source, "the connection ended before its turn", now, &effects)
+            endStale(next, source, "the connection ended before this transaction started", now, &effects)
         }
         pump(lane, now, &effects)
         if wasPipelined, mayHandAhead(to: id, now) { hand(to: id, now, &effects) }

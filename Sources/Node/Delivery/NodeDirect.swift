@@ -191,7 +191,8 @@ extension Node {
         let isOutage = outbound.lanes[lane].domains?.wasSilent(domain) == true
         guard isOutage || isDown else { return }
         takeDown(
-            lane, "several domains in a row gave no answer, \(domain) the last: \(failure.reply)", stage: .connect,
+            lane, "several domains in a row did not respond, most recently \(domain): \(failure.reply)",
+            stage: .connect,
             isAccess: false, now, &effects)
     }
 

@@ -62,7 +62,7 @@ extension Node {
             // It speaks of the message and its sender: another upstream is no cure.
             let words = event.text.isEmpty ? "" : ": " + String(decoding: event.text, as: UTF8.self)
             suppress(
-                event.recipient, cause: .complaint, reason: "its recipient complained\(words)",
+                event.recipient, cause: .complaint, reason: "the recipient complained\(words)",
                 upstream: event.upstream,
                 now, &effects)
         }

@@ -298,7 +298,7 @@ extension Node {
             .note(.done(message: message.id, sent: sent, bounced: bounced, age: now.wall - message.accepted)))
         if bounced > 0, message.reversePath == nil {
             statistics.counters.bouncesDropped += 1
-            effects.append(.note(.bounceDropped(message.id, reason: "its sender is the null reverse-path")))
+            effects.append(.note(.bounceDropped(message.id, reason: "the message has the null sender")))
         }
         journals.countFinished(in: message.journal)
         retireIfFinished(message.journal, now, &effects)

@@ -123,7 +123,9 @@ extension Node {
         guard inbound.clients.reserve(.reports, of: client, within: [rate], at: now.wall) != nil else { return true }
         statistics.counters.bouncesDropped += 1
         effects.append(
-            .note(.bounceDropped(message, reason: "\(sender) has got as many as delivery.bounces.rate allows")))
+            .note(
+                .bounceDropped(message, reason: "bounces to \(sender) have reached the limit in delivery.bounces.rate"))
+        )
         return false
     }
 

@@ -120,7 +120,7 @@ extension Node {
             return
         }
         let rule = MailRule(
-            sender, .hold, by: Node.ownName, reason: "two upstreams called \(Int(count)) messages spam: \(reply)",
+            sender, .hold, by: Node.ownName, reason: "two upstreams rejected \(Int(count)) messages as spam: \(reply)",
             at: now.wall)
         // Where there is no room for the record, status says so.
         guard (try? shared.records.set([rule.write], at: now.wall)) != nil else { return }

@@ -244,7 +244,7 @@ extension Node {
         else { return nil }
         // Once: if the other sender is refused too, it is not for the null reverse-path.
         outbound.lanes[lane].namesSenderOfReports.toggle()
-        return outbound.lanes[lane].namesSenderOfReports ? "the upstream refuses the null reverse-path" : nil
+        return outbound.lanes[lane].namesSenderOfReports ? "the upstream rejects the null sender" : nil
     }
 
     // MARK: What is learnt of the upstream

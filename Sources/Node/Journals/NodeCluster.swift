@@ -123,7 +123,7 @@ extension Node {
         case .accepted(let key, _, _):
             guard queue.contains(key), let ticket = queue[key].ticket.take() else { return }
             if has(.acceptWhenLost) { return effects.append(.answer(ticket, .queued(queue[key].id))) }
-            let reply = Reply(451, 4, 3, 2, "The message could not be stored on enough servers, send it again")
+            let reply = Reply(451, 4, 3, 2, "The message could not be stored on enough cluster nodes, send it again")
             effects.append(.answer(ticket, .refused(reply)))
             let message = queue[key].id
             journals[id]?.refused.insert(message)

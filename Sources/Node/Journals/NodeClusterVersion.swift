@@ -22,13 +22,16 @@ extension Node {
     ) {
         guard version > shared.versions.active else { return effects.append(.recorded(ticket, refused: nil)) }
         guard shared.versions.readable.contains(version) else {
-            let refused = "\(configuration.replica.node) speaks \(shared.versions.announced): upgrade it first"
+            let refused =
+                "\(configuration.replica.node) supports versions \(shared.versions.announced): upgrade it first"
             return effects.append(.recorded(ticket, refused: refused))
         }
         for (node, announced) in announcements(now).sorted(by: { $0.key < $1.key })
         where announced?.upperBound ?? 0 < version {
-            let speaks = announced.map { "speaks \($0.lowerBound)-\($0.upperBound)" } ?? "has not said what it speaks"
-            let refused = "\(node) \(speaks): upgrade it first, or forget it: baton node forget \(node)"
+            let speaks =
+                announced.map { "supports versions \($0.lowerBound)-\($0.upperBound)" }
+                ?? "has not reported which versions it supports"
+            let refused = "\(node) \(speaks): upgrade it first, or remove it: baton node forget \(node)"
             return effects.append(.recorded(ticket, refused: refused))
         }
         record(ticket, [RecordWrite(key: RecordKey.version(version), value: reason)], by: "", now, &effects)

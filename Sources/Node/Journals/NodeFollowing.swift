@@ -17,7 +17,7 @@ extension Node {
             let start = Int(frame.offset - offset)
             guard let scanned = Frame.located(bytes, in: start..<start + frame.length, of: id, at: frame.offset) else {
                 effects.append(
-                    .cluster(.stop("journal \(id): the frame at \(frame.offset) came whole and can't be read")))
+                    .cluster(.stop("journal \(id): the frame at \(frame.offset) is complete but cannot be decoded")))
                 return
             }
             if journals.isScanned(id) {
@@ -58,7 +58,7 @@ extension Node {
             effects.append(
                 .cluster(
                     .stop(
-                        "journal \(id): it could be read up to \(scan.reached) only, of \(scan.end) bytes on the disk"))
+                        "journal \(id): only \(scan.reached) of \(scan.end) bytes on disk are readable"))
             )
             return
         }

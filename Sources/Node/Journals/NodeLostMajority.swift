@@ -11,7 +11,8 @@ extension Node {
     mutating func giveUp(_ ticket: Ticket, _ disks: [ReplicaID], _ now: Now, _ effects: inout [NodeEffect]) {
         let live = cluster.live(at: now.instant)
         if let alive = disks.first(where: live.contains) {
-            return effects.append(.recorded(ticket, refused: "\(alive.node) is alive: its copies are not lost"))
+            return effects.append(
+                .recorded(ticket, refused: "\(alive.node) is still running, so its copies are not lost"))
         }
         let writes = disks.map { RecordWrite(key: RecordKey.forgotten($0), value: Node.givenUp) }
         record(ticket, writes, by: "", now, &effects)

@@ -140,7 +140,8 @@ extension Node {
             let unfinished = queue[key].recipients.indices.filter { !queue[key].recipients[$0].isFinished }
             decideUncertain(
                 key, unfinished,
-                because: "it was refused when this node was cut off, and may have come by another since",
+                because: "it was rejected while this node was disconnected, and may have "
+                    + "been resubmitted through another node",
                 now, &effects)
         }
         for key in keys where queue.contains(key) { queue.schedule(key) }
@@ -178,7 +179,7 @@ extension Node {
     /// What may have been delivered is listed, and sent again or held (`queue.md`, 'Uncertain').
     mutating func decideUncertain(
         _ key: MessageKey, _ recipients: [Int],
-        because reason: String = "the node ended before this attempt's outcome was written", _ now: Now,
+        because reason: String = "the node stopped before this attempt's result was recorded", _ now: Now,
         _ effects: inout [NodeEffect]
     ) {
         queue[key].isUncertain = !has(.uncertainUnlisted)

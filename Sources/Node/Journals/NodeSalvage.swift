@@ -56,11 +56,11 @@ extension Node {
         }
         for message in report.unreadable {
             storage.damage.reports.append(
-                "message \(message): a part of its content is damaged; it stays in the damaged file")
+                "message \(message): part of its content is damaged; it remains in the damaged file")
         }
         for message in report.lost {
             storage.damage.reports.append(
-                "message \(message): the frame that accepted it is damaged; it stays in the damaged file")
+                "message \(message): its accept record is damaged; it remains in the damaged file")
         }
     }
 
@@ -86,7 +86,7 @@ extension Node {
             if let new { carryOver(from: old, to: new, now, &effects) }
         } else {
             storage.damage.reports.append(
-                "message \(old.id): its content could not be read; it stays in the damaged file")
+                "message \(old.id): its content could not be read; it remains in the damaged file")
         }
         let target = HeldJournal.MovedTo(journal: current, end: journals.end(of: current))
         journals[old.journal]?.role = .setAside(moved: target)

@@ -17,7 +17,7 @@ extension Node {
         if isNew, mayBeTakenOver(id, now) { return run(.release(id), now, &effects) }
         guard let message else { return }
         // Nobody asked: nobody is answered.
-        let hold = Command(.hold, message, by: "node", reason: "its content can't be read: \(reason)")
+        let hold = Command(.hold, message, by: "node", reason: "its content cannot be read: \(reason)")
         command(Ticket(0), hold, now, &effects)
     }
 

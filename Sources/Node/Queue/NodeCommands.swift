@@ -121,7 +121,7 @@ extension Node {
             storage.disk.isLow || queue[key].removal(of: position).map { $0.at <= now.instant } == true
         }
         guard !expired.isEmpty else { return }
-        let command = Command(.cancel, queue[key].id, by: "queue", reason: "nobody restored it")
+        let command = Command(.cancel, queue[key].id, by: "queue", reason: "not restored in time")
         append(.cancel, command, to: expired, of: key, nil, now, &effects)
     }
 

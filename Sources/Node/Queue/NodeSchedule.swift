@@ -191,17 +191,20 @@ extension Node {
             refuseForLack(key, now, &effects)
         case .exhausted where job.tried == 0:
             // The configuration has no way for it, which may change before its lifetime ends.
-            let reply = Reply(451, 4, 4, 4, "No upstream of its route takes it")
+            let reply = Reply(451, 4, 4, 4, "No upstream on its route can accept this message")
             postpone(key, until: now.instant + Node.withoutWay, reply, now, &effects)
         case .noneTrusted(let probe) where job.tried == 0:
-            let text = "\(router.providers.name(job.provider)) refuses every upstream of its route, or did until now"
+            let text =
+                "\(router.providers.name(job.provider)) refuses, or recently "
+                + "refused, every upstream on this message's route"
             postpone(key, until: probe, Reply(451, 4, 7, 1, text), now, &effects)
         case .noneFree(let free) where job.tried == 0:
             postpone(
-                key, until: free, Reply(451, 4, 4, 5, "The limits of every upstream of its route are used up"), now,
+                key, until: free, Reply(451, 4, 4, 5, "Every upstream on this message's route has reached its limits"),
+                now,
                 &effects)
         case .noneTrusted, .noneFree, .noneUsable, .exhausted:
-            let reply = job.refusal ?? Reply(451, 4, 4, 4, "No upstream of its route takes it")
+            let reply = job.refusal ?? Reply(451, 4, 4, 4, "No upstream on its route can accept this message")
             end(key, with: job.recipients.map { ($0, .deferred(reply)) }, now, &effects)
         }
     }

@@ -152,7 +152,7 @@ extension Node {
         guard !known.isEmpty else { return effects.append(.recorded(ticket, refused: "no such node: \(node)")) }
         let disks = known.subtracting(cluster.live(at: now.instant)).sorted()
         guard let last = disks.last else {
-            return effects.append(.recorded(ticket, refused: "\(node) is alive; drain and stop it first"))
+            return effects.append(.recorded(ticket, refused: "\(node) is still running; drain and stop it first"))
         }
         for disk in disks {
             // Of several the last one's answer is that of all: versions of one disk go up.

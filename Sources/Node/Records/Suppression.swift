@@ -83,7 +83,8 @@ package struct Suppression: Hashable, Sendable {
         let what = address.removing(prefix: "@").map { "All of \($0)" } ?? "This address"
         return Reply(
             550, 5, 1, 1,
-            "\(what.printableASCII(280)) is on the suppression list here since \(at.rfc3339.prefix(10)) (\(cause.words))\(why)"
+            "\(what.printableASCII(280)) has been on the suppression list since "
+                + "\(at.rfc3339.prefix(10)) (\(cause.words))\(why)"
         )
     }
 }
@@ -91,7 +92,7 @@ package struct Suppression: Hashable, Sendable {
 extension Suppression.Cause {
     var words: String {
         switch self {
-        case .hand: "by hand"
+        case .hand: "added manually"
         case .bounce: "after a bounce"
         case .complaint: "after a complaint"
         }

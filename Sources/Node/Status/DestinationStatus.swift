@@ -49,15 +49,15 @@ extension Destinations {
         switch worst.state {
         case .closed:
             let next = (worst.nextProbe ?? .zero).short
-            baton = "tries it with one message at a time, next in \(next); the rest goes as soon as it takes mail"
-        case .probing: baton = "tries it with one message just now; the rest goes as soon as it takes mail"
-        case .opening: baton = "sends it more with each message that it takes"
+            baton = "probes it with one message at a time, next in \(next); sends the rest as soon as it accepts mail"
+        case .probing: baton = "is probing it with one message; sends the rest as soon as it accepts mail"
+        case .opening: baton = "increases the sending rate with each message that it accepts"
         }
         return Problem(
             .destinationDeferred, severity: .warning,
-            summary: "\(worst.domain) defers since \(since): \(worst.lastReply)"
+            summary: "\(worst.domain) has been deferring mail since \(since): \(worst.lastReply)"
                 + (others > 0 ? " · \(others) other domain\(others == 1 ? "" : "s") too" : ""),
-            effect: "\(parkedCount) messages wait, in nobody's way; nothing is bounced before its lifetime ends",
-            baton: baton, you: "see all of them: baton queue summary --by destination")
+            effect: "\(parkedCount) messages wait without delaying other mail; none bounces before its lifetime ends",
+            baton: baton, you: "list all destinations: baton queue summary --by destination")
     }
 }

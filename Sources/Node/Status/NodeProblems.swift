@@ -23,25 +23,26 @@ extension Node {
                 Problem(
                     .diskLow, severity: .degraded,
                     summary: "\(storage.disk.free) of \(storage.disk.total) free in the data directory",
-                    effect: "no mail is accepted (452) until there is more; what is queued goes on being delivered",
-                    baton: "accepts again by itself as soon as there is enough", you: "free some space: df -h"))
+                    effect: "no mail is accepted (452) until space is freed; queued mail is still delivered",
+                    baton: "accepts mail again as soon as there is enough space", you: "free some space: df -h"))
         }
         if queue.count >= configuration.maximumQueuedMessages {
             problems.append(
                 Problem(
                     .queueFull, severity: .degraded,
-                    summary: "\(queue.count) messages are queued, the most it holds",
-                    effect: "no mail is accepted (452)", baton: "accepts again as messages leave",
-                    you: "see why they stay: baton queue summary --by upstream"))
+                    summary: "the queue is full with \(queue.count) messages",
+                    effect: "no mail is accepted (452)", baton: "accepts mail again as messages leave the queue",
+                    you: "find out why they are queued: baton queue summary --by upstream"))
         }
         for line in storage.damage.reports {
             problems.append(
                 Problem(
                     .journalDamaged, severity: .warning, summary: line,
-                    effect: "what could be read is queued; what lay in the gap is lost on this node",
+                    effect: "readable messages are queued; those in the damaged part are lost on this node",
                     baton:
-                        "uses the other copies; without one it holds what it can't read (baton queue list --state held)",
-                    you: "check the disk: dmesg · *.damaged files in the data directory stay for you to look at"))
+                        "uses the other copies; if there are none, holds unreadable "
+                        + "messages (baton queue list --state held)",
+                    you: "check the disk: dmesg · *.damaged files are kept in the data directory for inspection"))
         }
         if shared.records.fullness > 0.9 { problems.append(.recordsFull(shared.records.fullness)) }
         for id in cluster.journals.keys where cluster.journals[id]?.copy.hasUnknownKinds == true {
@@ -49,7 +50,8 @@ extension Node {
                 Problem(
                     .journalNewer, severity: .degraded,
                     summary: "journal \(id) was written by a newer version",
-                    effect: "its messages wait", baton: "keeps it untouched", you: "install the newer version again"))
+                    effect: "its messages are not delivered", baton: "leaves the journal unchanged",
+                    you: "reinstall the newer version"))
         }
         return problems
     }

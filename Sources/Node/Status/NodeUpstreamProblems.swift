@@ -20,11 +20,12 @@ extension Node {
         return Problem(
             .upstreamCertificate, severity: .warning, subject: upstream.name,
             summary: "the certificate of \(upstream.name) "
-                + (left > .zero ? "ends in \(left.short)" : "ended \((.zero - left).short) ago"),
+                + (left > .zero ? "expires in \(left.short)" : "expired \((.zero - left).short) ago"),
             effect: upstream.tls == .verify
-                ? "once it has ended, mail goes by the other upstreams, or waits" : "none yet: it is not verified",
-            baton: "goes on using it as long as TLS succeeds",
-            you: "ask its operator for a new one: baton upstreams show \(upstream.name)")
+                ? "once it has expired, mail uses the other upstreams or waits"
+                : "none yet, because the certificate is not verified",
+            baton: "keeps using the upstream as long as TLS succeeds",
+            you: "ask its operator to renew the certificate: baton upstreams show \(upstream.name)")
     }
 
     private func circuitProblem(_ lane: Int, at now: Now) -> Problem? {
@@ -34,7 +35,7 @@ extension Node {
         var since = ""
         var next = "as soon as mail needs it"
         if case .down(let began, let probe) = health.condition {
-            since = " since \((now.instant - began).short)"
+            since = " for \((now.instant - began).short)"
             next = "in \(max(.zero, probe - now.instant).short)"
         }
         let others = router.health.indices.contains { $0 != lane && router.health[$0].isUsable }
@@ -43,39 +44,43 @@ extension Node {
         let messages = waiting > 0 ? waiting : nil
         let effect =
             waiting > 0
-            ? "messages wait for it; nothing is bounced before its lifetime ends"
-            : "its mail goes by the other upstreams"
+            ? "messages wait for it; none bounces before its lifetime ends"
+            : "its mail uses the other upstreams"
         switch problem {
         case .unreachable:
             return Problem(
                 .upstreamDown, severity: severity, subject: name,
-                summary: "\(name) can't be used\(since): \(health.lastFailure ?? "unreachable")", messages: messages,
+                summary: "\(name) has been unavailable\(since): \(health.lastFailure ?? "unreachable")",
+                messages: messages,
                 effect: effect,
-                baton: "tries it again \(next), one connection a second from the whole cluster",
-                you: "see what it says: baton upstreams show \(name)")
+                baton: "retries \(next), with at most one connection per second from the whole cluster",
+                you: "see its last replies: baton upstreams show \(name)")
         case .unreachableHere(let working):
             return Problem(
                 .upstreamUnreachableHere, severity: .warning,
-                summary: "\(name) can't be used from this node\(since), while others work with it: "
+                summary: "\(name) has been unreachable from this node\(since), although other nodes reach it: "
                     + (health.lastFailure ?? "unreachable"),
-                effect: "this node's mail goes by the other upstreams or waits; "
-                    + "\(working.joined(separator: " and ")) send by it as before",
-                baton: "takes it for a fault of this node's network, and tries again \(next)",
-                you: "look at this node's routes, firewall and address: baton doctor")
+                effect: "this node's mail uses the other upstreams or waits; it is still "
+                    + "used by \(working.joined(separator: " and "))",
+                baton: "assumes a network fault on this node, and retries \(next)",
+                you: "check this node's network routes, firewall and address: baton doctor")
         case .loginFailed(let reply):
             return Problem(
                 .upstreamLoginFailed, severity: severity, subject: name,
-                summary: "\(name) does not let Baton in\(since)", says: reply, messages: messages, effect: effect,
-                baton: "bounces nothing for it, and tries it again \(next), once a minute",
-                you: "check account, password and address; then: baton upstreams reset \(name)")
+                summary: "\(name) has been denying Baton access\(since)", says: reply, messages: messages,
+                effect: effect,
+                baton: "does not bounce mail because of this; retries \(next), then once a minute",
+                you: "check the account, password and source address; then: baton upstreams reset \(name)")
         case .refusing(let count, let reply):
             return Problem(
                 .upstreamRefusing, severity: others ? .warning : .degraded, subject: name,
-                summary: "\(name) refused the last \(count) transactions", says: reply,
+                summary: "\(name) rejected the last \(count) transactions", says: reply,
                 effect:
-                    "each message still gets its first try there, over one connection; what can't go another way waits",
-                baton: "sends by the other upstreams of the route, and gives it more again once it takes a message",
-                you: "check account, right to relay and senders; then: baton upstreams reset \(name)")
+                    "each message still gets its first try there, over one "
+                    + "connection; mail with no other upstream waits",
+                baton: "uses the route's other upstreams, and sends this one more mail once it accepts a message",
+                you: "check the account, its relay permission and its allowed "
+                    + "senders; then: baton upstreams reset \(name)")
         }
     }
 
@@ -84,12 +89,13 @@ extension Node {
         let name = outbound.lanes[lane].upstream.name
         return Problem(
             .bounceStorm, severity: .degraded, subject: name,
-            summary: "\(name) refuses nearly everything: \(outbound.lanes[lane].results.words) results are 5xx "
-                + "that speak neither of a recipient nor of a domain",
-            effect: "what it refuses so is held, not bounced",
-            baton: "goes on sending; stops holding once most results are good again",
-            you: "find out why: baton upstreams show \(name) · mended: baton upstreams reset \(name), "
-                + "baton queue release --upstream \(name) · they were right: baton queue bounce --upstream \(name)")
+            summary: "\(name) rejects nearly all mail: \(outbound.lanes[lane].results.words) results are "
+                + "5xx replies that concern neither a recipient nor a domain",
+            effect: "mail rejected this way is held, not bounced",
+            baton: "keeps sending, and stops holding mail once most deliveries succeed again",
+            you: "find the cause: baton upstreams show \(name) · once it is fixed: "
+                + "baton upstreams reset \(name), baton queue release --upstream \(name) · if the rejections are "
+                + "correct: baton queue bounce --upstream \(name)")
     }
 
     private func budgetProblem(_ lane: Int) -> Problem? {
@@ -99,10 +105,10 @@ extension Node {
         let (amount, period) = budget == .day ? (spent.day, "today") : (spent.month, "this month")
         return Problem(
             .upstreamBudgetSpent, severity: .warning, subject: name,
-            summary: "\(name) has used up its budget of the \(budget.rawValue): \(amount.money) \(period)",
+            summary: "\(name) has used up its budget for the \(budget.rawValue): \(amount.money) \(period)",
             effect: "it gets no mail until the next \(budget.rawValue) (UTC) begins",
-            baton: "sends by the other upstreams of its routes",
-            you: "raise it if that is meant: upstreams[].budget, then baton reload")
+            baton: "uses the other upstreams of its routes",
+            you: "to spend more, raise upstreams[].budget, then: baton reload")
     }
 
     /// What a mailbox provider has against an upstream.
@@ -121,23 +127,24 @@ extension Node {
         }
         let fed = trust.refusedInBlockByFeedback
         let source = "\(trust.refusedInBlock - fed) in SMTP replies, \(fed) in \(name)'s event feed"
-        var effect = "no mail to \(provider) goes by \(name), but for probes; no other provider is touched"
-        var baton = "tries \(name) with 1 message a minute"
+        var effect = "only probes are sent to \(provider) via \(name); other providers are not affected"
+        var baton = "probes \(name) with 1 message a minute"
         if let probe = trust.nextProbe { baton += ", next in \(max(.zero, probe - now.instant).short)" }
-        baton += "; gives 10 % back a step after 20 good"
+        baton += "; restores its share in steps of 10 %, each after 20 successful deliveries"
         if case .returning(let percent) = trust.state {
-            effect = "\(percent) % of its share at \(provider) goes by \(name) again"
-            baton = "gives 10 % back a step after 20 good"
+            effect = "\(percent) % of its share at \(provider) is sent via \(name) again"
+            baton = "restores its share in steps of 10 %, each after 20 successful deliveries"
         }
-        if fed > 0 { effect = "messages it took and did not deliver, out of our reach; " + effect }
+        if fed > 0 { effect = "messages that it accepted were not delivered, and Baton cannot resend them; " + effect }
         var problem = Problem(
             .upstreamBlocked, severity: .warning, subject: "\(name) at \(provider)",
-            summary: "\(provider) refuses \(name): \(trust.refusedInBlock) of the last \(trust.resultsInBlock) results "
-                + "failed\(since)",
+            summary: "\(provider) is blocking \(name): \(trust.refusedInBlock) of the last "
+                + "\(trust.resultsInBlock) results failed\(since)",
             says: trust.lastReply.isEmpty ? nil : "\(trust.lastReply) (\(source))", messages: fed > 0 ? fed : nil,
             effect: effect, baton: baton,
             you:
-                "baton upstreams show \(name) --at \(provider.shellQuoted) · solved: baton upstreams reset \(name) --at \(provider.shellQuoted)"
+                "baton upstreams show \(name) --at \(provider.shellQuoted) · once it is fixed: "
+                + "baton upstreams reset \(name) --at \(provider.shellQuoted)"
         )
         problem.provider = provider
         return problem

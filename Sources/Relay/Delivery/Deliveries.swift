@@ -101,7 +101,7 @@ final class Deliveries {
 
     func connect(_ id: ConnectionID, _ name: String, for domain: DirectDomain?, from source: String?) {
         guard let route = routes[name] else {
-            host.feed(.connectionFailed(id, .init(stage: .connect, text: "no upstream is called \(name)")))
+            host.feed(.connectionFailed(id, .init(stage: .connect, text: "no upstream is named \(name)")))
             return
         }
         let connection = UpstreamConnection(id, route, self, helo: route.upstream.helo ?? hostname, for: domain)

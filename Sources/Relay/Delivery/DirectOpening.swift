@@ -36,7 +36,7 @@ struct DirectFailure {
         var found = DomainFailure(failure, remote: target.remote)
         found.source = source
         if failure.stage == .startTLS, let reason = target.demand?.reason, !reason.isEmpty {
-            found.reply = Reply(451, 4, 7, 5, "\(reason) demands TLS that proves its host: \(failure.text)")
+            found.reply = Reply(451, 4, 7, 5, "\(reason) requires authenticated TLS: \(failure.text)")
         }
         switch connecting {
         case .timedOut?, .unreachable?: break
@@ -95,7 +95,7 @@ extension UpstreamConnection {
         }
         if opening == .ready || quits { return true }
         directFailure.add(
-            failure ?? UpstreamFailure(stage: .connect, text: "\(target.remote): no answer"), at: target,
+            failure ?? UpstreamFailure(stage: .connect, text: "\(target.remote): no response"), at: target,
             from: usedSource)
         return false
     }

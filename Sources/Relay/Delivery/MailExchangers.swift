@@ -102,12 +102,12 @@ final class MailExchangers {
         if domain.hasPrefix("["), domain.hasSuffix("]") {
             let text = domain.dropFirst().dropLast()
             guard let address = IPAddress(String(text.hasPrefix("ipv6:") ? text.dropFirst(5) : text)) else {
-                return .failure(DomainFailure(Reply(550, 5, 1, 2, "\(domain) is no address")))
+                return .failure(DomainFailure(Reply(550, 5, 1, 2, "The domain \(domain) is not a valid IP address")))
             }
             return .success([MailHost(name: domain, literal: address)])
         }
         guard let name = asciiDomain(domain) else {
-            return .failure(DomainFailure(Reply(550, 5, 1, 2, "\(domain) can be no domain")))
+            return .failure(DomainFailure(Reply(550, 5, 1, 2, "\(domain) is not a valid domain name")))
         }
         do throws(DNSError) {
             var random = SystemRandomNumberGenerator()
@@ -147,7 +147,8 @@ final class MailExchangers {
         }
         if addresses.isEmpty {
             if let failure { return .failure(DomainFailure(failure)) }
-            let text = host.name == domain ? "has neither MX nor address" : "has no host with an address: \(host.name)"
+            let text =
+                host.name == domain ? "has no MX or address record" : "has no MX host with an address: \(host.name)"
             return .failure(
                 DomainFailure(
                     Reply(550, 5, host.name == domain ? 1 : 4, host.name == domain ? 2 : 4, "\(domain) \(text)")))

@@ -21,7 +21,7 @@ struct MailHost: Hashable, Sendable {
         of domain: String, _ answer: DNSAnswer, own: Set<String>, random: inout some RandomNumberGenerator
     ) -> Result<[MailHost], DomainFailure> {
         switch answer.outcome {
-        case .noName: return .failure(DomainFailure(Reply(550, 5, 1, 2, "There is no domain \(domain)")))
+        case .noName: return .failure(DomainFailure(Reply(550, 5, 1, 2, "The domain \(domain) does not exist")))
         // An implicit MX: the domain itself, or where its CNAME leads.
         case .noData:
             if own.contains(domain) { return .failure(loop(domain)) }
@@ -36,7 +36,9 @@ struct MailHost: Hashable, Sendable {
                     random.next(upperBound: UInt32.max)
                 ))
         }
-        if hosts.isEmpty { return .failure(DomainFailure(Reply(556, 5, 1, 10, "\(domain) takes no mail (null MX)"))) }
+        if hosts.isEmpty {
+            return .failure(DomainFailure(Reply(556, 5, 1, 10, "\(domain) does not accept mail (null MX)")))
+        }
         if let ours = hosts.filter({ own.contains($0.host.name) }).map(\.host.preference).min() {
             hosts.removeAll { $0.host.preference >= ours }
             if hosts.isEmpty { return .failure(loop(domain)) }
@@ -47,6 +49,6 @@ struct MailHost: Hashable, Sendable {
 
     static func loop(_ domain: String) -> DomainFailure {
         DomainFailure(
-            Reply(554, 5, 4, 6, "Mail for \(domain) loops back to this relay, which does not take it as its own"))
+            Reply(554, 5, 4, 6, "Mail for \(domain) loops back to this relay, which is not its final destination"))
     }
 }

@@ -27,9 +27,9 @@ package enum STSPolicyFile {
         client.caFile = caFile
         do throws(HTTPClient.Failure) {
             let (status, body) = try client.send(to: url)
-            guard status == 200 else { return .failure(Failure(text: "\(url) returned status \(status)")) }
+            guard status == 200 else { return .failure(Failure(text: "\(url) returned HTTP \(status)")) }
             guard let policy = STSPolicy(file: body) else {
-                return .failure(Failure(text: "\(url) is not a valid policy (RFC 8461 §3.2)"))
+                return .failure(Failure(text: "\(url) is not a valid MTA-STS policy (RFC 8461 §3.2)"))
             }
             return .success(policy)
         } catch {

@@ -63,7 +63,7 @@ final class UpstreamAddresses {
             }
         }
         if targets.isEmpty {
-            return .failure(failure ?? .failed(host: upstream.name, reason: "it has no usable address"))
+            return .failure(failure ?? .failed(host: upstream.name, reason: "no usable address"))
         }
         return .success(targets)
     }

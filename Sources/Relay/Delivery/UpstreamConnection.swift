@@ -255,7 +255,7 @@ final class UpstreamConnection {
     }
 
     private func encrypt(_ connection: Connection, _ target: UpstreamAddresses.Target) async throws(ConnectionError) {
-        guard let client = route.tls.client else { throw .tls("it is switched off") }
+        guard let client = route.tls.client else { throw .tls("TLS is disabled for this upstream") }
         try await connection.startTLS(
             client: client, serverName: target.demand?.serverName ?? route.tls.serverName ?? target.host,
             verify: target.demand?.verification ?? route.tls.verification,
@@ -285,7 +285,7 @@ final class UpstreamConnection {
             switch connection.receivePresent() {
             case .moved: take(connection)
             case .wouldBlock: return
-            case .end: handle(.connectionEnded("the upstream closed it"))
+            case .end: handle(.connectionEnded("closed by the upstream"))
             case .failed(let error): handle(.connectionEnded(error.description))
             }
         }
@@ -298,7 +298,7 @@ final class UpstreamConnection {
         do throws(ConnectionError) {
             let wait = min(deadline, Clock.instant() + UpstreamConnection.look)
             guard try await connection.readMore(deadline: wait) else {
-                return handle(.connectionEnded("the upstream closed it"))
+                return handle(.connectionEnded("closed by the upstream"))
             }
         } catch .timedOut {
             if Clock.instant() >= deadline { handle(.timedOut) }

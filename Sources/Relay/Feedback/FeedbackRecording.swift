@@ -101,14 +101,14 @@ extension FeedbackDesk {
             } else if mayKnow, !isOwnerPresent, event.isTaggedBounce, let tag = event.tag,
                 now - tag.message.ulid.time < Self.ownerWait
             {
-                taken.tryAgain = "a node that may have sent it does not answer now"
+                taken.tryAgain = "a node that may have sent the message is not responding"
             } else if let home = FeedbackDesk.home(known) {
                 groups[home, default: []].append(event)
             } else if event.tag != nil {
                 // It is certain which message is meant, whoever sent it.
                 groups[me, default: []].append(event)
             } else if mayKnow {
-                taken.tryAgain = "a node that may have sent it does not answer now"
+                taken.tryAgain = "a node that may have sent the message is not responding"
             } else {
                 taken.unmatched += 1
             }
@@ -134,7 +134,7 @@ extension FeedbackDesk {
         let answer: PeerFeedback.Answer? = body.flatMap { PeerFeedback.decode($0) }
         if let taken = answer?.taken { return taken }
         var taken = Taken()
-        taken.tryAgain = "\(node), which sent it, does not answer now"
+        taken.tryAgain = "\(node), which sent the message, is not responding"
         return taken
     }
 
@@ -203,7 +203,7 @@ extension FeedbackDesk {
             switch await claim(event, of: message, sent, batch, &envelopes) {
             case .known: taken.known += 1
             case .unmatched: taken.unmatched += 1
-            case .notNow: taken.tryAgain = "this node takes nothing now"
+            case .notNow: taken.tryAgain = "this node cannot record feedback now"
             case .new(let record, let isCertain):
                 records.append(record)
                 if isCertain { certain.append(FeedbackEvent(record)) }

@@ -57,7 +57,7 @@ struct DialogueRecorder {
         let isCommand = words.first?.elementsEqual("AUTH".utf8) == true && words.count > 1
         note(
             isCommand
-                ? "AUTH \(String(decoding: words[1].prefix { $0 > 0x20 }, as: UTF8.self))" : "the login's next part")
+                ? "AUTH \(String(decoding: words[1].prefix { $0 > 0x20 }, as: UTF8.self))" : "AUTH continuation")
     }
 
     mutating func begin(_ transaction: UInt64) {

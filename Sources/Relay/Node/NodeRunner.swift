@@ -30,7 +30,7 @@ package final class NodeRunner: Sendable {
         package var version = ""
         /// A disk failed a write or sync: nothing of the node's may go on. Does not return in the product.
         package var diskBroke: @Sendable (FileError) -> Void = { error in
-            endProcess("baton: \(error); stopping, because what a failed sync left on the disk can't be known")
+            endProcess("baton: \(error); stopping, because the state of the disk is unknown after a failed sync")
         }
         /// Going on would break a promise to the peers. Does not return in the product.
         package var mustEnd: @Sendable (String) -> Void = { reason in endProcess("baton: stopping: \(reason)") }

@@ -12,7 +12,7 @@ func makePeers(
     let cluster = configuration.cluster
     guard let secrets = try clusterSecrets(configuration), let listen = cluster.listen else { return nil }
     guard let address = SocketAddress(listen.description) else {
-        throw StartError("cluster.listen: \(listen) is no address")
+        throw StartError("cluster.listen: \(listen) is not a valid address")
     }
     var settings = Peers.Settings(
         cluster: cluster.name, me: directory.replica, incarnation: directory.incarnation,

@@ -51,15 +51,16 @@ extension Peers {
         "put the same secret first in cluster.secretFiles on all nodes, then: systemctl reload baton"
     static let sameName = "give all nodes the same cluster.name"
     private static let newDisk =
-        "stop it, rescue what only it holds (baton journal export OUT), and start it with an empty data directory"
+        "stop it, export any mail that only it holds (baton journal export "
+        + "OUT), and start it with an empty data directory"
 
     static func remedy(for refusal: Acquaintances.Refusal) -> String {
         switch refusal {
         case .otherCluster: sameName
         case .rolledBack, .forgotten: newDisk
-        case .ourselves, .olderProcess: "stop the process that runs on the copy"
-        case .noSharedProtocol: "install the same version on both"
-        case .nameTaken: "give one of them a node.name of its own"
+        case .ourselves, .olderProcess: "stop the process that uses the copied data directory"
+        case .noSharedProtocol: "install the same version on both nodes"
+        case .nameTaken: "give one of them a unique node.name"
         case .notHere, .otherVersion: ""
         }
     }
@@ -79,24 +80,26 @@ extension Peers {
         return switch refusal {
         case .otherCluster(let theirs):
             "node \(them) belongs to cluster '\(theirs)', node \(me) to cluster '\(settings.cluster)'"
-        case .ourselves: "another process runs on a copy of the data directory of node \(me): stop one of them"
+        case .ourselves: "another process is using a copy of the data directory of node \(me): stop one of them"
         case .notHere where hello.toNode == me:
-            "node \(me) has another disk now than the one that node \(them) looks for"
-        case .notHere: "node \(them) looks for node \(hello.toNode) where node \(me) listens"
+            "node \(me) has a different disk from the one that node \(them) expects"
+        case .notHere: "node \(them) expects node \(hello.toNode) at the address of node \(me)"
         case .olderProcess:
-            "a later process of node \(them) has greeted node \(me) before: is a copy of its data directory in use?"
+            "a newer process of node \(them) has already connected to node "
+                + "\(me): is a copy of its data directory in use?"
         case .rolledBack:
-            "node \(them) has forgotten its last process, its disk went back in time: give it an empty data directory"
+            "node \(them) has no record of its last run, so its disk was rolled back: give it an empty data directory"
         case .forgotten:
-            "node \(them) was forgotten (baton node forget) and its copies replaced: give it an empty data directory"
+            "node \(them) was removed (baton node forget) and its copies replaced: give it an empty data directory"
         case .nameTaken:
-            "two nodes are called \(them), with different data directories: the later one must take another name"
+            "two nodes with different data directories are named \(them): rename the newer one"
         case .noSharedProtocol(let theirs):
-            "node \(them) speaks protocol versions \(theirs.lowerBound) to \(theirs.upperBound), node \(me) "
-                + "\(acquaintances.protocols.lowerBound) to \(acquaintances.protocols.upperBound): update the older one"
+            "node \(them) supports protocol versions \(theirs.lowerBound) to "
+                + "\(theirs.upperBound), node \(me) \(acquaintances.protocols.lowerBound) to "
+                + "\(acquaintances.protocols.upperBound): upgrade the older one"
         case .otherVersion(let theirs):
-            "node \(them) writes version \(theirs.lowerBound), node \(me) \(acquaintances.protocols.lowerBound): the "
-                + "lower one changes to the other, and greets again"
+            "node \(them) writes version \(theirs.lowerBound), node \(me) version "
+                + "\(acquaintances.protocols.lowerBound): the node with the lower version switches and reconnects"
         }
     }
 }
@@ -104,10 +107,10 @@ extension Peers {
 extension ProcessWatch.End {
     var words: String {
         switch self {
-        case .endOfFile: "it closed the connection"
-        case .reset: "it reset the connection"
-        case .closedByUs: "this node hung up"
-        case .timedOut: "it fell silent"
+        case .endOfFile: "the peer closed the connection"
+        case .reset: "the peer reset the connection"
+        case .closedByUs: "this node closed the connection"
+        case .timedOut: "the peer stopped responding"
         }
     }
 }

@@ -63,7 +63,7 @@ final class PeerConnection {
         guard queued + bytes.count <= peers.limits.queued else {
             peers.complain(
                 "peer-slow", about: peer.id.node,
-                "it takes too little of what is sent to it: hung up with \(ByteCount(bytes: UInt64(peers.limits.queued))) waiting"
+                "the peer reads too slowly: disconnected with \(ByteCount(bytes: UInt64(peers.limits.queued))) unsent"
             )
             return end(.closedByUs)
         }
@@ -144,7 +144,7 @@ final class PeerConnection {
                     }
                 }
             } catch {
-                peers.complain("peer-refused", about: peer.id.node, "it speaks no sense: \(error.reason)")
+                peers.complain("peer-refused", about: peer.id.node, "protocol error: \(error.reason)")
                 return .closedByUs
             }
             guard isOpen else { return .closedByUs }

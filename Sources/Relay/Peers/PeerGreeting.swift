@@ -78,14 +78,14 @@ extension Peers {
     private func explain(_ error: PresharedTLSError, at about: String) -> Dialed {
         switch error {
         case .noSharedKey:
-            let reason = "our cluster secret is not theirs: compare cluster.secretFiles"
+            let reason = "the cluster secrets do not match: compare cluster.secretFiles"
             turnedAway(by: about, reason, remedy: Peers.sameSecret)
             return .turnedAway(reason, nil)
         case .otherContext:
             turnedAway(by: about, otherName, remedy: Peers.sameName)
             return .turnedAway(otherName, nil)
         case .otherProtocol(let text):
-            let reason = "no Baton node answers there (\(text))"
+            let reason = "no Baton node responds at this address (\(text))"
             complain("peer-refused", about: about, reason, remedy: "correct cluster.peers")
             return .turnedAway(reason, nil)
         case .connection(let error): return GreetingTrouble(error).dialed
@@ -119,12 +119,13 @@ extension Peers {
             switch error {
             case .noSharedKey:
                 complain(
-                    "peer-refused", about: nameOfNode(at: connection), "it does not know the cluster's secret",
+                    "peer-refused", about: nameOfNode(at: connection), "the peer does not have the cluster secret",
                     remedy: Peers.sameSecret)
             case .otherContext:
                 complain("peer-refused", about: nameOfNode(at: connection), otherName, remedy: Peers.sameName)
-            case .otherProtocol(let text): complain("peer-refused", about: about, "it speaks no Baton (\(text))")
-            case .connection(.timedOut): complain("peer-refused", about: about, "it did not finish its handshake")
+            case .otherProtocol(let text):
+                complain("peer-refused", about: about, "the peer does not use the Baton protocol (\(text))")
+            case .connection(.timedOut): complain("peer-refused", about: about, "the peer did not finish the handshake")
             case .connection: break  // knocks, and checks by machines: they connect and go
             }
             return nil
@@ -149,7 +150,7 @@ extension Peers {
         } catch {
             switch error {
             case .nonsense(let reason): complain("peer-refused", about: about, reason)
-            case .timedOut: complain("peer-refused", about: about, "it did not greet")
+            case .timedOut: complain("peer-refused", about: about, "the peer sent no greeting")
             case .ended: break
             }
         }
@@ -200,7 +201,7 @@ extension Peers {
         feed(.versionActive(hello.protocols.lowerBound))
     }
 
-    private var otherName: String { "its cluster is not called '\(settings.cluster)' like ours: compare cluster.name" }
+    private var otherName: String { "the peer's cluster is not named '\(settings.cluster)': compare cluster.name" }
 
     func hello(
         to peer: ReplicaID?, refusal: String = "", _ cause: Hello.RefusalCause = .other
@@ -232,7 +233,7 @@ extension Peers {
                 case nil: break
                 }
             } catch {
-                throw .nonsense("it speaks no sense: \(error.reason)")
+                throw .nonsense("protocol error: \(error.reason)")
             }
             do throws(ConnectionError) {
                 guard try await connection.readMore(deadline: deadline) else {
@@ -266,8 +267,8 @@ enum GreetingTrouble: Error {
     var dialed: Peers.Dialed {
         switch self {
         case .nonsense(let reason): .turnedAway(reason, nil)
-        case .timedOut: .hung("it took the connection and said nothing (paused, or too busy?)")
-        case .ended: .endedEarly("it took the connection and hung up")
+        case .timedOut: .hung("the peer accepted the connection but sent nothing (paused or overloaded?)")
+        case .ended: .endedEarly("the peer accepted the connection and closed it")
         }
     }
 }

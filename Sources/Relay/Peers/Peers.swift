@@ -68,7 +68,7 @@ package final class Peers {
         self.listener = listener
         loop.spawnLocal {
             await listener.serve { connection in await self.accept(connection) }
-            if !self.isStopped { self.listenerFailed?("\(listener.boundAddress): the cluster's listener has failed") }
+            if !self.isStopped { self.listenerFailed?("\(listener.boundAddress): the cluster listener failed") }
         }
         for seed in settings.seeds { dial(seed, of: nil) }
         refreshLater()
@@ -171,7 +171,7 @@ package final class Peers {
             for connection in [peer.dialed, peer.accepted].compactMap(\.self) where isOutdated(connection) {
                 complain(
                     "peer-refused", about: "\(peer.id.node) (\(connection.connection.peer.host))",
-                    "it still uses a secret that is not in cluster.secretFiles any more", remedy: Peers.sameSecret)
+                    "the peer still uses a secret that is no longer in cluster.secretFiles", remedy: Peers.sameSecret)
                 connection.end(.closedByUs)
             }
         }
@@ -203,7 +203,7 @@ package final class Peers {
     func dial(_ address: HostPort, of peer: ReplicaID?) {
         guard !isStopped, links[address] == nil, address.description != advertised else { return }
         guard links.count < Limits.links else {
-            return complain("peer-refused", about: address.description, "too many addresses are dialed already")
+            return complain("peer-refused", about: address.description, "too many peer addresses are already in use")
         }
         let link = PeerLink(address, of: peer, self)
         links[address] = link
@@ -332,8 +332,8 @@ package final class Peers {
         guard abs(ahead) > Limits.clockTolerance.milliseconds else { return }
         complain(
             "clock-apart", about: peer.id.node, once: "clock",
-            "its wall clock is \((ahead < 0 ? Duration.zero - offset : offset).short) "
-                + "\(ahead < 0 ? "behind" : "ahead of") ours: set both by NTP")
+            "the peer's wall clock is \((ahead < 0 ? Duration.zero - offset : offset).short) "
+                + "\(ahead < 0 ? "behind" : "ahead of") this node's: synchronize both with NTP")
     }
 
     // MARK: Ends
@@ -362,7 +362,8 @@ package final class Peers {
     func admit(_ connection: Connection) {
         if ungreeted.count >= limits.ungreeted {
             ungreeted.removeFirst().abort()
-            complain("peer-refused", about: connection.peer.host, "too many connections that do not say whose they are")
+            complain(
+                "peer-refused", about: connection.peer.host, "too many connections that have not identified themselves")
         }
         ungreeted.append(connection)
     }
@@ -388,7 +389,7 @@ package final class Peers {
         by about: String, _ reason: String, remedy: String = "", cause: Hello.RefusalCause = .other
     ) {
         complain(
-            "refused-by-peer", about: about, reason.isEmpty ? "it gives no reason" : reason, remedy: remedy,
+            "refused-by-peer", about: about, reason.isEmpty ? "no reason given" : reason, remedy: remedy,
             cause: cause)
     }
 

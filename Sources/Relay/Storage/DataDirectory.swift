@@ -80,13 +80,13 @@ package final class DataDirectory: Sendable {
         var identity = try Identity.load(from: path + "/node.json") ?? Identity.make(cluster: cluster, node: node)
         guard let disk = ULID(text: identity.disk) else {
             throw DataDirectoryError(
-                "\(path)/node.json is damaged: its disk id can't be read; restore it from a backup")
+                "\(path)/node.json is damaged: its disk id cannot be read; restore it from a backup")
         }
         let newest = DataDirectory.format(of: readable.upperBound)
         if identity.format > newest {
             throw DataDirectoryError(
-                "data directory \(path) has format \(identity.format) and this version knows up to \(newest); start the "
-                    + "newer version again")
+                "data directory \(path) has format \(identity.format), but this version "
+                    + "supports only up to \(newest); start the newer version again")
         }
         versions = VersionGate(readable: readable, marked: UInt32(max(identity.format, DataDirectory.format) - 1))
         for (what, has, wants) in [("cluster", identity.cluster, cluster), ("node", identity.node, node)]
@@ -199,9 +199,10 @@ package final class DataDirectory: Sendable {
     func loadLedger() throws -> Ledger {
         guard let bytes = try readFile(path + "/" + DataDirectory.ledgerName), let ledger = Ledger(bytes) else {
             throw DataDirectoryError(
-                "\(path)/\(DataDirectory.ledgerName) is missing or damaged: what this disk promised its peers is not known, "
-                    + "so it counts as lost; move \(path) away and start again: the node comes back as a new disk "
-                    + "(a node alone: rescue its queue from there by baton journal export)", isConfiguration: true)
+                "\(path)/\(DataDirectory.ledgerName) is missing or damaged: this disk's commitments to "
+                    + "its peers are unknown, so it counts as lost; move \(path) away and start again, and "
+                    + "the node rejoins with a new disk (on a standalone node, recover the queue from the "
+                    + "moved directory with baton journal export)", isConfiguration: true)
         }
         return ledger
     }
@@ -269,7 +270,7 @@ private struct Identity: Codable {
         do {
             return try JSONDecoder().decode(Identity.self, from: Data(bytes))
         } catch {
-            throw DataDirectoryError("\(path) is damaged and can't be read; restore it from a backup")
+            throw DataDirectoryError("\(path) is damaged and cannot be read; restore it from a backup")
         }
     }
 

@@ -26,7 +26,7 @@ struct JournalRecovery {
         if let acquainted = try directory.loadAcquainted() {
             found.acquainted = acquainted
         } else {
-            warn("the file \(DataDirectory.acquaintedName) is damaged; this node meets its peers anew")
+            warn("the file \(DataDirectory.acquaintedName) is damaged; this node will rediscover its peers")
         }
         node.recover(acquainted: found.acquainted.map(\.replica))
         for (journal, disks) in found.ledger.tombstones {
@@ -44,7 +44,9 @@ struct JournalRecovery {
             try node.recover(records: try directory.loadRecords())
         } catch let error as RecordsError {
             directory.setAside(DataDirectory.recordsName)
-            warn("\(DataDirectory.recordsName): \(error); set aside, and this node asks its peers for the records")
+            warn(
+                "\(DataDirectory.recordsName): \(error); the file was set aside, and "
+                    + "this node will fetch the records from its peers")
         }
     }
 
@@ -73,7 +75,8 @@ struct JournalRecovery {
         let scan = try read { node.recover(frame: $0, of: journal) }
         if case .newerFormat? = scan.damage?.reason {
             throw DataDirectoryError(
-                "\(directory.journalPath(journal)) holds \(scan.damage?.description ?? ""); start that version again",
+                "\(directory.journalPath(journal)) contains "
+                    + "\(scan.damage?.description ?? ""); start that version again",
                 isConfiguration: true)
         }
         let repair = try node.recovered(journal: journal, scan: scan) { _ = try read($0) }
@@ -93,7 +96,9 @@ struct JournalRecovery {
 
     /// Its file was there, and somebody or something took it away: what it had is not known to be in no other copy.
     private func missing(_ journal: JournalID, _ found: inout Found, into node: inout Node) throws {
-        warn("\(directory.journalPath(journal)) is missing: what it held counts as damaged until it is copied again")
+        warn(
+            "\(directory.journalPath(journal)) is missing: the journal counts as "
+                + "damaged until it is copied from another node")
         node.recover(
             journal: journal, promise: found.ledger.promises[journal], isMarkedDamaged: true, at: Clock.now())
         guard found.ledger.damaged.insert(journal).inserted else { return }
@@ -116,10 +121,10 @@ struct JournalRecovery {
                 position += UInt64(bytes.count)
             }
             try copy.synchronize()
-            warn("what was cut off journal \(journal) is kept in \(path)")
+            warn("the data truncated from journal \(journal) is saved in \(path)")
         } catch {
             guard error.isDiskFull else { throw error }
-            warn("no room for \(path): what is cut off journal \(journal) is not kept")
+            warn("no space for \(path): the data truncated from journal \(journal) is not saved")
         }
     }
 }

@@ -191,12 +191,12 @@ enum LimitsFormat {
     static let highestNumber = 1_000_000_000_000
 
     static func check(_ reader: inout ByteReader) throws(MalformedBytes) {
-        guard try reader.read(UInt8.self) == version else { throw MalformedBytes("another version") }
+        guard try reader.read(UInt8.self) == version else { throw MalformedBytes("unsupported version") }
     }
 
     static func term(_ reader: inout ByteReader) throws(MalformedBytes) -> UInt64 {
         let term = try reader.readVariable()
-        guard term <= highestTerm else { throw MalformedBytes("a term beyond all") }
+        guard term <= highestTerm else { throw MalformedBytes("term out of range") }
         return term
     }
 

@@ -104,11 +104,11 @@ struct ReplyRuleReading {
 
     private mutating func readList(_ fields: [String]) throws(Complaint) {
         guard fields.count == 2 else {
-            throw Complaint("expected @LIST, a tab and its phrases, got \(fields.count) fields")
+            throw Complaint("expected @LIST, a tab and the list's phrases, got \(fields.count) fields")
         }
         let name = fields[0]
         guard name.utf8.count > 1, name.utf8.dropFirst().allSatisfy({ (0x61...0x7a).contains($0) || $0 == 0x2d }) else {
-            throw Complaint("expected @ and lower-case letters as the name of a list, got \(name)")
+            throw Complaint("expected a list name of @ and lower-case letters, got \(name)")
         }
         let list = if let known = listSymbols[name] { known } else { try newList(name) }
         for phrase in Self.split(fields[1], " | ") {
@@ -124,14 +124,14 @@ struct ReplyRuleReading {
                 }
                 elements += try positions(String(word))
             }
-            guard !elements.isEmpty else { throw Complaint("'\(phrase)' has no word that counts") }
+            guard !elements.isEmpty else { throw Complaint("'\(phrase)' has no significant word") }
             guard elements.count <= 20 else { throw Complaint("'\(phrase)' has more than 20 words") }
             add(elements, to: list, named: name)
         }
     }
 
     private mutating func newList(_ name: String) throws(Complaint) -> ReplyVocabulary.Symbol {
-        guard let symbol = vocabulary.newSymbol() else { throw Complaint("too many words in all rules together") }
+        guard let symbol = vocabulary.newSymbol() else { throw Complaint("the rules have too many words in total") }
         listSymbols[name] = symbol
         return symbol
     }
@@ -147,7 +147,7 @@ struct ReplyRuleReading {
 
     private mutating func rule(_ fields: [String], place: String) throws(Complaint) -> ReplyRule {
         guard fields.count == 3 else {
-            throw Complaint("expected CLASS, CONDITIONS and PATTERN with tabs between, got \(fields.count) fields")
+            throw Complaint("expected CLASS, CONDITIONS and PATTERN separated by tabs, got \(fields.count) fields")
         }
         let words = fields[0].split(separator: "/", maxSplits: 1).map(String.init)
         guard let replyClass = words.first.flatMap(ReplyClass.init(rawValue:)) else {
@@ -158,7 +158,7 @@ struct ReplyRuleReading {
         if words.count == 2 {
             guard let named = Against(rawValue: words[1]) else {
                 let known = Against.allCases.map(\.rawValue).joined(separator: ", ")
-                throw Complaint("expected after the class what it speaks against (\(known)), got \(words[1])")
+                throw Complaint("expected what the reply counts against (\(known)) after the class, got \(words[1])")
             }
             against = named
         }
@@ -178,7 +178,9 @@ struct ReplyRuleReading {
                 }
             }
         }
-        guard fields[2] == "-" || !rule.terms.isEmpty else { throw Complaint("expected a pattern without ! first") }
+        guard fields[2] == "-" || !rule.terms.isEmpty else {
+            throw Complaint("expected the first pattern not to be negated with !")
+        }
         return rule
     }
 
@@ -201,7 +203,7 @@ struct ReplyRuleReading {
             }
             pattern.elements += try positions(word).map { .one(of: $0) }
         }
-        guard let last = pattern.elements.last else { throw Complaint("'\(text)' has no word that counts") }
+        guard let last = pattern.elements.last else { throw Complaint("'\(text)' has no significant word") }
         if case .gap = last { throw Complaint("expected a word after '...' in '\(text)'") }
         return pattern
     }
@@ -256,7 +258,9 @@ struct ReplyRuleReading {
     }
 
     private mutating func symbol(of name: String) throws(Complaint) -> ReplyVocabulary.Symbol {
-        guard let symbol = vocabulary.symbol(of: name) else { throw Complaint("too many words in all rules together") }
+        guard let symbol = vocabulary.symbol(of: name) else {
+            throw Complaint("the rules have too many words in total")
+        }
         return symbol
     }
 

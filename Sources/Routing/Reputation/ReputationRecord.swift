@@ -89,10 +89,10 @@ struct ReputationRecord: Hashable, Sendable {
     private static func entry(_ reader: inout ByteReader, _ now: Instant) throws(MalformedBytes) -> Entry {
         var entry = Entry(provider: try reader.readText())
         guard !entry.provider.isEmpty, entry.provider.utf8.count <= maximumName * 3 else {
-            throw MalformedBytes("no name of a provider")
+            throw MalformedBytes("invalid provider name")
         }
         let state = try reader.read(UInt8.self)
-        guard let phase = Block.Phase(rawValue: state & 3) else { throw MalformedBytes("no phase of a block") }
+        guard let phase = Block.Phase(rawValue: state & 3) else { throw MalformedBytes("invalid block phase") }
         let level = state >> 2
         guard phase == .returning ? (1..<Block.levels).contains(level) : level == 0 else {
             throw MalformedBytes("a level out of range")
@@ -107,7 +107,7 @@ struct ReputationRecord: Hashable, Sendable {
             return entry
         }
         entry.block.restart = try reader.readTerm()
-        guard entry.block.restart <= entry.block.term else { throw MalformedBytes("a restart yet to come") }
+        guard entry.block.restart <= entry.block.term else { throw MalformedBytes("a restart time in the future") }
         entry.block.since = try reader.readAge(now) ?? now
         guard phase != .open else { return entry }
         entry.block.step.good = try reader.readCount()

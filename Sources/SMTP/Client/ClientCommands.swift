@@ -116,7 +116,7 @@ extension TransactionRequest {
     /// `Capabilities`, so this is the last guard, not the place where mail is bounced in the normal course.
     func refusal(_ offers: Capabilities) -> Reply? {
         if reversePath?.isFitForCommand == false || !recipients.allSatisfy({ $0.isFitForCommand }) {
-            return Reply(553, 5, 1, 3, "An address of this message can't be written into an SMTP command")
+            return Reply(553, 5, 1, 3, "An address in this message cannot be represented in an SMTP command")
         }
         if body == .eightBit, !offers.eightBitMIME {
             return Reply(554, 5, 6, 3, "The message is 8-bit and the next server doesn't offer 8BITMIME")

@@ -26,10 +26,12 @@ struct ClientLogin: Hashable, Sendable {
 
     /// - Parameter known: What the shell can do, the best first.
     mutating func begin(known: [String], offered: [String]) -> Step {
-        guard !offered.isEmpty else { return .failed("offers no login (AUTH), which this upstream's user needs", nil) }
+        guard !offered.isEmpty else {
+            return .failed("does not offer AUTH, but a user is configured for this upstream", nil)
+        }
         guard let mechanism = known.first(where: offered.contains) else {
             let names = offered.joined(separator: " ")
-            return .failed("offers AUTH \(names), of which Baton can use none: \(known.joined(separator: " "))", nil)
+            return .failed("offers AUTH \(names), but Baton can use only: \(known.joined(separator: " "))", nil)
         }
         self.mechanism = mechanism
         return .ask(mechanism: mechanism, challenge: nil)
@@ -59,14 +61,15 @@ struct ClientLogin: Hashable, Sendable {
     mutating func handle(_ reply: Reply) -> Step {
         if reply.isSuccess {
             guard isComplete else {
-                return .failed("lets Baton in without showing that it knows the password, as \(mechanism) wants", nil)
+                return .failed(
+                    "accepted the login without proving that it knows the password, as \(mechanism) requires", nil)
             }
             return .done
         }
-        guard reply.code == 334 else { return .failed("refuses the login (\(mechanism))", reply) }
+        guard reply.code == 334 else { return .failed("rejected the login (\(mechanism))", reply) }
         if let response = held.take() { return .write(Array("\(response)\r\n".utf8)) }
         challenges += 1
-        guard challenges <= ClientLogin.maximumChallenges else { return .failed("asks too much for a login", nil) }
+        guard challenges <= ClientLogin.maximumChallenges else { return .failed("sent too many AUTH challenges", nil) }
         return .ask(mechanism: mechanism, challenge: String(decoding: reply.text, as: UTF8.self))
     }
 }

@@ -4,7 +4,7 @@ extension ClientSession {
         heard = true
         switch phase {
         case .greeting:
-            guard reply.isSuccess else { return fail("refuses the connection", reply, &actions) }
+            guard reply.isSuccess else { return fail("rejected the connection", reply, &actions) }
             sayHello()
         case .ehlo:
             if reply.isSuccess {
@@ -16,10 +16,10 @@ extension ClientSession {
                 burst.append(text: "\r\n")
                 phase = .helo
             } else {
-                fail("refuses EHLO", reply, &actions)
+                fail("rejected EHLO", reply, &actions)
             }
         case .helo:
-            guard reply.isSuccess else { return fail("refuses EHLO and HELO", reply, &actions) }
+            guard reply.isSuccess else { return fail("rejected EHLO and HELO", reply, &actions) }
             capabilities = Capabilities()
             secureOrOpen(&actions)
         case .startTLS:
@@ -30,7 +30,7 @@ extension ClientSession {
             } else if configuration.tls == .opportunistic, reply.code != 421, reply.code >= 400 {
                 logInOrOpen(&actions)
             } else {
-                fail("refuses STARTTLS", reply, &actions)
+                fail("rejected STARTTLS", reply, &actions)
             }
         case .login: logIn(login.handle(reply), &actions)
         case .handshake, .closed: break

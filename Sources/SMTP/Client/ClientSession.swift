@@ -253,7 +253,7 @@ extension ClientSession {
         guard mayBegin else {
             assert(phase == .closed || quitting, "begin without mayBegin")
             var transaction = ClientTransaction(request)
-            transaction.stop(.connectionLost("it has ended"))
+            transaction.stop(.connectionLost("the session has ended"))
             return actions.append(.finished(transaction.result(usable: false, stale: completed > 0)))
         }
         if let refusal = request.refusal(capabilities) {
@@ -346,7 +346,7 @@ extension ClientSession {
             burst = []
             if var waiting = next.take() {
                 // MAIL of the next one was never answered, and a transaction went before it: it was no attempt.
-                waiting.stop(.connectionLost("it ended with the transaction before"))
+                waiting.stop(.connectionLost("the session ended during the previous transaction"))
                 actions.append(.finished(waiting.result(usable: false, stale: true)))
             }
             return close(&actions)

@@ -180,8 +180,8 @@ package enum NotSent: Hashable, Sendable, CustomStringConvertible {
     package var description: String {
         switch self {
         case .tooManyRecipients: "too many recipients for one transaction"
-        case .closing: "the upstream closes the connection"
-        case .timedOut: "no answer in time"
+        case .closing: "the upstream is closing the connection"
+        case .timedOut: "timed out waiting for a reply"
         case .connectionLost(let text): "connection lost: \(text)"
         case .protocolError(let text): "protocol error: \(text)"
         case .notPermitted: "stopped before the final dot"

@@ -293,15 +293,15 @@ private struct Defects: OptionSet, Sendable {
 
 extension Reply {
     fileprivate static let bareLineEnding = Reply(
-        550, 5, 6, 11, "The message has a CR or LF that is not CRLF; end its lines with CRLF and send it again")
+        550, 5, 6, 11, "The message has a bare CR or LF; end its lines with CRLF and send it again")
     /// Of no use in mail (RFC 5322 §4), and the next server may drop it, which makes an end out of `CRLF NUL . CRLF`.
-    fileprivate static let nullByte = Reply(550, 5, 6, 0, "The message has a NUL byte; encode it as MIME says")
+    fileprivate static let nullByte = Reply(550, 5, 6, 0, "The message has a NUL byte; encode it as MIME requires")
     fileprivate static let longLine = Reply(
         550, 5, 6, 0, "The message has a line longer than 998 octets; encode it as quoted-printable or base64")
     fileprivate static let longHeaderLine = Reply(
-        550, 5, 6, 0, "A line of the message's header is longer than 998 octets; fold it: break it before a space")
+        550, 5, 6, 0, "A header line is longer than 998 octets; fold it before a space")
     fileprivate static let hugeHeader = Reply(
         552, 5, 3, 4, "The message header is larger than \(ContentCollector.maximumHeader >> 20) MiB; shorten it")
     fileprivate static let loop = Reply(
-        554, 5, 4, 6, "The message has passed 100 servers: mail is routed in a loop")
+        554, 5, 4, 6, "The message has passed through 100 servers: mail is routed in a loop")
 }

@@ -39,7 +39,7 @@ package final class SigningKey: @unchecked Sendable {
             throw Refusal(
                 description: isLocked
                     ? "is encrypted: expected a key without a password, readable by this user only"
-                    : "holds no private key: expected PEM, as baton dkim keygen writes it")
+                    : "contains no private key: expected PEM, as written by baton dkim keygen")
         }
         try self.init(key)
     }
@@ -60,16 +60,16 @@ package final class SigningKey: @unchecked Sendable {
         publicKey = SigningKey.publicKey(of: key, kind)
         if kind == .rsa {
             guard bits >= SigningKey.bits.lowerBound else {
-                throw Refusal(description: "is an RSA key of \(bits) bits, which receivers refuse: expected 2048")
+                throw Refusal(description: "is an RSA key of \(bits) bits, which receivers reject: expected 2048")
             }
             guard bits <= SigningKey.bits.upperBound else {
                 throw Refusal(
-                    description: "is an RSA key of \(bits) bits, which receivers need not take: expected 2048")
+                    description: "is an RSA key of \(bits) bits, which receivers need not support: expected 2048")
             }
         }
         let probe = Array("baton".utf8)
         guard let signature = sign(probe), verifies(signature, of: probe) else {
-            throw Refusal(description: "is damaged: its public half does not match what it signs")
+            throw Refusal(description: "is damaged: its public key does not verify its signatures")
         }
     }
 

@@ -176,7 +176,7 @@ extension DeliveryReport {
             text.line("")
             text.paragraph("THIS IS A WARNING ONLY. YOU DO NOT NEED TO SEND YOUR MESSAGE AGAIN.")
             text.line("")
-            let until = retriedUntil.map { " It will be tried until \($0.rfc5322)." } ?? ""
+            let until = retriedUntil.map { " It will be retried until \($0.rfc5322)." } ?? ""
             text.paragraph("Your message could not be delivered yet." + until)
             write(named.filter { $0.cause == .delayed }, &text)
         } else if hasFailures {
@@ -188,8 +188,8 @@ extension DeliveryReport {
         if !relayed.isEmpty {
             text.line("")
             text.paragraph(
-                "Your message was passed on for the following recipients, to a server that does not report what becomes of "
-                    + "it. You hear of it again only if it fails there:")
+                "Your message was relayed for the following recipients to a server that does not confirm "
+                    + "delivery. You will be notified again only if delivery fails:")
             write(relayed, &text)
         }
         if recipients.count > named.count {
@@ -333,16 +333,16 @@ extension DeliveryReport {
 extension DeliveryReport.Recipient {
     fileprivate var explanation: String {
         switch cause {
-        case .refused where reply == nil: "It was refused."
-        case .refused: "It was refused, and the refusal is final:"
-        case .expired where reply == nil: "No server for it could be reached in all the time that I tried."
-        case .expired: "It was tried for as long as a message is tried here. The last answer was:"
-        case .delayed where reply == nil: "No server for it could be reached so far."
-        case .delayed: "The last answer was:"
+        case .refused where reply == nil: "The message was rejected."
+        case .refused: "The message was rejected permanently:"
+        case .expired where reply == nil: "No server could be reached before the message expired."
+        case .expired: "The message expired in the queue. The last reply was:"
+        case .delayed where reply == nil: "No server could be reached so far."
+        case .delayed: "The last reply was:"
         case .givenUp(let reason):
-            "It was given up by an administrator" + (reason.isEmpty ? "." : ": \(reason)")
-                + (reply == nil ? "" : " The last answer was:")
-        case .relayed: "It was taken:"
+            "Delivery was cancelled by an administrator" + (reason.isEmpty ? "." : ": \(reason)")
+                + (reply == nil ? "" : " The last reply was:")
+        case .relayed: "The message was accepted:"
         }
     }
 

@@ -31,7 +31,7 @@ package enum ProxyHeader: Hashable, Sendable {
         case bareLineEnd = "the PROXY line does not end in CR LF"
         case protocolName = "the PROXY line names neither TCP4, TCP6 nor UNKNOWN"
         case fields = "the PROXY line does not hold two addresses and two ports"
-        case version = "the PROXY header is of another version than 1 and 2"
+        case version = "the PROXY header's version is neither 1 nor 2"
         case command = "the PROXY header's command is neither LOCAL nor PROXY"
         case family = "the PROXY header's address family is not known"
         case short = "the PROXY header is shorter than its addresses"

@@ -83,7 +83,8 @@ extension Reply {
     package static func chunkOk(_ count: UInt64) -> Reply { Reply(250, 2, 0, 0, "Ok: \(count) octets") }
 
     static let malformedChunk = Reply(
-        501, 5, 5, 4, "Write BDAT size [LAST]; without a size the end of the chunk can't be found; closing")
-    static let chunksBegan = Reply(503, 5, 5, 1, "The message comes by BDAT; send its last chunk or say RSET")
-    static let binaryNeedsChunks = Reply(503, 5, 5, 1, "A message with BODY=BINARYMIME is sent by BDAT, not DATA")
+        501, 5, 5, 4, "Syntax: BDAT size [LAST]; the end of the chunk cannot be found without a size; closing")
+    static let chunksBegan = Reply(503, 5, 5, 1, "A BDAT transfer is in progress; send the last chunk or RSET")
+    static let binaryNeedsChunks = Reply(
+        503, 5, 5, 1, "A message with BODY=BINARYMIME must be sent with BDAT, not DATA")
 }

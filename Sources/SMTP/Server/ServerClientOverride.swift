@@ -124,7 +124,7 @@ extension ServerCommand {
 
 extension Reply {
     static let mayNotOverride = Reply(
-        550, 5, 7, 0, "XCLIENT is taken only from the addresses that this listener's configuration lists")
+        550, 5, 7, 0, "XCLIENT is accepted only from the addresses that this listener's configuration lists")
     static let malformedOverride = Reply(
-        501, 5, 5, 4, "Write XCLIENT name=value … with the names that EHLO lists and values as xtext")
+        501, 5, 5, 4, "Syntax: XCLIENT name=value ..., with the names that EHLO lists and xtext values")
 }

@@ -168,7 +168,7 @@ package struct ServerSession: ~Copyable, Sendable {
     package mutating func tlsUnavailable() -> Reply {
         assert(stage == .handshake)
         stage = .ready
-        return Reply(454, 4, 7, 0, "No time for a TLS handshake now, try again later")
+        return Reply(454, 4, 7, 0, "Cannot start a TLS handshake now, try again later")
     }
 }
 

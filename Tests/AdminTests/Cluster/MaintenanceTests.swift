@@ -14,12 +14,13 @@ struct MaintenanceTests {
     func drain() async throws {
         let body = #"{"by":"ann","reason":"new disk"}"#
         let done: DoneAnswer = try await post("/api/v1/nodes/b/drain", body, cluster.api("a")).decoded()
-        #expect(done.text == "b hands over its work")
+        #expect(done.text == "b is handing over its journals")
         let value = cluster["a"].state.withLock { $0.records["drain/b"] }
         let words = try JSONDecoder().decode([String: String].self, from: Data(try #require(value)))
         #expect(words == ["by": "ann", "reason": "new disk", "at": "2026-11-24T12:04:31.123Z"])
         for name in ["a", "b", "c"] { cluster[name].state.withLock { $0.status.drainedNodes = ["b"] } }
-        #expect(await post("/api/v1/nodes/b/drain", "", cluster.api("a")).text.contains("as asked before"))
+        #expect(
+            await post("/api/v1/nodes/b/drain", "", cluster.api("a")).text.contains("a drain was already requested"))
         #expect(await post("/api/v1/nodes/b/resume", "", cluster.api("a")).status == 200)
         #expect(cluster["a"].state.withLock { $0.records.isEmpty })
         #expect(await post("/api/v1/nodes/moon/drain", "", cluster.api("a")).status == 404)
@@ -42,18 +43,18 @@ struct MaintenanceTests {
         cluster.kill("c")
         check = try await get("/api/v1/nodes/b/drain", cluster.api("a")).decoded()
         #expect(!check.safe)
-        #expect(check.reasons.first == "1 of 3 nodes would be left, 2 are needed")
+        #expect(check.reasons.first == "1 of 3 nodes would be left, but 2 are needed")
         #expect(check.reasons.last == "3 messages would wait: 3 journals have no majority of copies without b")
         let alone = AdminAPI(FixedSource().services, scope: .local)
         check = try await get("/api/v1/nodes/a/drain", alone).decoded()
-        #expect(check.reasons == ["no other node is serving: nobody would take mail"])
+        #expect(check.reasons == ["no other node is serving, so no node would accept mail"])
         #expect(await get("/api/v1/nodes/moon/drain", alone).status == 404)
     }
 
     @Test("only a node that is gone can be forgotten")
     func forget() async {
         let refused = await post("/api/v1/nodes/c/forget", "", cluster.api("a"))
-        #expect(refused.status == 409 && refused.text.contains("c is alive"))
+        #expect(refused.status == 409 && refused.text.contains("c is still running"))
         cluster.kill("c")
         #expect(await post("/api/v1/nodes/c/forget", "", cluster.api("a")).status == 200)
         #expect(cluster["a"].state.withLock { $0.forgotten } == ["c"])
@@ -74,8 +75,8 @@ struct MaintenanceTests {
         #expect(!check.safe)
         #expect(
             check.reasons.last
-                == "3 messages would be lost with the disk of b: the copies that others lost are still being made; "
-                + "baton wait --for can-lose-one says when they are there")
+                == "3 messages would be lost with the disk of b, because copies lost on other nodes are still being "
+                + "rebuilt; wait for them with: baton wait --for can-lose-one")
     }
 
     @Test("journals without a majority go on without what is lost for good, once exactly that is confirmed")
@@ -94,7 +95,7 @@ struct MaintenanceTests {
         #expect(await post("/api/v1/salvage", none, cluster.api("a")).status == 409)
         let all = String(decoding: try JSONEncoder().encode(SalvageRequest(lost: plan.lost)), as: UTF8.self)
         let done: DoneAnswer = try await post("/api/v1/salvage", all, cluster.api("a")).decoded()
-        #expect(done.text == "\(plan.messages) messages go on without b and c")
+        #expect(done.text == "recovered \(plan.messages) messages without b and c")
         #expect(cluster["a"].state.withLock { $0.givenUp } == [FixedSource.replica("b"), FixedSource.replica("c")])
     }
 

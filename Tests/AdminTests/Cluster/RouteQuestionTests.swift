@@ -46,7 +46,7 @@ struct RouteQuestionTests {
             ([], "to: missing"), ([("to", "x y")], "to: expected a mail address"),
             ([("to", "x@y.example"), ("size", "big")], "size: expected a size"),
             ([("to", "x@y.example"), ("client", "here")], "client: expected an address"),
-            ([("to", "x@y.example"), ("header", "news")], "header: expected a field"),
+            ([("to", "x@y.example"), ("header", "news")], "header: expected a header field"),
             ([("to", "x@y.example"), ("colour", "red")], "unknown parameter colour"),
         ])
     func wrong(query: [(String, String)], text: String) async {

@@ -47,7 +47,7 @@ struct ClusterQueueTests {
         let summary: QueueSummaryAnswer = try await get("/api/v1/queue/summary", cluster.api("a")).decoded()
         #expect(summary.silent == ["c"] && summary.rows.map(\.messages) == [2])
         let missing = await get("/api/v1/queue/\(id(3))", cluster.api("a"))
-        #expect(missing.status == 404 && missing.text.contains("(not answered by: c)"))
+        #expect(missing.status == 404 && missing.text.contains("(no response from: c)"))
         let trace: TraceAnswer = try await get("/api/v1/trace/\(id(2))", cluster.api("a")).decoded()
         #expect(trace.silent == ["c"])
     }

@@ -13,7 +13,7 @@ struct RuleAPITests {
     func rule() async throws {
         let body = #"{"mail":"user","value":"shop","action":"reject","reason":"stolen","by":"ann","until":"7d"}"#
         let done: DoneAnswer = try await post("/api/v1/rules", body, api).decoded()
-        #expect(done.text == "mail of user shop is refused from now on until 2026-12-01T12:04:31.123Z (450)")
+        #expect(done.text == "mail of user shop is rejected from now on until 2026-12-01T12:04:31.123Z (450)")
         let rules: RulesAnswer = try await get("/api/v1/rules", api).decoded()
         let rule = try #require(rules.rules.first)
         #expect(rule.mail == "user" && rule.value == "shop" && rule.action == "reject" && rule.by == "ann")
@@ -23,8 +23,8 @@ struct RuleAPITests {
         let problem = try #require(status.problems.first { $0.name == "suspended" })
         #expect(
             problem.summary
-                == "mail of user shop is refused by ann since 2026-11-24T12:04Z until 2026-12-01T12:04Z: stolen")
-        #expect(problem.you == "take it back: baton queue resume --user shop")
+                == "mail of user shop is rejected by ann since 2026-11-24T12:04Z until 2026-12-01T12:04Z: stolen")
+        #expect(problem.you == "remove the rule: baton queue resume --user shop")
         let removal = #"{"mail":"user","value":"shop","action":"reject"}"#
         #expect(await post("/api/v1/rules/remove", removal, api).status == 200)
         #expect(await post("/api/v1/rules/remove", removal, api).status == 404)
@@ -50,10 +50,10 @@ struct RuleAPITests {
         arguments: [
             (#"{"mail":"user","value":"","action":"reject"}"#, "user: expected a name"),
             (#"{"mail":"planet","value":"x","action":"reject"}"#, "expected user, from or toDomain"),
-            (#"{"mail":"from","value":"a b@c","action":"reject"}"#, "is no address"),
+            (#"{"mail":"from","value":"a b@c","action":"reject"}"#, "is not a valid address"),
             (#"{"mail":"toDomain","value":"exa mple","action":"hold"}"#, "expected a domain"),
             (#"{"mail":"toDomain","value":"x.example","action":"drop"}"#, "expected reject, hold or redirect"),
-            (#"{"mail":"user","value":"x","action":"redirect","upstream":"ses"}"#, "only a destination"),
+            (#"{"mail":"user","value":"x","action":"redirect","upstream":"ses"}"#, "only mail to a recipient domain"),
             (#"{"mail":"user","value":"x","action":"hold","until":"2026-11-01"}"#, "in the future"),
             (#"{"mail":"user","value":"x","action":"hold","until":"soon"}"#, "a duration such as 7d"),
             (#"{"value":"x"}"#, "expected JSON such as"),
@@ -70,7 +70,10 @@ struct RuleAPITests {
         let unknown = body.replacing("own", with: "moon")
         #expect(await post("/api/v1/rules", unknown, api).status == 404)
         let status: StatusAnswer = try await get("/api/v1/status", api).decoded()
-        #expect(status.problems.contains { $0.name == "redirected" && $0.summary.contains("to x.example goes by own") })
+        #expect(
+            status.problems.contains {
+                $0.name == "redirected" && $0.summary.contains("to x.example is redirected to own")
+            })
         let all = await post("/api/v1/queue/actions", #"{"verb":"redirect","all":true}"#, api)
         #expect(all.status == 400 && all.text.contains("upstream: expected one of ses, own"))
     }
@@ -83,7 +86,7 @@ struct RuleAPITests {
         }
         let status: StatusAnswer = try await get("/api/v1/status", api).decoded()
         #expect(status.problems.count { $0.name == "suspended" } == 11)
-        #expect(status.problems.contains { $0.summary == "2 more rules for mail to come" })
+        #expect(status.problems.contains { $0.summary == "2 more mail rules" })
     }
 
     @Test("suppressions are added, found by address and by domain, listed in pages, removed")

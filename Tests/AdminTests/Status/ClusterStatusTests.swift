@@ -49,12 +49,14 @@ struct ClusterStatusTests {
         let problem = try #require(status.problems.first)
         #expect(problem.name == "node-down")
         #expect(
-            problem.summary == "c has been silent for 8.0 s (last word 12:04:23Z; its port refuses connections)")
+            problem.summary == "c has been unreachable for 8.0 s (last seen 12:04:23Z; its port refuses connections)")
         #expect(
             problem.effect
-                == "2 copies instead of 3; losing a or b too stops acceptance (451) until one is back")
-        #expect(problem.baton == "moved c's leases to a; c catches up by itself when it returns")
-        #expect(problem.you == "restart it: systemctl start baton (on c)  ·  gone for good: baton node forget c")
+                == "2 copies instead of 3; if a or b fails too, mail is refused (451) until a node returns")
+        #expect(problem.baton == "moved c's leases to a; c catches up automatically when it returns")
+        #expect(
+            problem.you == "restart it: systemctl start baton (on c)  ·  if permanently lost: baton node forget c"
+        )
         #expect(status.problems.count == 1)
     }
 
@@ -85,7 +87,8 @@ struct ClusterStatusTests {
         let status: StatusAnswer = try await get("/api/v1/status", AdminAPI(source.services, scope: .local)).decoded()
         #expect(status.summary.hasSuffix("1 of 3 nodes known"))
         #expect(status.problems.map(\.name) == ["too-few-nodes"])
-        #expect(status.problems[0].effect.hasPrefix("no mail is accepted (451) until this node has met 2 more"))
+        #expect(
+            status.problems[0].effect.hasPrefix("no mail is accepted (451) until this node has connected to 2 more"))
     }
 
     @Test("one that was forgotten may be missed by the next journal, not by those that are open")
@@ -103,7 +106,7 @@ struct ClusterStatusTests {
         #expect(status.nodes.map(\.name) == ["a", "b"])
         #expect(status.summary == "degraded: accepting and delivering · every message on 2 disks · 0 nodes may fail")
         #expect(status.problems.map(\.name) == ["too-few-nodes", "copy-lacking"])
-        #expect(status.problems[0].effect.hasPrefix("mail goes on in the journals that are open"))
+        #expect(status.problems[0].effect.hasPrefix("open journals still accept mail"))
     }
 
     @Test("one that is alive but does not answer is named, and not waited for")
@@ -146,7 +149,7 @@ struct ClusterStatusTests {
         let status = try await status(cluster)
         #expect(Set(status.problems.map(\.name)) == ["clock", "partition", "configuration-skew"])
         #expect(status.problems.contains { $0.summary.hasPrefix("b is 10m 00s ahead of a") })
-        #expect(status.problems.contains { $0.summary == "b cannot hear c" })
+        #expect(status.problems.contains { $0.summary == "b cannot reach c" })
         #expect(status.nodes[2].seenBy == ["a"])
     }
 
@@ -173,7 +176,8 @@ struct ClusterStatusTests {
         #expect(status.summary == "healthy, 1 warning: accepting and delivering · all on 2 disks · 0 nodes may fail")
         let problem = try #require(status.problems.first)
         #expect(problem.name == "copy-lacking")
-        #expect(problem.summary == "healing: 2 of 2 journals, 100 MiB to go; they lost the copy on a former disk of c")
+        #expect(
+            problem.summary == "healing: 2 of 2 journals, 100 MiB to go; they lost a copy with the former disk of c")
         #expect(status.copies.lackingJournals == 2)
         let journals: JournalsAnswer = try await get("/api/v1/journals", cluster.api("c")).decoded()
         #expect(journals.journals.allSatisfy { $0.copies.last?.lost == true && $0.owner != nil })
@@ -188,7 +192,7 @@ struct ClusterStatusTests {
         }
         let status = try await status(cluster, "b")
         #expect(status.problems.map(\.name) == ["single-copy"])
-        #expect(status.problems[0].effect == "losing that disk loses 12 messages")
+        #expect(status.problems[0].effect == "12 messages would be lost with that disk")
         #expect(status.copies.fewest == 1 && status.copies.mayFail == 0)
     }
 
@@ -210,7 +214,7 @@ struct ClusterStatusTests {
         #expect(status.problems[0].summary == "on b: 1 GiB left")
         #expect(
             status.problems.map(\.you) == [
-                "df -h", "when the work on it is done: baton resume b", "baton upstreams enable ses",
+                "df -h", "when maintenance is finished: baton resume b", "baton upstreams enable ses",
             ])
         #expect(status.nodes[1].state == "drained" && status.ready)
     }
@@ -229,7 +233,7 @@ struct ClusterStatusTests {
                         .upstreamDown, severity: .warning, subject: "ses", summary: "ses \(name)",
                         messages: name == "b" ? 20 : 5, effect: "messages wait for it",
                         baton: "b",
-                        you: "see what it says: baton upstreams show ses")
+                        you: "see its last replies: baton upstreams show ses")
                 ]
             }
         }
@@ -305,7 +309,7 @@ struct ClusterStatusTests {
         let cluster = FixedCluster()
         cluster.kill("c")
         let answer = await get("/readyz", cluster.api("a"))
-        #expect(answer.status == 200 && answer.text.contains("\nnode-down  c has been silent"))
+        #expect(answer.status == 200 && answer.text.contains("\nnode-down  c has been unreachable"))
         #expect(cluster["a"].state.withLock { $0.asked } == 0)
         cluster["a"].state.withLock { $0.status.state = .drained }
         #expect(await get("/readyz", cluster.api("a")).status == 404)

@@ -62,10 +62,10 @@ struct StatusTextTests {
             UPSTREAM  ses up 70 % · own up 30 %
 
             PROBLEMS  1
-             node-down  c has been silent for 8.2 s (last word 12:04:23Z; its port refuses connections)
-               effect   2 copies instead of 3; losing a or b too stops acceptance (451) until one is back
-               baton    moved c's leases to a and b; c catches up by itself when it returns
-               you      restart it: systemctl start baton (on c)  ·  gone for good: baton node forget c
+             node-down  c has been unreachable for 8.2 s (last seen 12:04:23Z; its port refuses connections)
+               effect   2 copies instead of 3; if a or b fails too, mail is refused (451) until a node returns
+               baton    moved c's leases to a and b; c catches up automatically when it returns
+               you      restart it: systemctl start baton (on c)  ·  if permanently lost: baton node forget c
 
             """,
         ] {

@@ -26,8 +26,8 @@ struct SuppressionTests {
         let reply = try #require(probe.refusal(to: "ann@example.NET"))
         #expect(reply.code == 550 && reply.enhanced == EnhancedCode(5, 1, 1))
         let text = reply.description
-        #expect(text.contains("suppression list here since 2026-09-21"))
-        #expect(text.contains("by hand") && text.contains("asked for it"))
+        #expect(text.contains("suppression list since 2026-09-21"))
+        #expect(text.contains("added manually") && text.contains("asked for it"))
         #expect(probe.refusal(to: "bob@example.net") == nil)
         #expect(probe.status.counters.suppressed == 1)
     }

@@ -90,23 +90,23 @@ struct ConfigurationClusterTests {
         ),
         (
             file(#"listen: "0.0.0.0:7400", "# + three),
-            "cluster.advertise: line 1: missing: 0.0.0.0:7400 is every address of this machine; expected one that peers "
-                + "reach, such as \"10.0.0.1:7400\"; peers knock there to see whether this node is dead, so it must be an "
-                + "address of this node's own"
+            "cluster.advertise: line 1: missing: 0.0.0.0:7400 is a wildcard address; expected one that peers can "
+                + "reach, such as \"10.0.0.1:7400\"; peers connect to it to check whether this node is down, so it must "
+                + "belong to this node alone"
         ),
         (
             file(#"listen: "10.0.0.1:7400", advertise: "[::]:7400", "# + three),
-            "cluster.advertise: line 1: expected an address that peers reach, such as \"10.0.0.1:7400\", got "
-                + "\"[::]:7400\"; peers knock there to see whether this node is dead, so it must be an address of this "
-                + "node's own"
+            "cluster.advertise: line 1: expected an address that peers can reach, such as \"10.0.0.1:7400\", got "
+                + "\"[::]:7400\"; peers connect to it to check whether this node is down, so it must belong to this "
+                + "node alone"
         ),
         (
             file(#"listen: "10.0.0.1:7400", peers: ["b"], secretFiles: ["s"]"#),
-            "cluster.peers[0]: line 1: expected an address or name and the port of a node such as \"10.0.0.2:7400\", got \"b\""
+            "cluster.peers[0]: line 1: expected a node's address or name with a port, such as \"10.0.0.2:7400\", got \"b\""
         ),
         (
             file(#"listen: "10.0.0.1:7400", advertise: "a b:7400", "# + three),
-            "cluster.advertise: line 1: expected what peers dial, such as \"10.0.0.1:7400\" or "
+            "cluster.advertise: line 1: expected the address that peers connect to, such as \"10.0.0.1:7400\" or "
                 + "\"baton-1.example.com:7400\", got \"a b:7400\""
         ),
         (
@@ -115,15 +115,15 @@ struct ConfigurationClusterTests {
         ),
         (
             file(#"listen: "10.0.0.1:7400", replicas: 5, "# + three),
-            "cluster.replicas: line 1: 5 copies need 5 nodes, but peers name 3 nodes: add peers, or lower it"
+            "cluster.replicas: line 1: 5 copies need 5 nodes, but peers lists 3 nodes: add peers, or lower replicas"
         ),
         (
             file(#"listen: "10.0.0.1:7400", replicas: 3, secretFiles: ["s"]"#),
-            "cluster.replicas: line 1: 3 copies need 3 nodes, but this node alone is known: add peers, or lower it"
+            "cluster.replicas: line 1: 3 copies need 3 nodes, but only this node is configured: add peers, or lower replicas"
         ),
         (
             file(#"listen: "10.0.0.1:7400", peers: ["10.0.0.2:7400"]"#),
-            "cluster.secretFiles: line 1: missing: nodes know each other by a secret that all have; try: "
+            "cluster.secretFiles: line 1: missing: nodes authenticate each other with a shared secret; try: "
                 + "head -c 32 /dev/urandom | base64 > FILE; chmod 600 FILE"
         ),
         (
@@ -155,19 +155,19 @@ struct ConfigurationClusterTests {
     static let questionable: [(text: String, warning: String)] = [
         (
             file(#"listen: "10.0.0.1:7400", peers: ["10.0.0.1:7400", "10.0.0.2:7400"], secretFiles: ["s"]"#),
-            "cluster.peers: line 1: two nodes: two copies but no failover; a third node makes one failure harmless"
+            "cluster.peers: line 1: two nodes give two copies but no failover; add a third node to survive one failure"
         ),
         (
             file(#"listen: "10.0.0.1:7400", replicas: 2, "# + three),
-            "cluster.replicas: line 1: two copies but no failover: both their nodes must be up; 3 survives a failure"
+            "cluster.replicas: line 1: two copies give no failover, because both nodes must be up; use 3 to survive one failure"
         ),
         (
             file(#"listen: "10.0.0.1:7400", replicas: 1, "# + three),
-            "cluster.replicas: line 1: one copy: mail waits while its node is down, and is lost with its disk; use 3"
+            "cluster.replicas: line 1: with one copy, mail waits while its node is down and is lost if that disk fails; use 3"
         ),
         (
             file(#"listen: "10.0.0.1:7400", secretFiles: ["s"]"#),
-            "cluster.peers: line 1: none: until other nodes join, this one keeps the only copy of its mail"
+            "cluster.peers: line 1: no peers: until other nodes join, this node keeps the only copy of its mail"
         ),
         (
             file(#"listen: "127.0.0.1:7400", "# + three),
@@ -175,20 +175,20 @@ struct ConfigurationClusterTests {
         ),
         (
             file("", listener: #"proxyProtocol: "10.0.0.9""#, relayFrom: #""10.0.0.0/8""#),
-            "smtp.relayFrom: line 4: takes in the balancer 10.0.0.9/32: a connection whose client it does not name "
-                + "(LOCAL, UNKNOWN) may then send mail anywhere"
+            "smtp.relayFrom: line 4: includes the load balancer 10.0.0.9/32: a connection for which it names no client "
+                + "(LOCAL, UNKNOWN) may relay to any address"
         ),
         (
             file("", listener: #"proxyProtocol: ["::/0"]"#),
-            "smtp.listeners[0].proxyProtocol: line 3: ::/0 is everybody: any client may then claim to be any other"
+            "smtp.listeners[0].proxyProtocol: line 3: ::/0 matches every address: any client could impersonate any other"
         ),
         (
             file("", listener: #"xclient: ["0.0.0.0/0"]"#),
-            "smtp.listeners[0].xclient: line 3: 0.0.0.0/0 is everybody: any client may then claim to be any other"
+            "smtp.listeners[0].xclient: line 3: 0.0.0.0/0 matches every address: any client could impersonate any other"
         ),
         (
             file("", listener: #"xclient: "10.0.0.9""#, relayFrom: #""10.0.0.0/8""#),
-            "smtp.relayFrom: line 4: takes in the proxy 10.0.0.9/32: what it sends without XCLIENT may then go anywhere"
+            "smtp.relayFrom: line 4: includes the proxy 10.0.0.9/32: mail that it sends without XCLIENT may be relayed to any address"
         ),
     ]
 

@@ -35,10 +35,10 @@ struct ConfigurationDKIMTests {
             ("{}", "dkim[0].domain: line 5: missing"),
             (#"{ domain: "a b", selector: "s", keyFile: "k" }"#, "dkim[0].domain"),
             (#"{ domain: "a.example", selector: "s_1", keyFile: "k" }"#, "dkim[0].selector"),
-            (#"{ domain: "a.example", selector: "s", keyFile: "k", unsignedFields: ["From"] }"#, "counts for nothing"),
+            (#"{ domain: "a.example", selector: "s", keyFile: "k", unsignedFields: ["From"] }"#, "From must be signed"),
             (
                 #"{ domain: "a.example", selector: "s", keyFile: "k", unsignedFields: ["X-Mailer"] }"#,
-                "is not signed anyway"
+                "is never signed"
             ),
             (
                 #"{ domain: "a.example", selector: "s", keyFile: "k" }, { domain: "A.example", selector: "s", keyFile: "l" }"#,

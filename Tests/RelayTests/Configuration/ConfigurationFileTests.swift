@@ -51,7 +51,7 @@ struct ConfigurationFileTests {
             let reading = Configuration.load(path: "\(directory)/baton.json5")
             #expect(
                 reading.errors.map(\.description) == [
-                    "admin.tokenFile: \(directory)/token can be read or changed by every user of this machine; "
+                    "admin.tokenFile: \(directory)/token is readable or writable by every user of this machine; "
                         + "try: chmod o= \(directory)/token"
                 ])
             #expect(reading.configuration == nil)
@@ -109,14 +109,14 @@ struct ClusterSecretTests {
             write("0123456789abcde\nmore\n", to: "\(directory)/short")
             write("0123456789abcdef", to: "\(directory)/open", mode: 0o644)
             func recipe(_ name: String) -> String {
-                "; a new one: head -c 32 /dev/urandom | base64 > \(directory)/\(name); chmod 600 \(directory)/\(name)"
+                "; to create a new secret: head -c 32 /dev/urandom | base64 > \(directory)/\(name); chmod 600 \(directory)/\(name)"
             }
             let reading = Configuration.load(path: "\(directory)/baton.json5")
             #expect(
                 reading.errors.map(\.description) == [
-                    "cluster.secretFiles[0]: \(directory)/short holds a secret of 15 bytes in its first line: expected at "
+                    "cluster.secretFiles[0]: the secret in the first line of \(directory)/short has 15 bytes: expected at "
                         + "least 16" + recipe("short"),
-                    "cluster.secretFiles[1]: \(directory)/open can be read or changed by every user of this machine; "
+                    "cluster.secretFiles[1]: \(directory)/open is readable or writable by every user of this machine; "
                         + "try: chmod o= \(directory)/open" + recipe("open"),
                     "cluster.secretFiles[2]: \(directory)/none cannot be read: No such file or directory"
                         + recipe("none"),

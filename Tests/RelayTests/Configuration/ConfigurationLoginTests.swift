@@ -32,7 +32,7 @@ struct ConfigurationLoginTests {
         #expect(smtp.usersFile == "/etc/baton/users.json5")
         #expect(reading.warnings == [])
         let clear = read(listener: #"authentication: "optional""#, smtp: users)
-        #expect(clear.errors.first?.text.hasPrefix("needs TLS, or passwords travel in the clear") == true)
+        #expect(clear.errors.first?.text.hasPrefix("needs TLS, or passwords are sent unencrypted") == true)
         let named = read(listener: #"authentication: "optional", authenticationWithoutTls: true"#, smtp: users)
         #expect(named.errors == [])
         #expect(named.warnings.map(\.path) == ["smtp.listeners[0].authenticationWithoutTls"])

@@ -97,26 +97,26 @@ struct ConfigurationRoutingTests {
 
     static let wrong: [(upstream: String, routes: String, rest: String, message: String)] = [
         (#"rate: "fast""#, "", "", "upstreams[0].rate: line 3: expected a rate such as \"50/s\""),
-        (#"rate: ["1/s", "2/s"]"#, "", "", "rate[1]: line 3: \"2/s\" is a second rate of the same period"),
+        (#"rate: ["1/s", "2/s"]"#, "", "", "rate[1]: line 3: \"2/s\" is a second rate for the same period"),
         (#"rate: "0/s""#, "", "", "expected a rate such as"),
         (#"price: "$5""#, "", "", "upstreams[0].price: line 3: the price `$5` has no `/`"),
-        (#"budget: { day: 5 }"#, "", "", "upstreams[0].budget: line 3: nothing counts against it without a price"),
+        (#"budget: { day: 5 }"#, "", "", "upstreams[0].budget: line 3: has no effect without a price"),
         (#"price: "1/1000", budget: {}"#, "", "", "budget: line 3: expected { day: 5 }"),
         (#"warmup: { from: "200/d", to: "100/d", over: "30d" }"#, "", "", "warmup.to: line 3: is less than from"),
-        (#"warmup: { from: "200/s", to: "1000/d", over: "30d" }"#, "", "", "from: line 3: expected a day's rate"),
+        (#"warmup: { from: "200/s", to: "1000/d", over: "30d" }"#, "", "", "from: line 3: expected a daily rate"),
         (#"warmup: { from: "200/d" }"#, "", "", "warmup.over: line 3: missing"),
         (
             #"warmup: { from: "2/d", to: "9/d", over: "3d", since: "2026-02-29" }"#, "", "",
-            "since: line 3: expected a day such as \"2026-12-01\", got \"2026-02-29\""
+            "since: line 3: expected a date such as \"2026-12-01\", got \"2026-02-29\""
         ),
-        (#"perProvider: { "Google!": { rate: "1/s" } }"#, "", "", "expected a provider's name such as \"google\""),
+        (#"perProvider: { "Google!": { rate: "1/s" } }"#, "", "", "expected a provider name such as \"google\""),
         (#"perProvider: { google: {} }"#, "", "", "perProvider.google: line 3: expected { rate"),
         (#"perProvider: { google: { rates: "1/s" } }"#, "", "", "rates: line 3: unknown key; did you mean rate?"),
         ("", #"{ client: "10.0.0.0/33", upstreams: ["own"] }"#, "", "client: line 5: expected an address or range"),
         ("", #"{ header: { "X Y": "a" }, upstreams: ["own"] }"#, "", "expected the name of a header field"),
-        ("", #"{ header: {}, upstreams: ["own"] }"#, "", "header: line 5: expected a field and a pattern"),
+        ("", #"{ header: {}, upstreams: ["own"] }"#, "", "header: line 5: expected a header field and a pattern"),
         ("", #"{ header: "X", upstreams: ["own"] }"#, "", "header: line 5: expected an object"),
-        ("", #"{ size: { over: "9MiB", upTo: "5MiB" }, upstreams: ["own"] }"#, "", "no message is over 9.0 MiB"),
+        ("", #"{ size: { over: "9MiB", upTo: "5MiB" }, upstreams: ["own"] }"#, "", "no message can be over 9.0 MiB"),
         ("", #"{ size: {}, upstreams: ["own"] }"#, "", "size: line 5: expected { over"),
         ("", #"{ priority: "urgent", upstreams: ["own"] }"#, "", "priority: line 5: expected \"low\""),
         (
@@ -127,9 +127,9 @@ struct ConfigurationRoutingTests {
             "", #"{ upstreams: ["own"], fallback: [["tow"]] }"#, "",
             "fallback[0][0]: line 5: no upstream is named \"tow\""
         ),
-        ("", #"{ upstreams: ["own"], fallback: ["own"] }"#, "", "\"own\" stands in the route twice"),
+        ("", #"{ upstreams: ["own"], fallback: ["own"] }"#, "", "\"own\" appears twice in the route"),
         ("", #"{ user: "shop", upstreams: ["own"] }"#, "", "user: line 5: no listener has authentication"),
-        ("", #"{ sender: "<>", upstreams: ["own"] }"#, "", "what matches none takes any upstream"),
+        ("", #"{ sender: "<>", upstreams: ["own"] }"#, "", "unmatched mail may use any upstream"),
         ("", "", "routing: { exploration: 0.5 }", "routing.exploration: line 6: expected a number from 0.0 to 0.2"),
         ("", "", #"suppressions: { check: "data" }"#, "suppressions.check: line 6: expected one of \"rcpt\""),
         ("", "", #"delivery: { replyRules: 7 }"#, "delivery.replyRules: line 6: expected a file's path"),

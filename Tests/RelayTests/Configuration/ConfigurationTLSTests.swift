@@ -55,34 +55,34 @@ struct ConfigurationTLSTests {
             ),
             (
                 read(listener: #"tls: "required", clientCertificate: "required""#), "smtp.listeners[0].clientCaFile",
-                "missing: expected the authorities"
+                "missing: expected the CA certificates"
             ),
             (
                 read(listener: #"tls: "required", clientCertificate: "off", clientCaFile: "x""#),
-                "smtp.listeners[0].clientCaFile", "of no use"
+                "smtp.listeners[0].clientCaFile", "has no effect"
             ),
             (
                 read(smtp: #"certificates: [{ certificateFile: "c" }]"#), "smtp.certificates[0].privateKeyFile",
-                "missing: a certificate and its private key go together"
+                "missing: certificateFile and privateKeyFile must be set together"
             ),
             (
                 read(smtp: #"certificateFile: "a", privateKeyFile: "b", relayFromCertificates: ["x.example"]"#),
-                "smtp.relayFromCertificates", "no listener asks for certificates"
+                "smtp.relayFromCertificates", "no listener requests client certificates"
             ),
             (
                 read(
                     listener: #"tls: "required", clientCertificate: "optional""#,
                     smtp: #"certificateFile: "a", privateKeyFile: "b", relayFromCertificates: ["x.example"]"#),
-                "smtp.relayFromCertificates", "names prove nothing without an authority"
+                "smtp.relayFromCertificates", "names cannot be verified without a CA"
             ),
-            (read(upstream: #"certificateFile: "e""#), "upstreams[0].privateKeyFile", "go together"),
+            (read(upstream: #"certificateFile: "e""#), "upstreams[0].privateKeyFile", "must be set together"),
             (
                 read(upstream: #"tls: "verify", publicKeyPins: ["abc"]"#), "upstreams[0].publicKeyPins[0]",
                 "expected the SHA-256 of a public key"
             ),
             (
                 read(upstream: #"publicKeyPins: ["\#(String(repeating: "0b", count: 32))"]"#),
-                "upstreams[0].publicKeyPins", "proves nothing with tls: \"opportunistic\""
+                "upstreams[0].publicKeyPins", "gives no protection with tls: \"opportunistic\""
             ),
         ] {
             #expect(reading.errors.contains { $0.path == path && $0.text.contains(text) }, "\(path): \(reading.errors)")

@@ -85,8 +85,11 @@ struct ConfigurationTests {
 
     static let wrong: [(text: String, message: String)] = [
         (file(node: #"nane: "a""#), "node.nane: line 2: unknown key; did you mean name?"),
-        (file(node: #"nane: "a""#), "node.name: line 2: missing: expected a short name of this node, such as \"a\""),
-        (file(node: #"name: "A b""#), "node.name: line 2: expected up to 32 of a-z, 0-9 and -, got \"A b\""),
+        (file(node: #"nane: "a""#), "node.name: line 2: missing: expected a short name for this node, such as \"a\""),
+        (
+            file(node: #"name: "A b""#),
+            "node.name: line 2: expected up to 32 characters from a-z, 0-9 and -, got \"A b\""
+        ),
         (
             file(smtp: "wombats: 1, addMissingHeaders: 1"),
             "smtp.addMissingHeaders: line 3: expected true or false, got 1"
@@ -109,7 +112,7 @@ struct ConfigurationTests {
         ),
         (
             file(smtp: #"certificateFile: "x""#),
-            "smtp.privateKeyFile: line 3: missing: certificateFile needs its private key"
+            "smtp.privateKeyFile: line 3: missing: certificateFile needs privateKeyFile"
         ),
         (
             file(upstreams: #"[{ name: "own", address: ["mail.example.com"] }]"#),
@@ -121,7 +124,7 @@ struct ConfigurationTests {
         ),
         (
             file(upstreams: #"[{ name: "o", address: ["h:25"] }, { name: "o", address: ["h:25"] }]"#),
-            "upstreams[1].name: line 4: two upstreams are named \"o\"; names are unique"
+            "upstreams[1].name: line 4: two upstreams are named \"o\"; names must be unique"
         ),
         (
             file(upstreams: #"[{ name: "o", address: ["h:25"], user: "x" }]"#),
@@ -129,7 +132,7 @@ struct ConfigurationTests {
         ),
         (
             file(upstreams: #"[{ name: "o", address: ["10.0.0.1:25"], tls: "verify" }]"#),
-            "upstreams[0].serverName: line 4: missing: tls \"verify\" with 10.0.0.1:25 needs the name that its certificate bears"
+            "upstreams[0].serverName: line 4: missing: tls \"verify\" with 10.0.0.1:25 needs the name in the upstream's certificate"
         ),
         (
             file(rest: #"routes: [{ upstreams: ["owm"] }]"#),
@@ -175,7 +178,9 @@ struct ConfigurationTests {
         let open = Configuration.read(Array(file().utf8)).warnings
         #expect(open.isEmpty)
         let all = file().replacing(#"["::1"]"#, with: #"["0.0.0.0/0"]"#)
-        #expect(Configuration.read(Array(all.utf8)).warnings.first?.text.hasPrefix("0.0.0.0/0 is everybody") == true)
+        #expect(
+            Configuration.read(Array(all.utf8)).warnings.first?.text.hasPrefix("0.0.0.0/0 matches every address")
+                == true)
         let none = file().replacing(#"["::1"]"#, with: "[]")
         #expect(Configuration.read(Array(none.utf8)).warnings.first?.path == "smtp.relayFrom")
     }

@@ -37,7 +37,7 @@ struct DialogueTests {
         let two = recorder.end(2)
         dialogues.keep(try #require(two), of: second, attempt: 1, at: "ses", "mx:25", isSmooth: false)
         #expect(recorder.end(2) == nil)
-        let opening = ["upstream: 220 mx", "note: AUTH PLAIN", "note: the login's next part"]
+        let opening = ["upstream: 220 mx", "note: AUTH PLAIN", "note: AUTH continuation"]
         #expect(
             lines(dialogues.of(first)) == [
                 opening + ["baton: MAIL FROM:<1>", "baton: DATA", "baton: MAIL FROM:<2>", "upstream: 250 one"]

@@ -26,7 +26,7 @@ struct PeerFlowTests {
             }
             #expect(most <= 16 << 20 && most > 15 << 20)
             try await until("the end is told") { a.happened == ["disconnected raw closedByUs"] }
-            #expect(a.complaints.contains { $0.hasPrefix("peer-slow peer=raw reason=it takes too little") })
+            #expect(a.complaints.contains { $0.hasPrefix("peer-slow peer=raw reason=the peer reads too slowly") })
             a.peers.send(pulse, to: b.id)
             try await until("the other hears all") { b.received == [pulse] }
             raw.connection.close()

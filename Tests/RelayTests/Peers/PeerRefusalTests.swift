@@ -17,10 +17,10 @@ struct PeerRefusalTests {
             let a = try TestPeers("a", on: loop)
             let b = try TestPeers("b", on: loop, secrets: [Self.other], seeds: [a])
             try await until("both have said so") { !a.lines.isEmpty && !b.lines.isEmpty }
-            #expect(a.lines == ["peer-refused peer=127.0.0.1 reason=it does not know the cluster's secret"])
+            #expect(a.lines == ["peer-refused peer=127.0.0.1 reason=the peer does not have the cluster secret"])
             #expect(
                 b.lines == [
-                    "refused-by-peer peer=\(a.address) reason=our cluster secret is not theirs: compare "
+                    "refused-by-peer peer=\(a.address) reason=the cluster secrets do not match: compare "
                         + "cluster.secretFiles"
                 ])
             #expect(a.happened.isEmpty && b.happened.isEmpty)
@@ -74,7 +74,7 @@ struct PeerRefusalTests {
             }
             try await until("c is out") { [a, b].allSatisfy { $0.status(of: late)?.isConnected == false } }
             let words =
-                "peer-refused peer=c (127.0.0.1) reason=it still uses a secret that is not in cluster.secretFiles any more"
+                "peer-refused peer=c (127.0.0.1) reason=the peer still uses a secret that is no longer in cluster.secretFiles"
             #expect(a.lines.contains(words) && b.lines.contains(words))
             #expect(a.peers.refusals.contains { $0.remedy.contains("cluster.secretFiles") })
             // The others have made new connections meanwhile: nothing was lost between them.
@@ -95,7 +95,7 @@ struct PeerRefusalTests {
             let b = try TestPeers("b", on: loop, seeds: [a])
             #expect(b.id == gone)
             let words =
-                "node b was forgotten (baton node forget) and its copies replaced: give it an empty data directory"
+                "node b was removed (baton node forget) and its copies replaced: give it an empty data directory"
             try await until("both have said so") { !a.complaints.isEmpty && !b.complaints.isEmpty }
             #expect(a.complaints == ["peer-refused peer=b (127.0.0.1) reason=\(words)"])
             #expect(b.complaints == ["refused-by-peer peer=a (\(a.address)) reason=\(words)"])
@@ -117,10 +117,10 @@ struct PeerRefusalTests {
             let b = try TestPeers("b", on: loop, seeds: [a, newer], incarnation: 60, previous: 40)
             try await until("the newer one knows no better") { newer.meets(b) }
             try await until("the other refuses it") { !a.complaints.isEmpty }
-            #expect(a.complaints[0].contains("its disk went back in time"))
+            #expect(a.complaints[0].contains("its disk was rolled back"))
             #expect(a.peers.outcasts == [b.id: 60])
             for (disk, incarnation) in a.peers.outcasts { newer.peers.turnOut(disk, incarnation: incarnation) }
-            try await until("now it does") { newer.complaints.contains { $0.contains("its disk went back in time") } }
+            try await until("now it does") { newer.complaints.contains { $0.contains("its disk was rolled back") } }
             #expect(newer.status(of: b)?.isConnected == false)
             for node in [a, b, newer] { node.peers.stop() }
         }
@@ -142,11 +142,11 @@ struct PeerRefusalTests {
             try await until("both have said so") { !a.lines.isEmpty && !b.lines.isEmpty }
             #expect(
                 a.lines == [
-                    "peer-refused peer=127.0.0.1 reason=its cluster is not called 'c' like ours: compare cluster.name"
+                    "peer-refused peer=127.0.0.1 reason=the peer's cluster is not named 'c': compare cluster.name"
                 ])
             #expect(
                 b.lines == [
-                    "refused-by-peer peer=\(a.address) reason=its cluster is not called 'd' like ours: compare "
+                    "refused-by-peer peer=\(a.address) reason=the peer's cluster is not named 'd': compare "
                         + "cluster.name"
                 ])
             #expect(a.happened.isEmpty && b.happened.isEmpty)
@@ -167,7 +167,7 @@ struct PeerRefusalTests {
             try await until("all have said so") {
                 !a.complaints.isEmpty && !b.complaints.isEmpty && double.complaints.count == 2
             }
-            let words = "two nodes are called a, with different data directories: the later one must take another name"
+            let words = "two nodes with different data directories are named a: rename the newer one"
             #expect(b.complaints == ["peer-refused peer=a (127.0.0.1) reason=\(words)"])
             #expect(a.complaints == ["peer-refused peer=a (127.0.0.1) reason=\(words)"])
             #expect(double.complaints.contains("refused-by-peer peer=b (\(b.address)) reason=\(words)"))
@@ -219,7 +219,8 @@ struct PeerRefusalTests {
             let a = try TestPeers("a", on: loop)
             let newer = try await RawPeer(a, on: loop)
             let answer = try await newer.greet(a) { $0.protocols = 3...4 }
-            #expect(answer.refusal == "node raw speaks protocol versions 3 to 4, node a 1 to 1: update the older one")
+            #expect(
+                answer.refusal == "node raw supports protocol versions 3 to 4, node a 1 to 1: upgrade the older one")
             try await newer.untilEnd()
             newer.connection.close()
             try await until("it is said here too") { a.lines.contains { $0.contains(answer.refusal) } }
@@ -228,8 +229,9 @@ struct PeerRefusalTests {
             #expect(try await ahead.greet(a) { $0.wall = $0.wall + .minutes(10) }.refusal.isEmpty)
             try await until("it is said") { !a.complaints.isEmpty }
             #expect(
-                a.complaints.count == 1 && a.complaints[0].hasPrefix("clock-apart peer=raw reason=its wall clock is "))
-            #expect(a.complaints[0].hasSuffix("ahead of ours: set both by NTP"))
+                a.complaints.count == 1
+                    && a.complaints[0].hasPrefix("clock-apart peer=raw reason=the peer's wall clock is "))
+            #expect(a.complaints[0].hasSuffix("ahead of this node's: synchronize both with NTP"))
             #expect((590...610).contains(a.peers.status.first?.clockOffset?.inSeconds ?? 0))
             // Once it is put right a repeated greeting says so, both ways.
             ahead.connection.write(Wire.encode(RawPeer.hello(to: a)))
@@ -257,7 +259,9 @@ struct PeerRefusalTests {
             #expect(Set(b.happened) == ["version 2"])
             try await until("c learns it") { c.happened.contains("version 2") }
             try await until("the older one is refused, and says why") {
-                old.lines.contains { $0.contains("node d speaks protocol versions 1 to 1, node a 2 to 2: update the") }
+                old.lines.contains {
+                    $0.contains("node d supports protocol versions 1 to 1, node a 2 to 2: upgrade the")
+                }
             }
             #expect(!a.meets(c) && !a.meets(old))
             c.peers.speak(2...2, with: [])
@@ -301,12 +305,13 @@ struct PeerRefusalTests {
             a.forgetLines()
             for _ in 0..<3 { try await throwAt(a, on: loop, Array("GET / HTTP/1.0\r\n\r\n".utf8)) }
             try await until("it is said") { a.lines.count == 1 }
-            #expect(a.lines[0].hasPrefix("peer-refused peer=127.0.0.1 reason=it speaks no Baton ("))
+            #expect(
+                a.lines[0].hasPrefix("peer-refused peer=127.0.0.1 reason=the peer does not use the Baton protocol ("))
             // Whoever connects and goes was only looking.
             let visitor = try await Connection.connect(to: a.target, on: loop, deadline: soon())
             visitor.close()
             try await throwAt(a, on: loop, [])
-            #expect(a.lines.last == "peer-refused peer=127.0.0.1 reason=it did not finish its handshake")
+            #expect(a.lines.last == "peer-refused peer=127.0.0.1 reason=the peer did not finish the handshake")
             var random = SeededRandom(seed: 3)
             for _ in 0..<20 {
                 try await throwAt(a, on: loop, (0..<2000).map { _ in UInt8.random(in: 0...255, using: &random) })
@@ -327,17 +332,18 @@ struct PeerRefusalTests {
             let oversized: [UInt8] = [0xff, 0xff, 0xff, 0x7f, 0, 0, 0, 0, 3]
             // Before the greeting, and after it.
             for (bytes, words) in [
-                (Wire.encode(pulse), "a message before the greeting"), (oversized, "a message of 2147483647 bytes"),
+                (Wire.encode(pulse), "a message before the greeting"),
+                (oversized, "invalid message length of 2147483647 bytes"),
             ] {
                 let raw = try await RawPeer(a, on: loop)
                 raw.connection.write(bytes)
                 try await raw.untilEnd()
                 raw.connection.close()
-                #expect(a.lines.last == "peer-refused peer=127.0.0.1 reason=it speaks no sense: \(words)")
+                #expect(a.lines.last == "peer-refused peer=127.0.0.1 reason=protocol error: \(words)")
             }
             #expect(a.happened.isEmpty)
             for (bytes, words) in [
-                (oversized, "a message of 2147483647 bytes"), (damaged, "a message's checksum is wrong"),
+                (oversized, "invalid message length of 2147483647 bytes"), (damaged, "message checksum mismatch"),
             ] {
                 a.forgetLines()
                 a.forgetEvents()
@@ -347,7 +353,7 @@ struct PeerRefusalTests {
                 try await raw.untilEnd()
                 raw.connection.close()
                 try await until("the end is told") { a.happened == ["greeted raw 5", "disconnected raw closedByUs"] }
-                #expect(a.complaints.contains("peer-refused peer=raw reason=it speaks no sense: \(words)"))
+                #expect(a.complaints.contains("peer-refused peer=raw reason=protocol error: \(words)"))
             }
             #expect(a.received == [everyMessage[1], everyMessage[1]])
             a.peers.stop()

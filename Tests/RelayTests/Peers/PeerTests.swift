@@ -202,7 +202,7 @@ struct PeerTests {
             #expect(a.happened == ["greeted raw 5", "greeted raw 6"])
             let late = try await RawPeer(a, on: loop)
             let answer = try await late.greet(a)
-            #expect(answer.refusal.contains("a later process of node raw has greeted node a before"))
+            #expect(answer.refusal.contains("a newer process of node raw has already connected to node a"))
             try await late.untilEnd()
             #expect(a.happened == ["greeted raw 5", "greeted raw 6"])
             let rolledBack = try await RawPeer(a, on: loop)

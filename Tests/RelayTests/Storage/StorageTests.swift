@@ -54,7 +54,8 @@ struct DataDirectoryTests {
         let error = #expect(throws: DataDirectoryError.self) {
             try DataDirectory(path: temporary.path, cluster: "mail", node: "a", readable: 1...1)
         }
-        #expect(error?.description.contains("format 3 and this version knows up to 2; start the newer") == true)
+        #expect(
+            error?.description.contains("format 3, but this version supports only up to 2; start the newer") == true)
         directory = try DataDirectory(path: temporary.path, cluster: "mail", node: "a", readable: 1...2)
         #expect(directory?.versions.mayWrite(2) == true && directory?.replica == replica)
     }

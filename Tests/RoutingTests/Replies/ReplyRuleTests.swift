@@ -105,22 +105,22 @@ struct ReplyRuleTests {
     @Test(
         "a line that cannot be read is named, with what was expected",
         arguments: [
-            ("content\t-", "expected CLASS, CONDITIONS and PATTERN with tabs between, got 2 fields"),
+            ("content\t-", "expected CLASS, CONDITIONS and PATTERN separated by tabs, got 2 fields"),
             ("spam\t-\tx", "expected a class (accepted-with-warning, "),
-            ("content/us\t-\tx", "expected after the class"),
+            ("content/us\t-\tx", "expected what the reply counts against"),
             ("content\tcode=5\tx", "expected a code such as 550, 55* or 5*, got 5"),
             ("content\tcode\tx", "expected KEY=VALUE or KEY!=VALUE as a condition, got code"),
             ("content\tenhanced=5.1\tx", "expected an enhanced code such as 5.7.1, *.7.* or none, got 5.1"),
             ("content\tstage=quit\tx", "expected a stage (connect, helo, mail, rcpt, data, eod, auth), got quit"),
             ("content\tclass=x\tx", "expected code, enhanced, stage, provider or wording as a condition, got class=x"),
-            ("content\t-\t@nothing", "no list is named @nothing"), ("content\t-\tthe", "'the' has no word that counts"),
+            ("content\t-\t@nothing", "no list is named @nothing"), ("content\t-\tthe", "'the' has no significant word"),
             ("content\t-\t... x", "expected a word before '...'"), ("content\t-\tx ...", "expected a word after '...'"),
-            ("content\t-\t!x", "expected a pattern without ! first"),
+            ("content\t-\t!x", "expected the first pattern not to be negated with !"),
             ("content\t-\ta.b|c", "expected one word, got 'a.b'"),
             ("content\t-\t<name>", "expected one of <address> <ip> <host> <url>, got <name>"),
-            ("@X\ty", "expected @ and lower-case letters as the name of a list, got @X"),
+            ("@X\ty", "expected a list name of @ and lower-case letters, got @X"),
             ("@x\t@y", "the list @y is not defined above"),
-            ("@x", "expected @LIST, a tab and its phrases, got 1 fields"),
+            ("@x", "expected @LIST, a tab and the list's phrases, got 1 fields"),
         ])
     func errors(line: String, message: String) {
         let error = #expect(throws: ReplyRuleError.self) {

@@ -67,7 +67,7 @@ struct ClientInterruptionTests {
                 = dot 1
                 > timedOut
                 = finished 1 unusable
-                =   unanswered at final dot: no answer in time
+                =   unanswered at final dot: timed out waiting for a reply
                 = close
 
                 """
@@ -164,8 +164,8 @@ struct ClientInterruptionTests {
                 S: 250 ok|550 5.1.1 no|250 ok|421 4.3.2 shutting down
                 = finished 1 unusable
                 =   failed at RCPT: 550 5.1.1 no
-                =   not sent at RCPT: the upstream closes the connection: 421 4.3.2 shutting down
-                =   not sent at RCPT: the upstream closes the connection: 421 4.3.2 shutting down
+                =   not sent at RCPT: the upstream is closing the connection: 421 4.3.2 shutting down
+                =   not sent at RCPT: the upstream is closing the connection: 421 4.3.2 shutting down
                 = close
 
                 """
@@ -175,7 +175,7 @@ struct ClientInterruptionTests {
             one + """
                 S: 421 4.4.2 too slow
                 = finished 1 unusable
-                =   not sent at content: the upstream closes the connection: 421 4.4.2 too slow
+                =   not sent at content: the upstream is closing the connection: 421 4.4.2 too slow
                 = close
                 > contentSent 1
 
@@ -226,7 +226,7 @@ struct ClientInterruptionTests {
             one.prefixLines(2) + """
                 S: 421 busy
                 = finished 1 unusable
-                =   not sent at MAIL: the upstream closes the connection: 421 busy
+                =   not sent at MAIL: the upstream is closing the connection: 421 busy
                 = close
 
                 """
@@ -246,7 +246,7 @@ struct ClientInterruptionTests {
             one + oneDone + second + """
                 S: 421 4.4.2 idle
                 = finished 2 unusable stale
-                =   not sent at MAIL: the upstream closes the connection: 421 4.4.2 idle
+                =   not sent at MAIL: the upstream is closing the connection: 421 4.4.2 idle
                 = close
 
                 """
@@ -269,7 +269,7 @@ struct ClientInterruptionTests {
                 = close
                 > begin 2 a@x.example c@y.example
                 = finished 2 unusable stale
-                =   not sent at MAIL: connection lost: it has ended
+                =   not sent at MAIL: connection lost: the session has ended
 
                 """
         ),

@@ -39,7 +39,7 @@ struct ClientLoginTests {
             > answer Yz1j
             C: Yz1j
             S: 235 2.7.0 welcome
-            = failed AUTH: lets Baton in without showing that it knows the password, as SCRAM-SHA-256 wants
+            = failed AUTH: accepted the login without proving that it knows the password, as SCRAM-SHA-256 requires
             C: QUIT
             = close
 
@@ -60,7 +60,7 @@ struct ClientLoginTests {
             S: 334\u{20}
             C: \(token)
             S: 535 5.7.8 token expired
-            = failed AUTH: refuses the login (XOAUTH2): 535 5.7.8 token expired
+            = failed AUTH: rejected the login (XOAUTH2): 535 5.7.8 token expired
             C: QUIT
             = close
 
@@ -71,8 +71,8 @@ struct ClientLoginTests {
     func none(line: String) throws {
         let why =
             line == "250 SIZE"
-            ? "offers no login (AUTH), which this upstream's user needs"
-            : "offers AUTH GSSAPI, of which Baton can use none: PLAIN"
+            ? "does not offer AUTH, but a user is configured for this upstream"
+            : "offers AUTH GSSAPI, but Baton can use only: PLAIN"
         try play(
             """
             S: 220 hello

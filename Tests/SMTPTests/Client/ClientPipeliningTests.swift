@@ -73,7 +73,7 @@ struct ClientPipeliningTests {
                     = finished 1 unusable
                     =   unanswered at final dot: connection lost: reset
                     = finished 2 unusable stale
-                    =   not sent at MAIL: connection lost: it ended with the transaction before
+                    =   not sent at MAIL: connection lost: the session ended during the previous transaction
                     = close
 
                     """

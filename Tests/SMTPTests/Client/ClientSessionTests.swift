@@ -49,7 +49,7 @@ struct ClientSessionTests {
             S: 220 mx.example
             C: EHLO us.example
             S: 451 4.3.0 later
-            = failed EHLO: refuses EHLO: 451 4.3.0 later
+            = failed EHLO: rejected EHLO: 451 4.3.0 later
             C: QUIT
             = close
             """
@@ -62,7 +62,7 @@ struct ClientSessionTests {
             S: 550 no
             C: HELO us.example
             S: 550 no again
-            = failed EHLO: refuses EHLO and HELO: 550 no again
+            = failed EHLO: rejected EHLO and HELO: 550 no again
             C: QUIT
             = close
             """
@@ -71,7 +71,7 @@ struct ClientSessionTests {
             "a greeting of 554 (RFC 5321 §3.1)", .off,
             """
             S: 554 5.7.1 no service for you
-            = failed greeting: refuses the connection: 554 5.7.1 no service for you
+            = failed greeting: rejected the connection: 554 5.7.1 no service for you
             C: QUIT
             = close
             """
@@ -80,7 +80,7 @@ struct ClientSessionTests {
             "a greeting of 421", .off,
             """
             S: 421 too busy
-            = failed greeting: refuses the connection: 421 too busy
+            = failed greeting: rejected the connection: 421 too busy
             C: QUIT
             = close
             """
@@ -89,7 +89,7 @@ struct ClientSessionTests {
             "silence instead of a greeting", .off,
             """
             > timedOut
-            = failed greeting: no answer in time
+            = failed greeting: timed out waiting for a reply
             = close
             """
         ),
@@ -184,7 +184,7 @@ struct ClientSessionTests {
             S: 250-mx.example|250 STARTTLS
             C: STARTTLS
             S: 454 4.7.0 not now
-            = failed STARTTLS: refuses STARTTLS: 454 4.7.0 not now
+            = failed STARTTLS: rejected STARTTLS: 454 4.7.0 not now
             C: QUIT
             = close
             """
@@ -215,7 +215,7 @@ struct ClientSessionTests {
             > tlsStarted
             C: EHLO us.example
             S: 554 no
-            = failed EHLO: refuses EHLO: 554 no
+            = failed EHLO: rejected EHLO: 554 no
             C: QUIT
             = close
             """
@@ -231,7 +231,7 @@ struct ClientSessionTests {
             = close
             > begin 1 a@x.example b@y.example
             = finished 1 unusable
-            =   not sent at MAIL: connection lost: it has ended
+            =   not sent at MAIL: connection lost: the session has ended
             """
         ),
         (
@@ -295,7 +295,7 @@ struct ClientSessionTests {
             = wait command
             > timedOut
             = finished 2 unusable
-            =   not sent at DATA: no answer in time
+            =   not sent at DATA: timed out waiting for a reply
             = close
 
             """

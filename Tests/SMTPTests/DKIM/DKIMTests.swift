@@ -207,8 +207,8 @@ struct DKIMTests {
 }
 
 private let refusedKeys = [
-    ("", "holds no private key"),
-    ("ssh-ed25519 AAAA", "holds no private key"),
+    ("", "contains no private key"),
+    ("ssh-ed25519 AAAA", "contains no private key"),
     (
         """
         -----BEGIN PRIVATE KEY-----

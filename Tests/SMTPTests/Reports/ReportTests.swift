@@ -59,7 +59,7 @@ struct ReportTests {
             I'm sorry to have to inform you that your message could not be delivered to:
 
             <b@y.example>
-                It was refused, and the refusal is final:
+                The message was rejected permanently:
                 mx.y.example said: 550 5.1.1 no such user see https://y.example/help
 
             The message arrived here on Tue, 24 Nov 2026 12:03:31 +0000 and had the queue

@@ -68,10 +68,10 @@ struct ServerMailTests {
     func keyword(argument: String) {
         let dialogue = ServerDialogue.greeted()
         #expect(dialogue.say("MAIL" + argument) == "501 5.5.4")
-        #expect(dialogue.lastText == "501 5.5.4 Write MAIL FROM:<address>\r\n")
+        #expect(dialogue.lastText == "501 5.5.4 Syntax: MAIL FROM:<address>\r\n")
         dialogue.say("MAIL FROM:<a@b>")
         #expect(dialogue.say("RCPT" + argument.replacing("TO:", with: "FROM:")) == "501 5.5.4")
-        #expect(dialogue.lastText == "501 5.5.4 Write RCPT TO:<address>\r\n")
+        #expect(dialogue.lastText == "501 5.5.4 Syntax: RCPT TO:<address>\r\n")
     }
 
     @Test(

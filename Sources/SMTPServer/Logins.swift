@@ -122,5 +122,5 @@ final class Logins {
 
 extension Reply {
     /// A reload removed the user during the session.
-    static let userRemoved = Reply(530, 5, 7, 0, "Your login is no longer valid; log in again")
+    static let userRemoved = Reply(530, 5, 7, 0, "Your login is no longer valid; authenticate again")
 }

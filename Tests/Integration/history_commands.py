@@ -122,7 +122,8 @@ def erase():
 
         c.stop()
         run(a, "erase", BOB, stdin="y\n", status=1)
-        equal(json.loads(command(a, "erase", BOB, "--yes", "--json").stdout)["silent"], ["c"], "unreachable nodes")
+        partial = command(a, "erase", BOB, "--yes", "--json")
+        equal((partial.returncode, json.loads(partial.stdout)["silent"]), (1, ["c"]), "status and unreachable nodes")
         c.start()
         equal(query(c, "find", "--to", ANN)["mail"], [], "the erased address after a restart")
         until(lambda: not query(a, "find")["silent"], "node c is back")

@@ -80,14 +80,14 @@ private func erase(_ arguments: Arguments) async throws -> Int32 {
     }
     let request = EraseRequest(address, by: invoker, reason: arguments.text("reason"))
     let bytes = try client.ask("POST", "/api/v1/mail/erase", body: try JSONText.bytes(request))
-    guard !arguments.has("json") else {
-        Output.write(bytes)
-        return 0
-    }
     let answer: EraseAnswer = try client.decode(bytes)
-    Output.line("removed from the history: \(counted(answer.removed, "message"))")
-    for place in answer.remains { Output.line("  still in  \(place)") }
-    Output.write(silence(answer.silent))
+    if arguments.has("json") {
+        Output.write(bytes)
+    } else {
+        Output.line("removed from the history: \(counted(answer.removed, "message"))")
+        for place in answer.remains { Output.line("  still in  \(place)") }
+        Output.write(silence(answer.silent))
+    }
     return answer.silent.isEmpty ? 0 : 1
 }
 

@@ -10,9 +10,9 @@ MESSAGE = {"from": "shop@example.com", "to": "ann@example.net", "text": "hello"}
 
 
 class API:
-    def __init__(self, stage, upstream, key="a-key-for-the-sending-api"):
+    def __init__(self, stage, upstream, key="a-key-for-the-sending-api", **settings):
         self.port, self.key = free_port(), key
-        self.node = stage.node([upstream.port], api={"listen": f"127.0.0.1:{self.port}"}).start()
+        self.node = stage.node([upstream.port], api={"listen": f"127.0.0.1:{self.port}"}, **settings).start()
         added = command(self.node, "key", "add", "shop", "--sender", "example.com", "--take-over", stdin=key)
         equal(added.returncode, 0, added.stderr)
         until(lambda: self.post("/api/v1/messages", {})[0] != 401, "the key is known")
@@ -25,3 +25,10 @@ class API:
             connection.request("POST", path, body, headers)
             response = connection.getresponse()
             return response.status, response.read().decode()
+
+    def get(self, path, key=None):
+        """Returns the status and the JSON body."""
+        with closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)) as connection:
+            connection.request("GET", path, headers={"Authorization": f"Bearer {key or self.key}"})
+            response = connection.getresponse()
+            return response.status, json.load(response)

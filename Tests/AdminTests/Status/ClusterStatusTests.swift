@@ -151,6 +151,17 @@ struct ClusterStatusTests {
         #expect(status.problems.contains { $0.summary.hasPrefix("b is 10m 00s ahead of a") })
         #expect(status.problems.contains { $0.summary == "b cannot reach c" })
         #expect(status.nodes[2].seenBy == ["a"])
+
+        for source in cluster.nodes.values {
+            source.state.withLock { state in
+                for index in state.status.peers.indices where state.status.peers[index].replica.node == "c" {
+                    state.status.peers[index].says["version"] = Array("0.1.0".utf8)
+                }
+            }
+        }
+        cluster["a"].state.withLock { $0.peers["c"] = nil }
+        let names = try await self.status(cluster).problems.map(\.name)
+        #expect(names.contains("version-skew") && !names.contains("configuration-skew"))
     }
 
     @Test("a wiped disk: its old journals lack a copy until they are retired")

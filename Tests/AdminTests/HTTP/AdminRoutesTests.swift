@@ -1,0 +1,44 @@
+import HTTP
+import Testing
+
+@testable import Admin
+
+@Suite("The admin API's routes")
+struct AdminRoutesTests {
+    private let routes = AdminAPI.routes.routes
+
+    private func names(where isIncluded: (HTTPRoute<AdminAPI>) -> Bool) -> Set<String> {
+        Set(routes.filter(isIncluded).map { "\($0.method) \($0.path)" })
+    }
+
+    @Test("roles and dry runs are as documented")
+    func policy() {
+        #expect(
+            names { $0.access == .role(.administer) } == [
+                "POST nodes/{name}/forget", "POST salvage", "POST reload", "POST cluster/finalize", "POST queue/import",
+                "POST mail/erase", "POST keys", "POST keys/remove",
+            ])
+        #expect(names { $0.method == "POST" && $0.access == .role(.read) }.isEmpty)
+        #expect(names { $0.method == "GET" && $0.access == .role(.operate) } == ["GET queue/{id}/raw"])
+        #expect(
+            names { $0.dryRun == .supported } == [
+                "POST queue/actions", "POST queue/exact-actions", "POST suppressions", "POST suppressions/remove",
+            ])
+    }
+
+    @Test("no route is hidden by an earlier one")
+    func reachable() throws {
+        for route in routes {
+            let request = HTTPRequest(method: route.method, path: "/api/v1/" + route.path)
+            #expect(try AdminAPI.routes.route(for: request, from: .peer).route.path == route.path)
+        }
+    }
+
+    @Test("a change is audited under its route's action")
+    func audit() async throws {
+        let api = AdminAPI(FixedSource().services, scope: .local)
+        #expect(await post("/api/v1/upstreams/ses/disable", #"{"by": "ann"}"#, api).status == 200)
+        let entries = try await get("/api/v1/audit", api).decoded(AuditAnswer.self).entries
+        #expect(entries.map { [$0.by, $0.action, $0.subject] } == [["ann", "upstreams disable", "ses"]])
+    }
+}

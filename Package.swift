@@ -96,7 +96,7 @@ let package = Package(
                 "Primitives", "SMTP", "Routing", "Node", "Authentication", "Feedback", "MailHistory", "Platform",
                 "EventLoop", "DNS", "HTTP",
             ], settings: unoptimised),
-        part("Logging", ["Primitives", "SMTP", "Node", "Platform", "EventLoop", "Configuration"]),
+        part("Logging", ["Primitives", "SMTP", "Cluster", "Node", "Platform", "EventLoop", "Configuration"]),
 
         // Accepting mail. These targets reach the node only through `NodeGateway`: they must not depend on Relay or Admin.
         part(
@@ -126,12 +126,12 @@ let package = Package(
             [
                 "Primitives", "SMTP", "Journal", "Cluster", "Routing", "Node", "Authentication", "Feedback",
                 "MailHistory", "Platform", "EventLoop", "DNS", "HTTP", "Configuration", "Logging", "Submission",
-                "SMTPServer", "CLinux", "CCrypto",
+                "SMTPServer", "CLinux",
             ]),
         .target(
             name: "Admin",
             dependencies: [
-                "Primitives", "SMTP", "Journal", "Cluster", "Routing", "Node", "Feedback", "MailHistory", "Platform",
+                "Primitives", "SMTP", "Cluster", "Routing", "Node", "Feedback", "MailHistory", "Platform",
                 "EventLoop", "HTTP", "Configuration", "Logging", "Submission", "SMTPServer", "SendingAPI", "Relay",
                 "CEmbeddedFiles",
             ],
@@ -141,7 +141,8 @@ let package = Package(
             name: "baton",
             dependencies: [
                 "Primitives", "SMTP", "Journal", "Cluster", "Node", "Routing", "Authentication", "Platform",
-                "EventLoop", "DNS", "HTTP", "Configuration", "SendingAPI", "Relay", "Admin", "CEmbeddedFiles",
+                "EventLoop", "DNS", "HTTP", "Configuration", "Logging", "SendingAPI", "Relay", "Admin",
+                "CEmbeddedFiles",
                 "CJemalloc", "CLinux",
             ],
             swiftSettings: lesser),

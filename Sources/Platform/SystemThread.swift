@@ -22,7 +22,7 @@ package final class SystemThread: @unchecked Sendable {
                 Unmanaged<Body>.fromOpaque(argument).takeRetainedValue().run()
                 return nil
             }, body.toOpaque())
-        precondition(result == 0, "the system gives no thread")
+        precondition(result == 0, "cannot create a thread")
         pthread_setname_np(thread, name)
     }
 

@@ -1,6 +1,7 @@
 internal import MailAPI
 internal import MailHistory
 internal import Node
+internal import Platform
 internal import Primitives
 internal import SMTP
 internal import Submission
@@ -36,11 +37,13 @@ struct MailSender: Sendable {
     private static let concurrency = 32
     private static let conflict = RequestError(
         .otherContent, "this Idempotency-Key was already used for a request with different content")
+    /// Read on first use. Without the file, only the built-in types are guessed.
+    private static let mediaTypes = MediaTypes(
+        table: String(decoding: SmallFile.read("/etc/mime.types") ?? [], as: UTF8.self))
 
     let pipeline: Pipeline
     let cluster: any SendingCluster
     let idempotencyLog: IdempotencyLog
-    let mediaTypes: MediaTypes
     let inFlight = InFlightIdempotencyKeys()
 
     /// Returns one result for each message, or throws if the whole request fails.
@@ -112,7 +115,7 @@ struct MailSender: Sendable {
         envelope.options.priority = mail.priority
         let digest = order.digests[index] + withUnsafeBytes(of: UInt32(index).littleEndian) { Array($0) }
         var mail = mail
-        mail.guessAttachmentTypes(from: mediaTypes)
+        mail.guessAttachmentTypes(from: MailSender.mediaTypes)
         let writer = LazyWriter(mail)
         var requested = RequestedMail(
             envelope, key: order.key, originators: mail.originators, client: order.request.client,

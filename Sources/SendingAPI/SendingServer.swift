@@ -1,6 +1,5 @@
 package import Configuration
 package import HTTP
-internal import MailAPI
 internal import Platform
 package import Submission
 
@@ -14,10 +13,7 @@ package final class SendingServer: Sendable {
         _ configuration: Configuration, pipeline: Pipeline, keys: SendingKeys, idempotencyLog: IdempotencyLog,
         cluster: any SendingCluster
     ) throws(HTTPServerError) {
-        // Without this file, only the built-in types are guessed.
-        let mediaTypes = MediaTypes(table: String(decoding: SmallFile.read("/etc/mime.types") ?? [], as: UTF8.self))
-        let sender = MailSender(
-            pipeline: pipeline, cluster: cluster, idempotencyLog: idempotencyLog, mediaTypes: mediaTypes)
+        let sender = MailSender(pipeline: pipeline, cluster: cluster, idempotencyLog: idempotencyLog)
         server = try ReloadableServer(
             "api.listen", on: configuration.api.listen, try SendingServer.options(configuration),
             SendingAPI(sender: sender, keys: keys, parser: parser))

@@ -56,9 +56,9 @@ extension MailRequest.Attachment {
 
 extension MailRequest {
     /// Looks up the attachments whose type is neither declared nor built in. Call it after taking the `digest`.
-    package mutating func guessAttachmentTypes(from table: MediaTypes) {
+    package mutating func guessAttachmentTypes(from table: @autoclosure () -> MediaTypes) {
         for index in attachments.indices where attachments[index].needsType {
-            attachments[index].type = table.type(ofFile: attachments[index].name)
+            attachments[index].type = table().type(ofFile: attachments[index].name)
         }
     }
 }

@@ -63,8 +63,10 @@ package struct AdminAPI: HTTPService {
         case .peer: return .peer
         case .remote(let users):
             guard let user = request.bearer.flatMap(users.user) else {
+                let problem = request.bearer == nil ? "no token" : "wrong token"
                 throw BadRequest(
-                    "expected Authorization: Bearer with a token from admin.tokenFile or admin.users", status: 401)
+                    "\(problem): expected Authorization: Bearer with a token from admin.tokenFile or admin.users",
+                    status: 401)
             }
             return .user(name: user.name, role: user.role)
         }

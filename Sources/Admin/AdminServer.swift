@@ -120,6 +120,8 @@ package struct AdminServer: Sendable {
     }
 
     private static func secret(_ file: String, _ name: String) throws(HTTPServerError) -> [UInt8] {
+        if let text = try? SecretFile.readText(file) { return text }
+        // A token that is not text matches no request, but it must not keep the node from starting. `load` warns about it.
         do throws(SecretFile.Refusal) { return try SecretFile.read(file) } catch {
             throw HTTPServerError(text: "\(name): \(error.text)")
         }

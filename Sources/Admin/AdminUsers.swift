@@ -27,10 +27,11 @@ package final class AdminUsers: Sendable {
 
     package func replace(by new: [User]) { users.withLock { $0 = new } }
 
-    /// Compares hashes in constant time, so timing reveals neither a token's bytes nor its length.
+    /// Compares hashes in constant time, so timing reveals neither a token's bytes nor its length. Users who share a
+    /// token get the lowest of their roles.
     func user(with token: [UInt8]) -> User? {
         guard !token.isEmpty else { return nil }
         let hash = SHA256.hash(token)
-        return users.withLock { $0.filter { constantTimeEqual(SHA256.hash($0.token), hash) }.last }
+        return users.withLock { $0.filter { constantTimeEqual(SHA256.hash($0.token), hash) }.min { $0.role < $1.role } }
     }
 }

@@ -50,7 +50,7 @@ protocol QueueService: Sendable {
     /// Messages whose last attempt has no outcome in this node's copies of these journals.
     func undecidedMessages(in journals: Set<JournalID>) async -> [MessageID]
     func perform(_ command: Command) async -> CommandAnswer
-    func submit(_ imported: ImportedMessage) async -> SubmissionAnswer
+    func submit(_ imported: ImportedMessage) async -> ImportOutcome
 }
 
 protocol RoutingService: Sendable {

@@ -125,7 +125,7 @@ private struct RelaySource: NodeState, QueueService, RoutingService, RecordServi
         await relay.read { node, _ in node.undecidedMessages(in: journals) }
     }
 
-    func submit(_ imported: ImportedMessage) async -> SubmissionAnswer { await relay.submit(imported) }
+    func submit(_ imported: ImportedMessage) async -> ImportOutcome { await relay.submit(imported) }
 
     func reload() async -> Result<ReloadOutcome, ReloadRefusal> {
         guard let reload = relay.reloading.withLock({ $0 }) else {

@@ -1,4 +1,5 @@
 internal import HTTP
+internal import Platform
 import Primitives
 
 extension Configuration {
@@ -20,6 +21,24 @@ extension Configuration {
         if !listen.isLoopback, admin.certificateFile == nil {
             section.warning(
                 "listen", "\(listen) is not a loopback address, so the token is sent unencrypted: set certificateFile")
+        }
+    }
+
+    /// Tokens that are shared or are not text. Files that cannot be read are reported as errors elsewhere.
+    var adminTokenWarnings: [ConfigurationProblem] {
+        let files =
+            [(path: "admin.tokenFile", file: admin.tokenFile)]
+            + admin.users.enumerated().map { (path: "admin.users[\($0)].tokenFile", file: $1.tokenFile) }
+        var owners: [[UInt8]: String] = [:]
+        return files.compactMap { path, file in
+            guard let file, SecretFile.problem(of: file) == nil else { return nil }
+            do throws(SecretFile.Refusal) {
+                guard let other = owners.updateValue(path, forKey: try SecretFile.readText(file)) else { return nil }
+                let text = "has the same token as \(other), so both get the lower role; give each user a separate token"
+                return ConfigurationProblem(path: path, line: 0, text: text)
+            } catch {
+                return ConfigurationProblem(path: path, line: 0, text: error.text)
+            }
         }
     }
 

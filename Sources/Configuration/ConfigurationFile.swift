@@ -23,6 +23,7 @@ extension Configuration {
         guard readsNamedFiles else { return reading }
         var (configuration, _) = parse(text, directory: directory)
         reading.errors += configuration.fileProblems
+        reading.warnings += configuration.adminTokenWarnings
         reading.errors += configuration.readReplyRules()
         reading.configuration?.delivery.replyRules = configuration.delivery.replyRules
         reading.errors += configuration.readUsers()

@@ -58,6 +58,23 @@ extension Configuration {
             self.log.level = log.choice("level", of: Log.Level.allCases) ?? self.log.level
             self.log.format = log.choice("format", of: [.text, .json]) ?? self.log.format
         }
+        checkListenerConflicts(file)
+    }
+
+    private func checkListenerConflicts(_ file: ConfigurationSection) {
+        var bound = smtp.listeners.enumerated().map { (path: "smtp.listeners[\($0)].address", address: $1.address) }
+        let others = [
+            ("cluster", cluster.listen), ("admin", admin.listen), ("health", health.listen), ("api", api.listen),
+            ("feedback", feedback.listen),
+        ]
+        for case (let section, let address?) in others where address.port != 0 {
+            if let other = bound.first(where: { $0.address.conflicts(with: address) }) {
+                file.report.error(
+                    "\(section).listen", file.value(section)?.place,
+                    "port \(address.port) is already used by \(other.path); choose another port")
+            }
+            bound.append(("\(section).listen", address))
+        }
     }
 
     private mutating func readNode(_ file: ConfigurationSection, _ directory: String) {

@@ -37,6 +37,12 @@ package struct HostPort: Hashable, Sendable, CustomStringConvertible {
         default: false
         }
     }
+    /// Whether two listeners would need the same port on the same address.
+    package func conflicts(with other: HostPort) -> Bool {
+        let isSameFamily = host.contains(":") == other.host.contains(":")
+        return port == other.port && (host == other.host || isSameFamily && (isUnspecified || other.isUnspecified))
+    }
+
     package var isLoopback: Bool { host == "localhost" || IPAddress(host)?.isLoopback == true }
     package var description: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
 }

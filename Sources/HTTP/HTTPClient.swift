@@ -5,9 +5,17 @@ internal import Primitives
 /// A blocking HTTP client on libcurl. It verifies certificates and follows no redirects.
 package struct HTTPClient: Sendable {
     package struct Failure: Error, Sendable {
+        package enum Kind: Hashable, Sendable {
+            case connect(errno: Int32)
+            /// The server's certificate cannot be verified.
+            case certificate
+            /// The server does not speak the URL's protocol.
+            case wrongProtocol
+            case other
+        }
+
         package var text: String
-        /// The `errno` of a failed connection attempt; otherwise 0.
-        package var connectError: Int32 = 0
+        package var kind = Kind.other
     }
 
     /// For the whole request.
@@ -47,11 +55,17 @@ package struct HTTPClient: Sendable {
         baton_curl_set_pointer(curl, CURLOPT_CONNECT_TO, addresses)
         transfer.attach(to: curl)
         let code = curl_easy_perform(curl)
-        guard code == CURLE_OK else {
-            let error = code == CURLE_COULDNT_CONNECT ? baton_curl_get_long(curl, CURLINFO_OS_ERRNO) : 0
-            throw Failure(text: transfer.reason(for: code), connectError: Int32(error))
-        }
+        guard code == CURLE_OK else { throw Failure(text: transfer.reason(for: code), kind: kind(of: code, curl)) }
         return (baton_curl_get_long(curl, CURLINFO_RESPONSE_CODE), transfer.body)
+    }
+
+    private func kind(of code: CURLcode, _ curl: UnsafeMutableRawPointer) -> Failure.Kind {
+        switch code {
+        case CURLE_COULDNT_CONNECT: .connect(errno: Int32(baton_curl_get_long(curl, CURLINFO_OS_ERRNO)))
+        case CURLE_PEER_FAILED_VERIFICATION, CURLE_SSL_CACERT_BADFILE: .certificate
+        case CURLE_SSL_CONNECT_ERROR, CURLE_GOT_NOTHING, CURLE_UNSUPPORTED_PROTOCOL: .wrongProtocol
+        default: .other
+        }
     }
 
     private func configure(_ curl: UnsafeMutableRawPointer, url: String, json: [UInt8]?) {

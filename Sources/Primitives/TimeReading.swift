@@ -20,6 +20,8 @@ extension WallTime {
             let hour = number(11..<13, 0...23), let minute = number(14..<16, 0...59),
             let second = number(17..<19, 0...60)
         else { return nil }
+        let isLeapYear = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0)
+        guard day <= (month == 2 ? (isLeapYear ? 29 : 28) : [4, 6, 9, 11].contains(month) ? 30 : 31) else { return nil }
         var position = 19
         var millisecond: Int64 = 0
         if bytes[position] == 0x2e {

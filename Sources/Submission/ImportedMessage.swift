@@ -1,8 +1,8 @@
 internal import Journal
 internal import EventLoop
-package import Node
-internal import Primitives
-internal import SMTP
+internal import Node
+package import Primitives
+package import SMTP
 
 /// An unfinished message from another data directory (`baton journal import`).
 package struct ImportedMessage: Sendable {
@@ -29,11 +29,17 @@ package struct ImportedMessage: Sendable {
     }
 }
 
+package enum ImportOutcome: Sendable {
+    /// A repeat was imported before, and is not queued again.
+    case queued(MessageID, isRepeat: Bool)
+    case refused(Reply)
+}
+
 extension Pipeline {
     /// Queues the message unchanged: it was signed and given its header fields when it was first accepted.
     ///
     /// A message with a `holdReason` is scheduled a minute ahead, in which time the caller must hold it.
-    package func submit(_ imported: ImportedMessage) async -> SubmissionAnswer {
+    package func submit(_ imported: ImportedMessage) async -> ImportOutcome {
         if let refusal = node.admission() { return .refused(refusal) }
         var envelope = Envelope(
             reversePath: imported.sender.isEmpty ? nil : Address(parsed: Array(imported.sender.utf8)),
@@ -51,10 +57,14 @@ extension Pipeline {
             return .refused(error.reply)
         }
         envelope.smtputf8 = message.summary.hasInternationalizedField
+        let id = node.allotMessageID()
         let incoming = IncomingMessage(
-            id: node.allotMessageID(), envelope: envelope, content: content, summary: message.summary,
+            id: id, envelope: envelope, content: content, summary: message.summary,
             fingerprint: Fingerprint(envelope, key: Array("import \(imported.id)".utf8), user: imported.user),
             client: "import", user: imported.user)
-        return await incoming.submit(to: self, at: Clock.wall())
+        switch await incoming.submit(to: self, at: Clock.wall()) {
+        case .queued(let queued): return .queued(queued, isRepeat: queued != id)
+        case .refused(let reply): return .refused(reply)
+        }
     }
 }

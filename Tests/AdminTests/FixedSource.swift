@@ -178,10 +178,10 @@ final class FixedSource: NodeState, QueueService, RoutingService, RecordService,
         journals.isEmpty ? [] : state.withLock { $0.undecided }
     }
 
-    func submit(_ imported: ImportedMessage) async -> SubmissionAnswer {
+    func submit(_ imported: ImportedMessage) async -> ImportOutcome {
         state.withLock {
             $0.imported.append(imported)
-            return .queued(MessageID(ULID(high: 9, low: UInt64($0.imported.count))))
+            return .queued(MessageID(ULID(high: 9, low: UInt64($0.imported.count))), isRepeat: false)
         }
     }
 

@@ -72,7 +72,7 @@ extension AdminAPI {
             default: throw BadRequest("unknown parameter \(name)")
             }
         }
-        query.limit = limit(request, otherwise: 100)
+        query.limit = try limit(request, otherwise: 100)
         let own: [AuditEntry]
         switch await services.audit.find(query) {
         case .success(let entries): own = entries

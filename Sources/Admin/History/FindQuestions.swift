@@ -124,7 +124,7 @@ extension AdminAPI {
             default: throw BadRequest("unknown parameter \(name)")
             }
         }
-        query.limit = limit(request, otherwise: 100)
+        query.limit = try limit(request, otherwise: 100)
         return query
     }
 

@@ -28,6 +28,8 @@ package struct ImportRequest: Codable, Hashable, Sendable {
 package struct ImportAnswer: Codable, Hashable, Sendable {
     /// Its id in this cluster.
     package var id: String
+    /// It was imported before, and was not queued again. Older nodes omit it.
+    package var repeated: Bool?
 }
 
 extension AdminAPI {
@@ -39,9 +41,9 @@ extension AdminAPI {
             id: asked.id, sender: asked.sender, recipients: asked.recipients, user: asked.user ?? "",
             content: Array(asked.content), holdReason: asked.hold)
         switch await services.queue.submit(message) {
-        case .queued(let id):
-            await audit(.init(id.description, count: 1), request)
-            return ImportAnswer(id: id.description)
+        case .queued(let id, let isRepeat):
+            if !isRepeat { await audit(.init(id.description, count: 1), request) }
+            return ImportAnswer(id: id.description, repeated: isRepeat)
         case .refused(let reply):
             throw BadRequest("the node rejected the message: \(reply)", status: reply.isTransient ? 503 : 409)
         }

@@ -154,7 +154,9 @@ extension AdminAPI {
         throw BadRequest("the content of \(message.id) cannot be read now", status: 503)
     }
 
-    func limit(_ request: HTTPRequest, otherwise: Int) -> Int {
-        min(max(1, request.value("limit").flatMap { Int($0) } ?? otherwise), AdminAPI.maximumListed)
+    func limit(_ request: HTTPRequest, otherwise: Int) throws(BadRequest) -> Int {
+        let text = request.value("limit") ?? "\(otherwise)"
+        guard let limit = Int(text) else { throw BadRequest("limit: expected a number, got \(text)") }
+        return min(max(1, limit), AdminAPI.maximumListed)
     }
 }

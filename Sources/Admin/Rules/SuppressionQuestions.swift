@@ -40,7 +40,7 @@ extension AdminAPI {
         var rest = wanted.map { (key: $0.address.lowercased(), entry: $0) }
         if !after.isEmpty { rest.removeAll { $0.key <= after } }
         rest.sort { $0.key < $1.key }
-        let page = rest.prefix(limit(request, otherwise: 100))
+        let page = try rest.prefix(limit(request, otherwise: 100))
         return SuppressionsAnswer(
             matched: matched, suppressions: page.map { SuppressionAnswer($0.entry) },
             next: page.count < rest.count ? page.last?.key : nil)
@@ -125,6 +125,9 @@ extension AdminAPI {
         _ entry: SuppressionsRequest.Entry, _ asked: SuppressionsRequest, until: WallTime?, _ now: WallTime
     ) throws(BadRequest) -> Suppression {
         let text = entry.address
+        guard text.contains(bytes: "@") else {
+            throw BadRequest("address: \(text) is not a valid address; write a whole domain as @example.net")
+        }
         let address =
             text.hasPrefix(bytes: "@")
             ? "@" + (try domain(String(text.unicodeScalars.dropFirst()), "address")) : try mailbox(text, "address")

@@ -61,7 +61,7 @@ extension AdminAPI {
         var last = after
         for event in all.events { last[event.node] = max(last[event.node] ?? 0, event.sequence) }
         all.cursor = last.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }.joined(separator: ",")
-        let limit = limit(request, otherwise: AdminAPI.maximumListed)
+        let limit = try limit(request, otherwise: AdminAPI.maximumListed)
         all.events = Array(all.events.suffix(limit))
         return all
     }

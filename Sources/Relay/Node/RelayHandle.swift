@@ -207,10 +207,10 @@ package final class RelayHandle: @unchecked Sendable {
     }
 
     /// Queues a message from another data directory.
-    package func submit(_ imported: ImportedMessage) async -> SubmissionAnswer {
+    package func submit(_ imported: ImportedMessage) async -> ImportOutcome {
         await onLoopAsync { [pipeline] host in
             let answer = await pipeline.submit(imported)
-            if case .queued(let id) = answer, let reason = imported.holdReason {
+            if case .queued(let id, _) = answer, let reason = imported.holdReason {
                 _ = await host.command(Command(.hold, id, by: "import", reason: reason))
             }
             return answer

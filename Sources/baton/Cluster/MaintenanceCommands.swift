@@ -196,12 +196,14 @@ private func command(
 
 private func reload(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.plain(0...0, "no arguments")
-    let answer: ReloadAnswer = try AdminClient(arguments).post("/api/v1/reload", [String: String]())
+    let client = try AdminClient(arguments, invalidConfiguration: 1)
+    let answer: ReloadAnswer = try client.post("/api/v1/reload", [String: String]())
     if arguments.has("json") {
         Output.write(try JSONText.bytes(answer))
         return 0
     }
-    Output.line(answer.changed.isEmpty ? "nothing changed" : "changed: \(answer.changed.joined(separator: ", "))")
+    Output.line(
+        answer.changed.isEmpty ? "reloaded; no setting changed" : "changed: \(answer.changed.joined(separator: ", "))")
     if !answer.restart.isEmpty {
         Output.line("takes effect at the next start: \(answer.restart.joined(separator: ", "))")
     }

@@ -48,6 +48,11 @@ struct AdminClient: Sendable {
 
     /// Returns the body of a 2xx response. Any other response is thrown with the node's error text.
     func ask(_ method: String, _ path: String, body: [UInt8] = []) throws -> [UInt8] {
+        // The server ignores an empty path segment, and would select another route.
+        guard
+            !path.prefix(while: { $0 != "?" }).split(separator: "/", omittingEmptySubsequences: false).dropFirst()
+                .contains("")
+        else { throw UsageError("expected a name or id, got an empty argument") }
         var client = HTTPClient(timeout: AdminClient.timeout)
         var base = "http://baton"
         switch target {
@@ -81,12 +86,17 @@ struct AdminClient: Sendable {
     }
 
     private func explain(_ failure: HTTPClient.Failure) -> String {
-        let reason = failure.connectError == 0 ? failure.text : String(cString: strerror(failure.connectError))
-        return switch (target, failure.connectError) {
-        case (.unix, ENOENT), (.unix, ECONNREFUSED):
+        switch (target, failure.kind) {
+        case (.unix, .connect(ENOENT)), (.unix, .connect(ECONNREFUSED)):
             "no node answers at \(name): start the node, or select another with --config FILE, --data DIR or --node URL"
-        case (.unix, EACCES): "\(name): \(reason); run the command as the node's user"
-        default: "no node answers at \(name): \(reason)"
+        case (.unix, .connect(EACCES)): "\(name): permission denied; run the command as the node's user"
+        case (_, .connect(let code)) where code != 0: "no node answers at \(name): \(String(cString: strerror(code)))"
+        case (_, .certificate):
+            "cannot verify the certificate of \(name): \(failure.text); check the host name, and give its CA with --ca-file"
+        case (.remote, .wrongProtocol):
+            "no node answers at \(name): \(failure.text); use the port of admin.listen, with https:// if "
+                + "admin.certificateFile is set and http:// if not"
+        default: "no node answers at \(name): \(failure.text)"
         }
     }
 }

@@ -5,8 +5,10 @@ internal import Primitives
 internal import Relay
 
 extension AdminClient {
-    /// Whom to ask: `--node`, `--socket`, `--data`, `--config`, in this order; otherwise the default data directory.
-    init(_ arguments: Arguments) throws {
+    /// Selects the node by `--node`, `--socket`, `--data`, `--config`, in this order; otherwise the default data directory.
+    ///
+    /// - Parameter invalidConfiguration: The exit status if the file of `--config` has errors.
+    init(_ arguments: Arguments, invalidConfiguration: Int32 = 2) throws {
         if let url = arguments.text("node") {
             target = try AdminClient.remote(
                 url, tokenFile: arguments.text("token-file"), caFile: arguments.text("ca-file"))
@@ -17,7 +19,8 @@ extension AdminClient {
         } else if let path = arguments.text("config") {
             let reading = Configuration.load(path: path, readsNamedFiles: false)
             guard let configuration = reading.configuration else {
-                throw UsageError("\(path) has errors; to list them, run: baton config check \(path.shellQuoted)")
+                throw CommandFailure(
+                    reading.errors.map { "\(path): \($0)" }.joined(separator: "\n"), code: invalidConfiguration)
             }
             target = .unix(configuration.adminSocketPath)
         } else {
@@ -35,7 +38,7 @@ extension AdminClient {
         }
         guard let tokenFile else { throw UsageError("--node needs --token-file FILE") }
         do throws(SecretFile.Refusal) {
-            let token = String(decoding: try SecretFile.read(tokenFile), as: UTF8.self)
+            let token = String(decoding: try SecretFile.readText(tokenFile), as: UTF8.self)
             return .remote(url: "\(isTLS ? "https" : "http")://\(address)", token: token, caFile: caFile)
         } catch {
             throw UsageError("--token-file: \(error.text)")

@@ -12,7 +12,7 @@ let importCommand = CommandSpec(
         are unchanged. Messages that were held, or that may have been delivered already (uncertain), are put on hold:
         review them with baton queue list --state held, then run baton queue release. Importing a message again has no
         effect while it is queued and for 15 minutes afterwards. Exit 1: a message could not be queued. JSON: directory,
-        queued, held, failed.
+        queued, held, repeated (skipped as already imported), failed.
         """,
     run: importMessages)
 
@@ -20,6 +20,7 @@ private struct ImportFigures: Codable {
     var directory: String
     var queued = 0
     var held = 0
+    var repeated = 0
     var failed = 0
 }
 
@@ -42,8 +43,14 @@ private func importMessages(_ arguments: Arguments) async throws -> Int32 {
         do {
             let path = "\(directory)/\(name)"
             guard let request = try importRequest(path) else { continue }
-            _ = try client.post("/api/v1/queue/import", request, as: ImportAnswer.self)
-            if request.hold == nil { figures.queued += 1 } else { figures.held += 1 }
+            let answer: ImportAnswer = try client.post("/api/v1/queue/import", request)
+            if answer.repeated == true {
+                figures.repeated += 1
+            } else if request.hold == nil {
+                figures.queued += 1
+            } else {
+                figures.held += 1
+            }
         } catch let failure as CommandFailure where failure.code != 3 {
             Output.error("\(name): \(failure.text)")
             figures.failed += 1
@@ -53,8 +60,9 @@ private func importMessages(_ arguments: Arguments) async throws -> Int32 {
         Output.write(try JSONText.bytes(figures))
     } else {
         let held = figures.held > 0 ? ", \(grouped(figures.held)) held: baton queue list --state held" : ""
+        let repeated = figures.repeated > 0 ? ", \(grouped(figures.repeated)) skipped as already imported" : ""
         let failed = figures.failed > 0 ? ", \(grouped(figures.failed)) failed" : ""
-        Output.line("\(counted(figures.queued, "message")) queued\(held)\(failed)")
+        Output.line("\(counted(figures.queued, "message")) queued\(repeated)\(held)\(failed)")
     }
     return figures.failed == 0 ? 0 : 1
 }

@@ -49,7 +49,7 @@ let suppressionCommands = [
             "baton suppressions remove ann@example.net", "baton suppressions remove --cause bounce --older-than 60d",
         ],
         details: """
-            With filters, the command prints the count and three samples, and asks for confirmation. Exit 1: an address
+            With filters, the command prints the count and three samples, and asks for confirmation unless this is a dry run. Exit 1: an address
             is not on the list.
             JSON: dryRun, added, changed, removed, refused[{index, address, text}].
             """,
@@ -67,7 +67,7 @@ let suppressionCommands = [
         ],
         details: """
             The columns are \(columns), in any order; only address is required. If FILE is -, standard input is read.
-            The command prints the count and three samples, and asks for confirmation. Existing entries for the same
+            The command prints the count and three samples, and asks for confirmation unless this is a dry run. Existing entries for the same
             addresses are replaced. Invalid lines are reported by number and skipped; the rest is imported, and the exit
             status is 1. JSON: dryRun, added, changed, removed, refused[{line, address, text}].
             """,
@@ -179,7 +179,7 @@ private func remove(_ arguments: Arguments) async throws -> Int32 {
     }
     if !query.isEmpty { addresses = try all(client, query).map(\.address) }
     if !query.isEmpty || arguments.has("dry-run") {
-        guard try mayGoOn("remove", addresses, arguments) else { return arguments.has("dry-run") ? 0 : 1 }
+        guard try mayGoOn("remove", addresses, arguments) else { return 1 }
     }
     return try inBatches(addresses.map { .init(address: $0) }, "/api/v1/suppressions/remove", client, arguments)
 }
@@ -196,22 +196,20 @@ private func importList(_ arguments: Arguments) async throws -> Int32 {
         throw CommandFailure("\(file): \(error.text)")
     }
     let client = try AdminClient(arguments)
-    guard try mayGoOn("import", table.entries.map(\.entry.address), arguments) else {
-        return arguments.has("dry-run") ? 0 : 1
-    }
+    guard try mayGoOn("import", table.entries.map(\.entry.address), arguments) else { return 1 }
     return try inBatches(
         table.entries.map(\.entry), "/api/v1/suppressions", client, arguments, lines: table.entries.map(\.line),
         bad: table.bad)
 }
 
-/// Prints the count and three samples, and asks for confirmation.
+/// Prints the count and three samples, and asks for confirmation unless this is a dry run.
 private func mayGoOn(_ verb: String, _ addresses: [String], _ arguments: Arguments) throws -> Bool {
     let text =
         "\(verb): \(counted(addresses.count, "address", "addresses"))\(addresses.isEmpty ? "" : ", such as")\n"
         + addresses.prefix(3).map { "  \($0)\n" }.joined()
     if arguments.has("dry-run") {
-        Output.write(text)
-        return false
+        if !arguments.has("json") { Output.write(text) }
+        return true
     }
     guard !addresses.isEmpty, !arguments.has("yes") else { return true }
     guard isatty(STDIN_FILENO) == 1 else {
@@ -244,7 +242,7 @@ private func inBatches(
     _ entries: [SuppressionsRequest.Entry], _ path: String, _ client: AdminClient, _ arguments: Arguments,
     lines: [Int]? = nil, bad: [SuppressionList.Bad] = []
 ) throws -> Int32 {
-    var told = Told()
+    var told = Told(dryRun: arguments.has("dry-run"))
     told.refused = bad.map { Told.Refused(line: $0.line, address: $0.address, text: $0.text) }
     var begin = 0
     while begin < entries.count {
@@ -253,6 +251,7 @@ private func inBatches(
         request.reason = arguments.text("reason")
         request.until = arguments.text("until")
         request.by = invoker
+        request.dryRun = told.dryRun
         do {
             let change: SuppressionsChange = try client.post(path, request)
             told.added += change.added
@@ -262,7 +261,7 @@ private func inBatches(
                 let line = lines.map { $0[begin + refused.index] } ?? begin + refused.index + 1
                 told.refused.append(.init(line: line, address: refused.address, text: refused.text))
             }
-        } catch let failure as CommandFailure where begin > 0 {
+        } catch let failure as CommandFailure where begin > 0 && !told.dryRun {
             let next = lines.map { "from line \($0[begin])" } ?? "after the first \(grouped(begin))"
             throw CommandFailure(
                 "\(failure.text); the earlier entries were applied, so continue \(next)", code: failure.code)
@@ -279,7 +278,8 @@ private func inBatches(
             let name = refused.text.contains(refused.address) ? "" : "\(refused.address): "
             Output.error("\(place)\(name)\(refused.text)")
         }
-        Output.line(SuppressionText.words(told.added, told.changed, told.removed, told.refused.count))
+        let totals = SuppressionText.words(told.added, told.changed, told.removed, told.refused.count)
+        Output.line(told.dryRun ? "dry run, nothing was changed; the result would be: \(totals)" : totals)
     }
     return told.refused.isEmpty ? 0 : 1
 }

@@ -1,0 +1,99 @@
+#!/usr/bin/env python3
+"""Mistakes in commands, token files and the configuration get a true result and a remedy."""
+
+import json
+import subprocess
+from pathlib import Path
+
+from support import (
+    BATON,
+    Stage,
+    Upstream,
+    certificate,
+    check,
+    command,
+    equal,
+    free_port,
+    main,
+    submit,
+    until,
+    write_file,
+)
+
+
+def run(*words):
+    return subprocess.run([BATON, *words], capture_output=True, text=True, timeout=60, check=False)
+
+
+def fails(result, status, text):
+    equal(result.returncode, status, result.stdout + result.stderr)
+    check(text in result.stdout + result.stderr, f"expected {text!r}, got {result.stdout + result.stderr!r}")
+
+
+def suppression_dry_run():
+    """A dry run of an import reports what the import does, and impossible dates are rejected"""
+    with Stage() as stage:
+        node = stage.node([Upstream(stage).port]).start()
+        rows = ["a@example.net,2096-02-29", "b@example.net,nonsense", "c@example.net,31 February 2097", "example.org,"]
+        file = write_file(stage, "list.csv", "\n".join(["address,until", *rows]))
+        preview = command(node, "suppressions", "import", file, "--dry-run", "--json")
+        equal(json.loads(command(node, "suppressions", "list", "--json").stdout)["matched"], 0, "after the dry run")
+        real = command(node, "suppressions", "import", file, "--yes", "--json")
+        equal((preview.returncode, real.returncode), (1, 1), "exit status")
+        result = json.loads(real.stdout)
+        equal(json.loads(preview.stdout), {**result, "dryRun": True}, "the preview")
+        equal((result["added"], [entry["line"] for entry in result["refused"]]), (1, [3, 4, 5]), "the result")
+        fails(command(node, "queue", "show", ""), 2, "empty argument")
+
+
+def repeated_import():
+    """A second import of a directory says that it queued nothing"""
+    with Stage() as stage:
+        node = stage.node([free_port()]).start()
+        submit(node, "Subject: waiting\r\n\r\nhello\r\n")
+        directory = f"{stage.directory}/export"
+        equal(command(node, "queue", "export", directory, "--all").returncode, 0, "export")
+        for expected in [(1, 0), (0, 1)]:
+            result = json.loads(command(node, "journal", "import", directory, "--json").stdout)
+            equal((result["queued"], result["repeated"]), expected, "queued and repeated")
+
+
+def tokens():
+    """Token files with a byte order mark work, a shared token gets the lower role, and TLS errors name a remedy"""
+    with Stage() as stage:
+        port, (pem, key) = free_port(), certificate(stage)
+        marked = write_file(stage, "marked", "\ufeffthe-token-of-the-admin\r\n")
+        plain = write_file(stage, "plain", "the-token-of-the-admin\n")
+        shared = write_file(stage, "shared", "a-token-of-two-users\n")
+        users = [{"name": role, "role": role, "tokenFile": shared} for role in ["read", "administer"]]
+        admin = {"listen": f"127.0.0.1:{port}", "tokenFile": marked, "users": users}
+        admin |= {"certificateFile": pem, "privateKeyFile": key}
+        node = stage.node([Upstream(stage).port], admin=admin).start()
+        url = f"https://localhost:{port}"
+
+        def reload(token):
+            return run("reload", "--node", url, "--ca-file", pem, "--token-file", token)
+
+        until(lambda: reload(marked).returncode == 0, "the token with the mark is accepted")
+        equal(reload(plain).returncode, 0, "the token without the mark")
+        fails(reload(shared), 2, "has the role read")
+        fails(run("config", "check", node.path), 0, "same token as admin.users[0].tokenFile")
+        fails(reload(write_file(stage, "wrong", "another-token\n")), 2, "wrong token")
+        Path(plain).write_text("the-token-of-the-admin\n", encoding="utf-16")
+        fails(reload(plain), 2, "save it as UTF-8")
+        fails(run("status", "--node", url, "--token-file", marked), 3, "--ca-file")
+        fails(run("status", "--node", f"http://localhost:{port}", "--token-file", marked), 3, "with https:// if")
+
+
+def shared_port():
+    """Two listeners on one port are an error that names both, also for reload"""
+    with Stage() as stage:
+        address = f"127.0.0.1:{free_port()}"
+        node = stage.node([free_port()], api={"listen": address}, health={"listen": address})
+        node.write()
+        fails(run("config", "check", node.path), 1, "already used by health.listen")
+        fails(command(node, "reload"), 1, "already used by health.listen")
+
+
+if __name__ == "__main__":
+    main(suppression_dry_run, repeated_import, tokens, shared_port)

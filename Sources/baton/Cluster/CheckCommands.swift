@@ -10,15 +10,15 @@ let checkCommands = [
         ["check"], "runs health checks for a monitoring system", arguments: "[CHECK…]",
         options: [
             OptionSpec("format", "text", "output format: text, nagios, json or prometheus"),
-            OptionSpec("warning", "5m", "queue-age warns if a message has been due for longer than this"),
-            OptionSpec("critical", "30m", "queue-age is critical if a message has been due for longer than this"),
+            OptionSpec("warning", "5m", "the queue-age check warns if a message has been due for longer than this"),
+            OptionSpec("critical", "30m", "the queue-age check is critical if a message has been due for longer"),
         ] + AdminClient.options,
         examples: ["baton check", "baton check quorum copies --format nagios"],
         details: """
             CHECK is one of \(Checks.names.joined(separator: ", ")); by default all are run. Exit 0: no check is critical
             (there may be warnings). Exit 1: a check is critical. Exit 3: no node responded. With --format nagios, the
             Nagios plugin exit codes apply: 0 ok, 1 warning, 2 critical.
-            JSON: state, checks[{name, state, text, value}].
+            JSON: state (the overall result) and checks[{name, state, text, value}], where value is the measured number.
             """,
         run: check),
     CommandSpec(
@@ -30,9 +30,10 @@ let checkCommands = [
         examples: ["baton wait --for can-lose-one --timeout 5m", "baton wait --for empty"],
         details: """
             The state 'ready' means that the cluster accepts mail; 'can-lose-one' that all nodes respond and any one of
-            them can fail; 'empty' that no message is queued. 'empty' ignores a node that is down if the others have
-            copies of all its mail. Exit 1: the timeout expired. Exit 3: the timeout expired and no node responded.
-            JSON: reached, text, waitedSeconds.
+            them can fail; 'empty' that no message is queued. Waiting for 'empty' can succeed while a node is down, if
+            the other nodes have copies of all its mail. Exit 1: the timeout expired. Exit 3: the timeout expired and no
+            node responded.
+            JSON: reached (whether the state was reached in time), text (the result in words), waitedSeconds.
             """,
         run: wait),
     CommandSpec(
@@ -41,7 +42,7 @@ let checkCommands = [
         details: """
             Prints PASS, WARN or FAIL for each check. Connections between nodes are tested in both directions. The
             checks take a few seconds and do not affect mail. Exit 1: a check failed.
-            JSON: lines[{node, result, check, text}], silent[].
+            JSON: lines[{node, result, check, text}] (one entry per check), silent[] (unreachable nodes).
             """,
         run: doctor),
 ]

@@ -8,19 +8,25 @@ let clusterCommands = [
         ["nodes"], "lists the nodes, their state and which peers can reach them", options: AdminClient.options,
         examples: ["baton nodes", "baton nodes --json | jq '.nodes[] | {name, state, seenBy}'"],
         details: """
-            CLOCK is the offset from the clock of the responding node. Exit 1: a node is down or does not respond.
-            JSON: time, from, silent[], nodes[{name, state, alive, version, upSeconds, acceptedPerSecond, sentPerSecond,
-            journals, copyLagBytes, syncP99Seconds, diskFreeBytes, diskTotalBytes, clientConnections, seenBy[],
-            silentSeconds, provedDead, clockOffsetSeconds, address, zone, disk, protocols, configuration}].
+            The CLOCK column is each node's offset from the clock of the responding node. Exit 1: a node is down or does
+            not respond.
+            JSON: time, from (the responding node), silent[] (unreachable nodes), nodes[{name, state, alive, version,
+            upSeconds, acceptedPerSecond, sentPerSecond, journals, copyLagBytes, syncP99Seconds, diskFreeBytes,
+            diskTotalBytes, clientConnections, seenBy[], silentSeconds, provedDead, clockOffsetSeconds, address, zone,
+            disk, protocols, configuration}]. In nodes, seenBy lists the nodes that consider the node alive, provedDead
+            means that its port refuses connections, disk is the ID of its data directory, and configuration is a
+            checksum of the settings that should match on all nodes.
             """,
         run: nodes),
     CommandSpec(
         ["leases"], "shows each journal's owner, epoch and lease time", options: AdminClient.options,
         examples: ["baton leases"],
         details: """
-            A journal is a replicated queue file; the node that holds its lease owns it and delivers its mail. A lease
-            is renewed eight times per lease period. Exit 1: a journal with messages has no owner.
-            JSON: time, from, silent[], leases[{journal, epoch, owner, state, leaseSeconds, members[], unfinished}].
+            A journal is a replicated queue file; the node that holds its lease owns it and delivers its mail. The owner
+            renews its lease eight times within each cluster.lease period. Exit 1: a journal with messages has no owner.
+            JSON: time, from (the responding node), silent[] (unreachable nodes), leases[{journal, epoch, owner, state,
+            leaseSeconds, members[], unfinished}], where members are the nodes with a copy and unfinished counts the
+            messages still queued.
             """,
         run: leases),
     CommandSpec(
@@ -30,8 +36,11 @@ let clusterCommands = [
         examples: ["baton journals", "baton journals --lacking"],
         details: """
             A journal is a replicated queue file. Exit 1: a journal has fewer live copies than cluster.replicas.
-            JSON: time, from, wanted, silent[], journals[{id, epoch, state, owner, leaseSeconds, bytes, committed, unfinished,
-            whole, copies[{node, disk, acknowledged, lagBytes, alive, lost}]}].
+            JSON: time, from (the responding node), wanted (the copies that a new journal gets), silent[] (unreachable
+            nodes), journals[{id, epoch, state, owner, leaseSeconds, bytes, committed, unfinished, whole, copies[{node,
+            disk, acknowledged, lagBytes, alive, lost}]}]. In journals, committed is the number of bytes that a majority
+            of the copies has on disk, unfinished counts the messages still queued, and whole is false while a damaged
+            copy has not been restored.
             """,
         run: journals),
     CommandSpec(
@@ -44,7 +53,8 @@ let clusterCommands = [
         details: """
             Events include nodes joining or failing, journals changing owner, and upstream state changes. Each node
             keeps its latest events in memory and reports them from its own point of view.
-            JSON: events[{sequence, time, node, name, text}], cursor, silent[]; with --follow one event per line.
+            JSON: events[{sequence, time, node, name, text}], cursor (the position from which the admin API continues),
+            silent[] (unreachable nodes). With --follow, each event is one line of JSON.
             """,
         run: events),
 ]

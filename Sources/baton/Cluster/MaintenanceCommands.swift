@@ -16,14 +16,19 @@ let maintenanceCommands = [
         details: """
             NODE defaults to the node that the command connects to. The command shows progress until all work has moved;
             interrupting it does not stop the drain. The node stays drained across restarts. Exit 1: the drain failed
-            or, with --check, is not safe. JSON: done, text, silent[]; with --check node, state, safe, reasons[],
-            drained, liveNodesAfter, needed, journals, messages, clients.
+            or, with --check, is not safe. JSON: done (success), text (the result in words), silent[] (unreachable
+            nodes). With --check, the JSON has node, state, drained, safe, reasons[] (why a drain is unsafe),
+            liveNodesAfter (nodes that would remain), needed (nodes that make a majority), and the node's numbers of
+            journals, messages and clients.
             """,
         run: drain),
     CommandSpec(
         ["resume"], "returns a drained node to service", arguments: "[NODE]", options: [reason] + AdminClient.options,
         examples: ["baton resume b"],
-        details: "NODE defaults to the node that the command connects to. JSON: done, text, silent[].", run: resume),
+        details: """
+            NODE defaults to the node that the command connects to.
+            JSON: done (success), text (the result in words), silent[] (unreachable nodes).
+            """, run: resume),
     CommandSpec(
         ["node", "forget"], "removes a node from the cluster permanently", arguments: "NODE",
         options: [OptionSpec("yes", nil, "skips the confirmation")] + AdminClient.options,
@@ -31,7 +36,7 @@ let maintenanceCommands = [
         details: """
             The other nodes stop waiting for the removed node. A live node cannot be removed. The node's copies of the
             queue no longer count, even if its disk is recovered; to rejoin, it must start with an empty data directory.
-            JSON: done, text, silent[].
+            JSON: done (success), text (the result in words), silent[] (unreachable nodes).
             """,
         run: forget),
     CommandSpec(
@@ -39,8 +44,8 @@ let maintenanceCommands = [
         examples: ["baton reload"],
         details: """
             Lists the changed settings, and those that take effect only after a restart. SIGHUP also reloads the
-            configuration. Exit 1: the file has errors, and the old configuration stays in effect. JSON: changed[],
-            restart[].
+            configuration. Exit 1: the file has errors, and the old configuration stays in effect. JSON: changed[] (the
+            settings that changed), restart[] (those that need a restart).
             """,
         run: reload),
     CommandSpec(
@@ -50,9 +55,11 @@ let maintenanceCommands = [
         details: """
             Without VERSION, shows the active protocol version, the newest available one, and the nodes that prevent a
             switch. With VERSION, switches the cluster to that version. Every node must support it (PROTOCOLS in baton
-            nodes), including nodes that are down but not forgotten. Before the switch you can still downgrade. After
-            it, older binaries cannot start on the data or connect to the cluster. JSON: done, text, silent[]; without
-            VERSION active, newest, keptBackBy[].
+            nodes), including nodes that are down but have not been removed with baton node forget. Before the switch
+            you can still downgrade. After the switch, older binaries cannot start on the data or connect to the
+            cluster. JSON: done (success), text (the result in words), silent[] (unreachable nodes). Without VERSION,
+            the JSON has active and newest (protocol versions) and keptBackBy[] (the nodes that do not support the
+            newest).
             """,
         run: finalize),
 ]

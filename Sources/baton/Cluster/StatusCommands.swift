@@ -8,14 +8,17 @@ let statusCommands = [
         options: [OptionSpec("watch", nil, "refreshes every 2 seconds until interrupted")] + AdminClient.options,
         examples: ["baton status --config /etc/baton/baton.json5", "baton status --json | jq .queue"],
         details: """
-            Exit 0: the cluster is healthy, possibly with warnings that Baton handles itself. Exit 1: it is degraded,
-            starting or draining. Any node responds for the whole cluster within a second, even if most nodes are down.
-            Counts of a large queue are refreshed less often: the interval is one second per 100,000 messages on the
-            node.
-            JSON: verdict, summary, warnings, ready, time, from, cluster, silent[], nodes[], copies{wanted, fewest, mayFail,
-            nodes, liveNodes, needed, majority, lackingJournals}, queue{}, recent5m{}, takeovers[], upstreams[], journals[],
-            drainedNodes[], disabledUpstreams[], problems[{name, severity, summary, effect, baton, you, nodes}]. Times are
-            RFC 3339, durations are in seconds.
+            Exit 0: the cluster is healthy, possibly with warnings that Baton handles itself. Exit 1: the cluster is
+            degraded, starting or draining. Any node responds for the whole cluster within a second, even if most nodes
+            are down. The message counts of a large queue may be out of date, by one second for every 100,000 messages
+            on the node.
+            JSON: verdict (the overall state), summary, warnings, ready (whether mail is accepted), time, from (the
+            responding node), cluster, silent[] (unreachable nodes), nodes[], copies{wanted, fewest, mayFail, nodes,
+            liveNodes, needed, majority, lackingJournals}, queue{}, recent5m{}, takeovers[], upstreams[], journals[],
+            drainedNodes[], disabledUpstreams[], problems[{name, severity, summary, effect, baton, you, nodes}]. In
+            copies, fewest is the number of live copies of the least replicated message, and mayFail the number of nodes
+            that can fail without stopping mail. In problems, the key 'baton' says what Baton does automatically, and
+            'you' what you can do. Times are RFC 3339, durations are in seconds.
             """,
         run: status),
     CommandSpec(

@@ -20,7 +20,8 @@ let domainCommands = [
             addresses of every node are checked, because a missing key or unauthorized address might otherwise go
             unnoticed until a failover. Use --dns to query the domain's authoritative server. Exit 1: a check failed.
             Exit 3: no node responded.
-            JSON: domain, lines[{check, result, text, record{name, type, value}}], silent[].
+            JSON: domain, lines[{check, result, text, record{name, type, value}}] (one entry per check; record is the
+            DNS record to publish), silent[] (unreachable nodes).
             """,
         run: checkDomain)
 ]

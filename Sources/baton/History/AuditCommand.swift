@@ -13,7 +13,8 @@ let auditCommands = [
             Lists the changes on all nodes in the last 400 days, newest first. TEXT is searched for in the action, its
             target and the reason. The FROM column shows the client's address, or 'socket' for a command run on the node
             itself.
-            JSON: entries[{id, time, by, from, node, action, subject, count, reason}], silent[].
+            JSON: entries[{id, time, by, from, node, action, subject, count, reason}], where by is the operator and
+            subject is what was changed; silent[] (unreachable nodes).
             """,
         run: audit)
 ]

@@ -28,8 +28,9 @@ let findCommands = [
             Searches the history of all nodes and prints one line per recipient, newest first. The setting
             history.retention determines how far back the history goes. Searching for a full address or domain is fast;
             a partial one takes longer. For all events of one message, run baton trace ID.
-            JSON: mail[{id, accepted, sender, recipient, index, user, state, changed, delaySeconds, upstream, code, reply, tries,
-            bytes, messageId, subject, complained}], since, endedAt, silent[].
+            JSON: mail[{id, accepted, sender, recipient, index, user, state, changed, delaySeconds, upstream, code,
+            reply, tries, bytes, messageId, subject, complained}] (one entry per recipient), since (the first day in the
+            history), endedAt (how far back the search got, if it timed out), silent[] (unreachable nodes).
             """,
         run: find),
     CommandSpec(
@@ -42,7 +43,7 @@ let findCommands = [
         details: """
             Removes mail to or from this address from the history of all nodes, and lists where the address may still
             appear.
-            JSON: removed, remains[], silent[].
+            JSON: removed (a count), remains[] (where the address may still appear), silent[] (unreachable nodes).
             """,
         run: erase),
 ]

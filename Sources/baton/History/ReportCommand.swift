@@ -25,9 +25,11 @@ let reportCommands = [
         details: """
             Each recipient counts once in the whole cluster, at the time its message was accepted. DEFERRED counts
             recipients that were deferred at least once, and WAITING those with no final result yet. Reports by domain
-            or sender go back as far as history.retention; the others go back 13 months.
-            JSON: by, since, until, rows[{key, accepted, delivered, deferred, bounced, complained, suppressed, cancelled, waiting,
-            p50Seconds, p95Seconds, before{}}], total{}, causes[{cause, deferred, bounced, example}], remembered, silent[].
+            or sender go back as far as the history.retention setting; other reports go back 13 months.
+            JSON: by, since, until, rows[{key, accepted, delivered, deferred, bounced, complained, suppressed,
+            cancelled, waiting, p50Seconds, p95Seconds, before{}}], total{}, causes[{cause, deferred, bounced,
+            example}], remembered, silent[]. The keys p50Seconds and p95Seconds are percentiles of the delivery time,
+            before has the preceding period's counts, and remembered is the start of the per-message history.
             """,
         run: report)
 ]

@@ -20,9 +20,9 @@ let journalCommands = [
         examples: ["baton journal export /tmp/rescued --data /mnt/old-disk/baton"],
         details: """
             Writes each queued message into DIR as ID.eml, with its envelope in ID.json. The command needs neither a
-            running node nor a configuration, and does not modify the data directory. It reads the intact records of
-            damaged journals, including *.damaged files. A message whose last delivery attempt has no recorded result is
-            marked uncertain: it may have been delivered. Exit 1: damage was found.
+            running node nor a configuration, and does not modify the data directory. The export includes the intact
+            records of damaged journals (queue files), including *.damaged files. A message whose last delivery attempt
+            has no recorded result is marked uncertain: it may have been delivered. Exit 1: damage was found.
             """,
         run: exportJournals),
     importCommand, salvageCommand,

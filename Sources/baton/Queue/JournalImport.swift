@@ -12,7 +12,7 @@ let importCommand = CommandSpec(
         are unchanged. Messages that were held, or that may have been delivered already (uncertain), are put on hold:
         review them with baton queue list --state held, then run baton queue release. Importing a message again has no
         effect while it is queued and for 15 minutes afterwards. Exit 1: a message could not be queued. JSON: directory,
-        queued, held, repeated (skipped as already imported), failed.
+        and the numbers of messages queued, held, repeated (skipped as already imported) and failed.
         """,
     run: importMessages)
 

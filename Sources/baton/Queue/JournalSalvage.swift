@@ -9,11 +9,13 @@ let salvageCommand = CommandSpec(
     ] + AdminClient.options,
     examples: ["baton journal salvage", "baton journal salvage --accept-loss"],
     details: """
-        Recovers journals (queue files) that have permanently lost a majority of their copies. Their messages cannot be
-        delivered in any other way. To confirm, you type the names of the lost nodes on standard input. Never start
-        nodes from the lost disks again: together they form a majority and would deliver the queue a second time.
-        Without --accept-loss, exit 1 means that there is something to salvage.
-        JSON: from, journals, messages, lost[{node, disk, heard}], uncertain[], silent[]; with --accept-loss done, text,
+        Recovers journals (queue files) that have permanently lost a majority of their copies. The messages in such
+        journals cannot be delivered in any other way. To confirm, you type the names of the lost nodes on standard
+        input. Never start nodes from the lost disks again: together they form a majority and would deliver the queue a
+        second time. Without --accept-loss, exit 1 means that there is something to salvage.
+        JSON: from (the responding node), journals and messages (what can be salvaged), lost[{node, disk, heard}] (the
+        lost nodes, and when each was last heard from), uncertain[] (messages that may have been delivered), silent[]
+        (other unreachable nodes). With --accept-loss, the JSON has done (success), text (the result in words),
         silent[].
         """,
     run: salvage)

@@ -23,8 +23,10 @@ let queueCommands =
                 + AdminClient.options,
             examples: ["baton queue list --to @example.net --older-than 1h", "baton queue list --uncertain --json"],
             details: """
-                JSON: matched, messages[{id, journal, state, accepted, ageSeconds, sender, recipients[{address, state, tries,
-                due, lastReply, upstream}], bytes, messageId, attempts, uncertain, due, dueInSeconds}].
+                JSON: matched (a count), messages[{id, journal, state, accepted, ageSeconds, sender,
+                recipients[{address, state, tries, due, lastReply, upstream}], bytes, messageId, attempts, uncertain,
+                due, dueInSeconds}], where due is the time of the next attempt and uncertain means that the message may
+                have been delivered already.
                 """,
             run: list),
         CommandSpec(
@@ -36,11 +38,14 @@ let queueCommands =
         CommandSpec(
             ["queue", "summary"], "counts mail by destination, sender, upstream, state or reply",
             options: [
-                OptionSpec("by", "to", "groups by to, destination (with state), from, upstream, state or reply"),
+                OptionSpec("by", "to", "groups by to, destination (domain and state), from, upstream, state or reply"),
                 OptionSpec("limit", "20", "the maximum number of rows"),
             ] + filters + AdminClient.options,
             examples: ["baton queue summary --by reply --to @gmail.com"],
-            details: "JSON: by, matched, counted, rows[{key, messages, recipients, bytes, oldestSeconds, state}].",
+            details: """
+                JSON: by (the grouping), matched (matching messages), counted (messages included in the rows), and one
+                entry per group in rows[{key, messages, recipients, bytes, oldestSeconds, state}].
+                """,
             run: summary),
         CommandSpec(
             ["queue", "export"], "writes queued messages to a directory, as JSON and .eml",
@@ -92,11 +97,13 @@ private func action(_ verb: String, _ summary: String, example: String? = nil) -
             example ?? "baton queue \(verb) --to @example.net --dry-run",
         ],
         details: """
-            \(destination)With filters or --all, the command prints the count and three samples, and asks for
-            confirmation. It returns once the change is on disk. The filters --to, --at\(isRedirect ? "" : ", --upstream") and --state
-            select recipients; the other recipients of the same message are not affected.
-            Exit 1: nothing matched, or a message could not be \(verb == "retry" ? "retried" : "changed").
-            JSON: verb, dryRun, matched, samples[], outcomes{}, messages[{id, outcome}], remaining.
+            \(destination)With filters or --all, the command prints the number of matches and three samples, and asks
+            for confirmation. The command returns once the change is on disk. The filters --to,
+            --at\(isRedirect ? "" : ", --upstream") and --state select recipients; the other recipients of the same
+            message are not affected. Exit 1: nothing matched, or a message could not be
+            \(verb == "retry" ? "retried" : "changed").
+            JSON: verb (the action), dryRun, matched (a count), samples[], outcomes{} (a count per outcome),
+            messages[{id, outcome}], remaining (matches left over; run the command again).
             """,
         run: { try await act(verb, $0) })
 }

@@ -9,13 +9,16 @@ let traceCommands = [
         ], examples: ["baton trace 01JD9Q4X7M2TB3W1YFZK5S0ACD"],
         details: """
             Collects the events from all nodes; the NODE column shows where each one happened. A message that has left
-            the queue can be found by its full ID for 7 days. For a queued message, any unique prefix of the ID is
-            enough. Each node keeps its latest 8 MiB of SMTP transcripts in memory, and keeps those with a rejection
-            longer.
-            JSON: id, accepted, sender, recipients[], bytes, messageId, delivered, finished, takeovers, uncertain,
-            feedback{delivered, deferred, bounced, complained} (recipient counts, if feedback arrived after the 250), message{}
-            (while queued), events[{time, node, text, mark}], knownBy[], silent[].
-            With --dialogue: id, transactions[{node, upstream, remote, attempt, lines[{time, from, text}]}], silent[].
+            the queue can be traced for 7 days. Any unique prefix of the ID is enough while the message is in the queue
+            or in the message history. Each node keeps its latest 8 MiB of SMTP transcripts in memory, and keeps those
+            with a rejection longer.
+            JSON: id, accepted, sender, recipients[], bytes, messageId, delivered (recipients accepted by an upstream),
+            finished (all have a final result), takeovers (moves to another node), uncertain (may have arrived twice),
+            feedback{delivered, deferred, bounced, complained} (recipient counts, if feedback arrived after the 250),
+            message{} (while queued), events[{time, node, text, mark}], knownBy[] (nodes with a record of the message),
+            silent[] (unreachable nodes).
+            With --dialogue, the JSON has id, transactions[{node, upstream, remote, attempt, lines[{time, from,
+            text}]}], silent[].
             """,
         run: trace)
 ]

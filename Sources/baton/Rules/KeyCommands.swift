@@ -26,7 +26,10 @@ let keyCommands = [
         run: addKey),
     CommandSpec(
         ["key", "list"], "lists the API keys", options: AdminClient.options, examples: ["baton key list"],
-        details: "JSON: keys[{name, senders[], accessKeyId, messagesPerHour, recipientsPerHour, by, at}].",
+        details: """
+            JSON: keys[{name, senders[], accessKeyId, messagesPerHour, recipientsPerHour, by, at}], where by and at
+            say who created the key and when.
+            """,
         run: listKeys),
     CommandSpec(
         ["key", "remove"], "revokes an API key on every node within a second", arguments: "NAME",

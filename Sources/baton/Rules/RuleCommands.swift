@@ -23,7 +23,7 @@ let ruleCommands = [
             OptionSpec("reject", nil, "rejects the mail with 550, or with 450 if --until is given (default)"),
             OptionSpec("hold", nil, "accepts the mail and holds it for an operator"),
             OptionSpec("until", "7d", "when the rule expires: a duration, a date, or 2026-12-01T12:00Z"),
-            OptionSpec("reason", "TEXT", "a reason, shown in baton status and the log but not to clients"),
+            OptionSpec("reason", "TEXT", "required: a reason, shown in baton status and the log but not to clients"),
             OptionSpec("list", nil, "lists all rules (the default without options)"),
             OptionSpec("dry-run", nil, "shows what would be done, and changes nothing"),
             OptionSpec("yes", nil, "skips the confirmation"),
@@ -37,8 +37,9 @@ let ruleCommands = [
             FROM (at RCPT TO with --to-domain) with 550 5.7.1, or with 450 4.7.1 if the rule has an expiry. With --hold,
             each message is accepted and held before its first delivery attempt, until an operator releases it. Mail
             that is already queued is not affected; to hold it, run baton queue hold --user NAME. The command prints the
-            count and three samples of that mail, and asks for confirmation. JSON: done, text, silent[]; without options
-            rules[{mail, value, action, upstream, by, reason, at, until}].
+            count and three samples of the matching queued mail, and asks for confirmation. JSON: done (success), text
+            (the result in words), silent[] (unreachable nodes). Without options, the JSON has rules[{mail, value,
+            action, upstream, by, reason, at, until}], where mail says what value is (user, client, from or toDomain).
             """,
         run: suspend),
     CommandSpec(
@@ -47,7 +48,7 @@ let ruleCommands = [
         details: """
             Mail that was held during the suspension stays held; to release it, run baton queue release --user NAME.
             Exit 1: there is no such rule.
-            JSON: done, text, silent[].
+            JSON: done (success), text (the result in words), silent[] (unreachable nodes).
             """,
         run: resume),
 ]

@@ -21,7 +21,8 @@ let suppressionCommands = [
         details: """
             Baton sends no mail to suppressed addresses. With ADDRESS, the command checks whether that address or its
             domain is suppressed, and exits with 1 if not.
-            JSON: matched, suppressions[{address, cause, reason, by, upstream, at, until}], next.
+            JSON: matched (a count), suppressions[{address, cause, reason, by, upstream, at, until}] (by and at: who
+            added the entry, and when), next (where the admin API's next page starts).
             """,
         run: list),
     CommandSpec(
@@ -36,7 +37,8 @@ let suppressionCommands = [
         details: """
             @example.net covers a whole domain, but not its subdomains. Addresses are case-insensitive. Without --until,
             the entry never expires.
-            JSON: dryRun, added, changed, removed, refused[{index, address, text}].
+            JSON: dryRun, the numbers of entries added, changed and removed, and the rejected addresses in
+            refused[{index, address, text}].
             """,
         run: add),
     CommandSpec(
@@ -49,9 +51,10 @@ let suppressionCommands = [
             "baton suppressions remove ann@example.net", "baton suppressions remove --cause bounce --older-than 60d",
         ],
         details: """
-            With filters, the command prints the count and three samples, and asks for confirmation unless this is a dry run. Exit 1: an address
-            is not on the list.
-            JSON: dryRun, added, changed, removed, refused[{index, address, text}].
+            With filters, the command prints the number of entries and three samples, and asks for confirmation. Exit 1:
+            an address is not on the list.
+            JSON: dryRun, the numbers of entries added, changed and removed, and the rejected addresses in
+            refused[{index, address, text}].
             """,
         run: remove),
     CommandSpec(
@@ -67,9 +70,10 @@ let suppressionCommands = [
         ],
         details: """
             The columns are \(columns), in any order; only address is required. If FILE is -, standard input is read.
-            The command prints the count and three samples, and asks for confirmation unless this is a dry run. Existing entries for the same
-            addresses are replaced. Invalid lines are reported by number and skipped; the rest is imported, and the exit
-            status is 1. JSON: dryRun, added, changed, removed, refused[{line, address, text}].
+            The command prints the number of entries and three samples, and asks for confirmation. Existing entries for
+            the same addresses are replaced. Invalid lines are reported by number and skipped; the rest is imported, and
+            the exit status is 1. JSON: dryRun, the numbers of entries added, changed and removed, and the rejected
+            addresses in refused[{line, address, text}].
             """,
         run: importList),
     CommandSpec(

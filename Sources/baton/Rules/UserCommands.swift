@@ -18,9 +18,9 @@ let userCommands = [
         ],
         details: """
             Prompts for the password twice, or reads the first line of standard input if that is not a terminal. The
-            entry contains only a salted hash (SCRAM-SHA-256, RFC 5803). Paste it into the users file between { and },
-            optionally add limits (messagesPerHour, recipientsPerHour, maximumMessageSize), and send SIGHUP to every
-            node.
+            entry contains only a salted hash (SCRAM-SHA-256, RFC 5803). Paste the entry into the users file between {
+            and }, optionally add limits (messagesPerHour, recipientsPerHour, maximumMessageSize), and send SIGHUP to
+            every node.
             """,
         run: hash),
     CommandSpec(
@@ -28,7 +28,8 @@ let userCommands = [
         options: AdminClient.options, examples: ["baton bans"],
         details: """
             Ten different wrong passwords within ten minutes ban an address from logging in for an hour, on all nodes. A
-            ban does not affect mail that needs no login. JSON: bans[{address, reason, at, until}].
+            ban does not affect mail that needs no login. JSON: bans[{address, reason, at, until}], where at and until
+            are the start and end of the ban.
             """,
         run: listBans),
     CommandSpec(

@@ -13,9 +13,9 @@ let serveCommands = [
         options: [OptionSpec("config", "FILE", "the configuration file (see baton config example)")],
         examples: ["baton serve --config /etc/baton/baton.json5"],
         details: """
-            Logs to standard output. On SIGTERM or SIGINT, the node drains and exits with status 0 within
-            delivery.drainTimeout. SIGHUP reloads the configuration. Exit 78: the configuration is invalid. Exit 1: the
-            node cannot start, or the disk failed.
+            Logs to standard output. On SIGTERM or SIGINT, the node finishes its deliveries in progress and exits with
+            status 0, within the time in the delivery.drainTimeout setting. SIGHUP reloads the configuration. Exit 78:
+            the configuration is invalid. Exit 1: the node cannot start, or the disk failed.
             """,
         run: serve),
     CommandSpec(

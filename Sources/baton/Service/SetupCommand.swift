@@ -11,7 +11,7 @@ let setupCommands = [
             OptionSpec("hosts", "A,B,C", "names or addresses of all hosts, including this one (default: one node)"),
             OptionSpec("upstream", "HOST:PORT", "the server to deliver mail through; can be added later"),
             OptionSpec("user", "NAME", "the user name for logging in to the upstream"),
-            OptionSpec("password-file", "FILE", "its password file, on every host, readable only by Baton's user"),
+            OptionSpec("password-file", "FILE", "the upstream password's file, on every host, private to Baton's user"),
             OptionSpec(
                 "relay-from", "NETWORK", "clients that may relay without a login; never a balancer or NAT address"),
             OptionSpec("balancer", "ADDRESS", "a load balancer that passes client addresses by the PROXY protocol"),
@@ -27,9 +27,10 @@ let setupCommands = [
         details: """
             Writes baton.json5 and, for a cluster, cluster.secret. For a new configuration, setup prompts on a terminal
             for missing values. In a file that setup wrote earlier, only the given options change; a file with other
-            settings or comments is refused. The previous file is kept as baton.json5.before. Port 465 implies
-            implicitTls. For a cluster, setup prints a command with an invitation to run on the other hosts. Keep the
-            invitation private: it contains the cluster's secret. Exit 1: the configuration was not changed.
+            settings or comments is refused. The previous file is kept as baton.json5.before. Port 465 in --upstream
+            turns on the implicitTls setting. For a cluster, setup prints a command with an invitation to run on the
+            other hosts. Keep the invitation private: it contains the cluster's secret. Exit 1: the configuration was
+            not changed.
             """,
         run: setUp)
 ]

@@ -11,10 +11,10 @@ let upgradeCommands = [
             + AdminClient.options,
         examples: ["./baton upgrade --check"],
         details: """
-            Run this with the new binary before you install it. It checks that the binary can read this host's
-            configuration (--config, default /etc/baton/baton.json5) and communicate with every node, and that the
-            cluster can run with one node stopped. Exit 1: a check failed.
-            JSON: lines[{check, result, text}].
+            Run this command with the new binary before you install it. The command checks that the binary can read this
+            host's configuration (--config, default /etc/baton/baton.json5) and communicate with every node, and that
+            the cluster can run with one node stopped. Exit 1: a check failed.
+            JSON: lines[{check, result, text}], one entry per check.
             """,
         run: upgrade)
 ]

@@ -21,7 +21,7 @@ let classifyCommands = [
             result; other columns are ignored. For each reply, the command prints three tab-separated fields: the class,
             what the failure is attributed to, and the reason. The reason is the matching rule (file:line and pattern),
             or reply-words.tsv followed by the words that overrode a general rule.
-            JSON: replies[{line, class, against, rule}].
+            JSON: replies[{line, class, against, rule}], where against is what the failure is attributed to.
             """,
         run: classify)
 ]

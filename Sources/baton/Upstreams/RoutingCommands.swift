@@ -13,11 +13,14 @@ let routingCommands = [
         ] + AdminClient.options,
         examples: ["baton upstreams explain --to x@gmail.com"],
         details: """
-            An upstream's effective weight is its configured weight × health × reputation × headroom × cost. Mail is
-            shared by these weights within the first tier that has a usable upstream. You can ask any node, because all
-            nodes route by the same cluster-wide data. Exit 1: no upstream can accept the message now.
-            JSON: from, to, route, provider, next, node, upstreams[{name, tier, configured, health, reputation, headroom, cost,
-            weight, share, obstacle, nextProbeSeconds}], opensAt, rewrite.
+            An upstream's effective weight is its configured weight × health × reputation × headroom (unused limits) ×
+            cost. Mail is shared by these weights within the first tier (fallback level) that has a usable upstream. You
+            can ask any node, because all nodes route by the same cluster-wide data. Exit 1: no upstream can accept the
+            message now.
+            JSON: from, to, route, provider, next (the upstream that would get the message), node, upstreams[{name,
+            tier, configured, health, reputation, headroom, cost, weight, share, obstacle, nextProbeSeconds}], opensAt
+            (when the delivery window opens), rewrite (changes to the message). In upstreams, weight is the effective
+            weight, and obstacle says why an upstream cannot be used now.
             """,
         run: explain),
     CommandSpec(
@@ -29,7 +32,7 @@ let routingCommands = [
         ] + AdminClient.options,
         examples: ["baton upstreams reset ses --at google"],
         details:
-            "The upstream gets its full share of mail again immediately. Use this after you have fixed the cause of its failures.",
+            "The upstream gets its full share of mail again immediately. Use this command after you have fixed the cause of its failures.",
         run: reset),
 ]
 

@@ -11,8 +11,11 @@ let upstreamCommands = [
         examples: ["baton upstreams list --json"],
         details: """
             Exit 1: an upstream is down.
-            JSON: upstreams[{name, state, share, wantedShare, sentPerSecond, connections, maximumConnections, transientShare,
-            permanentShare, medianSeconds, ready, failure, downSeconds, nextProbeSeconds, sent, deferred, failed, downAt[]}], silent[].
+            JSON: upstreams[{name, state, share, wantedShare, sentPerSecond, connections, maximumConnections,
+            transientShare, permanentShare, medianSeconds, ready, failure, downSeconds, nextProbeSeconds, sent,
+            deferred, failed, downAt[]}], silent[] (unreachable nodes). The keys transientShare and permanentShare are
+            the fractions of 4xx and 5xx replies, ready counts waiting messages, and downAt lists the nodes that cannot
+            use the upstream.
             """,
         run: list),
     CommandSpec(
@@ -22,9 +25,12 @@ let upstreamCommands = [
             + AdminClient.options,
         examples: ["baton upstreams show own", "baton upstreams show own --at google"],
         details: """
-            JSON: as in upstreams list; with --at: name, trust, blind, node, limits[{name, limit, used}], spentToday,
-            spentThisMonth, providers[{name, trust, state, returningPercent, sinceSeconds, good, refused, refusedByFeedback,
-            refusedInBlock, resultsInBlock, refusedInBlockByFeedback, nextProbeSeconds, lastReply}].
+            JSON: as in upstreams list. With --at, the JSON has name, trust (reputation, 0 to 100), blind (no delivery
+            reports arrive after the 250), node, limits[{name, limit, used}], spentToday, spentThisMonth,
+            providers[{name, trust, state, returningPercent, sinceSeconds, good, refused, refusedByFeedback,
+            refusedInBlock, resultsInBlock, refusedInBlockByFeedback, nextProbeSeconds, lastReply}]. In providers, good
+            and refused count successes and rejections; ByFeedback means reported after the 250, and InBlock means since
+            the provider's block began.
             """, run: show),
     CommandSpec(
         ["upstreams", "enable"], "re-enables a disabled upstream on all nodes", arguments: "NAME",

@@ -29,8 +29,9 @@ let checkCommands = [
         ] + AdminClient.options,
         examples: ["baton wait --for can-lose-one --timeout 5m", "baton wait --for empty"],
         details: """
-            The state 'ready' means that the cluster accepts mail; 'can-lose-one' that all nodes respond and any one of
-            them can fail; 'empty' that no message is queued. Waiting for 'empty' can succeed while a node is down, if
+            The state 'ready' means that the cluster accepts mail. 'can-lose-one' means that all nodes respond and that
+            mail keeps flowing if any one fails. 'empty' means that no message is queued. Waiting for 'empty' can
+            succeed while a node is down, if
             the other nodes have copies of all its mail. Exit 1: the timeout expired. Exit 3: the timeout expired and no
             node responded.
             JSON: reached (whether the state was reached in time), text (the result in words), waitedSeconds.

@@ -51,7 +51,8 @@ let clusterCommands = [
         ] + AdminClient.options,
         examples: ["baton events --limit 20", "baton events --follow"],
         details: """
-            Events include nodes joining or failing, journals changing owner, and upstream state changes. Each node
+            Events include nodes joining or failing, queued mail moving to another node, and upstream state changes.
+            Each node
             keeps its latest events in memory and reports them from its own point of view.
             JSON: events[{sequence, time, node, name, text}], cursor (the position from which the admin API continues),
             silent[] (unreachable nodes). With --follow, each event is one line of JSON.

@@ -35,7 +35,8 @@ let maintenanceCommands = [
         examples: ["baton node forget c"],
         details: """
             The other nodes stop waiting for the removed node. A live node cannot be removed. The node's copies of the
-            queue no longer count, even if its disk is recovered; to rejoin, it must start with an empty data directory.
+            queue are never used again, even if its disk is recovered; to rejoin, it must start with an empty data
+            directory.
             JSON: done (success), text (the result in words), silent[] (unreachable nodes).
             """,
         run: forget),

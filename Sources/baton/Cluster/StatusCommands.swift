@@ -10,8 +10,7 @@ let statusCommands = [
         details: """
             Exit 0: the cluster is healthy, possibly with warnings that Baton handles itself. Exit 1: the cluster is
             degraded, starting or draining. Any node responds for the whole cluster within a second, even if most nodes
-            are down. The message counts of a large queue may be out of date, by one second for every 100,000 messages
-            on the node.
+            are down. The message counts may lag by one second for every 100,000 messages queued on a node.
             JSON: verdict (the overall state), summary, warnings, ready (whether mail is accepted), time, from (the
             responding node), cluster, silent[] (unreachable nodes), nodes[], copies{wanted, fewest, mayFail, nodes,
             liveNodes, needed, majority, lackingJournals}, queue{}, recent5m{}, takeovers[], upstreams[], journals[],

@@ -56,9 +56,10 @@ enum SendCommand {
           --from, --to ADDRESS       sender and recipient; %n is the message number; --to may be repeated
           --messages-per-session N   reconnects after this many messages (default: no limit)
           --seed N                   the random seed for message bodies (default 1)
-          --run NAME                 the prefix for message numbers
+          --run NAME                 the name of this run, used as RUN in each message's header (see below)
           --first N                  the first message number (default 1)
-          --book FILE                appends a CSV line per message: number, queue ID, status, times, digest
+          --book FILE                appends a CSV line per message sent: its number, the server's queue
+                                     ID, the outcome, start and end times, and a checksum of the content
           --retry                    resends after a 4xx reply or a lost connection, until accepted
           --resend-unanswered        also resends if the final dot got no reply, which may cause duplicates
           --timeout 60s              how long to wait for a reply
@@ -66,13 +67,14 @@ enum SendCommand {
           --pipelining HOW           'off'; 'envelope' sends MAIL, RCPT and DATA together (default);
                                      'ahead' also sends the next envelope right after the final dot
           --tls                      uses implicit TLS, as on port 465; the certificate is not verified
-          --user NAME                logs in by AUTH PLAIN; Baton requires --tls or authenticationWithoutTls
+          --user NAME                logs in by AUTH PLAIN; a Baton server also requires --tls, unless its
+                                     authenticationWithoutTls setting is true
           --password-file FILE       the file that contains the user's password
           --helo NAME                the name to send in EHLO
           --json                     prints the statistics as JSON
 
-        Each message begins with 'X-Baton-Number: RUN-NUMBER'. The digest, here and in 'baton sink', covers
-        the message from that header to its end.
+        Each message begins with the header 'X-Baton-Number: RUN-NUMBER'. The checksum that --book records
+        (column 'digest', also in 'baton sink') covers the message from that header to its end.
         Exit status: 0 all messages accepted, 1 some not accepted, 2 usage error, 3 no server responded.
         """
 }

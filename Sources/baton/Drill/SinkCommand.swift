@@ -62,8 +62,8 @@ enum SinkCommand {
                                If the option is repeated, the first rule that triggers is used
           --delay 50ms         waits this long before each reply
           --count N            exits after N messages
-          --book FILE          appends a CSV line per message: number, time, from, recipients, digest, size,
-                               connection
+          --book FILE          appends a CSV line for each message: its number from 'baton send', arrival
+                               time, sender, recipients, content checksum, size and connection number
           --keep DIRECTORY     writes each message to this directory as N.eml
           --without EXTENSION  does not advertise PIPELINING, 8BITMIME, SMTPUTF8 or ENHANCEDSTATUSCODES
           --seed N             the random seed for --reply percentages (default 1)

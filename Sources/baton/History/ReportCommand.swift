@@ -29,7 +29,8 @@ let reportCommands = [
             JSON: by, since, until, rows[{key, accepted, delivered, deferred, bounced, complained, suppressed,
             cancelled, waiting, p50Seconds, p95Seconds, before{}}], total{}, causes[{cause, deferred, bounced,
             example}], remembered, silent[]. The keys p50Seconds and p95Seconds are percentiles of the delivery time,
-            before has the preceding period's counts, and remembered is the start of the per-message history.
+            before has the preceding period's counts, and remembered is the date from which the history still has
+            individual messages, not only totals.
             """,
         run: report)
 ]

@@ -10,8 +10,9 @@ let importCommand = CommandSpec(
     details: """
         Queues each pair of ID.json and ID.eml in DIR for the recipients that were still pending. Headers and signatures
         are unchanged. Messages that were held, or that may have been delivered already (uncertain), are put on hold:
-        review them with baton queue list --state held, then run baton queue release. Importing a message again has no
-        effect while it is queued and for 15 minutes afterwards. Exit 1: a message could not be queued. JSON: directory,
+        review them with baton queue list --state held, then run baton queue release. Baton skips a message that was
+        imported before, if that copy is still queued or left the queue in the last 15 minutes. Exit 1: a message could
+        not be queued. JSON: directory,
         and the numbers of messages queued, held, repeated (skipped as already imported) and failed.
         """,
     run: importMessages)

@@ -38,7 +38,7 @@ let queueCommands =
         CommandSpec(
             ["queue", "summary"], "counts mail by destination, sender, upstream, state or reply",
             options: [
-                OptionSpec("by", "to", "groups by to, destination (domain and state), from, upstream, state or reply"),
+                OptionSpec("by", "to", "group by: to, destination (domain and state), from, upstream, state or reply"),
                 OptionSpec("limit", "20", "the maximum number of rows"),
             ] + filters + AdminClient.options,
             examples: ["baton queue summary --by reply --to @gmail.com"],

@@ -10,8 +10,8 @@ let traceCommands = [
         details: """
             Collects the events from all nodes; the NODE column shows where each one happened. A message that has left
             the queue can be traced for 7 days. Any unique prefix of the ID is enough while the message is in the queue
-            or in the message history. Each node keeps its latest 8 MiB of SMTP transcripts in memory, and keeps those
-            with a rejection longer.
+            or in the message history. Each node keeps the latest SMTP transcripts in memory: 4 MiB for failed attempts
+            and 4 MiB for the rest.
             JSON: id, accepted, sender, recipients[], bytes, messageId, delivered (recipients accepted by an upstream),
             finished (all have a final result), takeovers (moves to another node), uncertain (may have arrived twice),
             feedback{delivered, deferred, bounced, complained} (recipient counts, if feedback arrived after the 250),

@@ -12,7 +12,7 @@ private let subjects = [
 ]
 
 let ruleOptions = [
-    OptionSpec("to-domain", "DOMAIN", "applies to all current and future mail to this domain, as a rule"),
+    OptionSpec("to-domain", "DOMAIN", "applies to all current and future mail to this domain"),
     OptionSpec("until", "7d", "when the --to-domain rule expires: 7d, a date, or 2026-12-01T12:00Z"),
 ]
 
@@ -20,7 +20,7 @@ let ruleCommands = [
     CommandSpec(
         ["queue", "suspend"], "rejects or holds new mail, such as from a compromised account",
         options: subjects + [
-            OptionSpec("reject", nil, "rejects the mail with 550, or with 450 if --until is given (default)"),
+            OptionSpec("reject", nil, "rejects the mail (default); the reply is 550, or 450 with --until"),
             OptionSpec("hold", nil, "accepts the mail and holds it for an operator"),
             OptionSpec("until", "7d", "when the rule expires: a duration, a date, or 2026-12-01T12:00Z"),
             OptionSpec("reason", "TEXT", "required: a reason, shown in baton status and the log but not to clients"),
@@ -39,7 +39,8 @@ let ruleCommands = [
             that is already queued is not affected; to hold it, run baton queue hold --user NAME. The command prints the
             count and three samples of the matching queued mail, and asks for confirmation. JSON: done (success), text
             (the result in words), silent[] (unreachable nodes). Without options, the JSON has rules[{mail, value,
-            action, upstream, by, reason, at, until}], where mail says what value is (user, client, from or toDomain).
+            action, upstream, by, reason, at, until}]. The key 'mail' names the field that a rule matches (user, client,
+            from or toDomain), and 'value' is the value that it must have.
             """,
         run: suspend),
     CommandSpec(

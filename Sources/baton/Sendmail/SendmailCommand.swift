@@ -17,7 +17,7 @@ enum SendmailCommand {
           -F NAME       the sender's full name, used if the message has no From header
           -N, -R, -V    DSN options: -N success,failure,delay or never; -R hdrs or full; -V ID
           -bs           speaks SMTP on standard input and output
-          -q            sends the spooled messages; the package's timer runs this every minute
+          -q            sends the spooled messages; a systemd timer runs this every minute
           -bp           lists the waiting and held messages in the spool
           -qI NAME      resends a held message; -f and RECIPIENT replace its sender and recipients
           -bv           shows where mail for each RECIPIENT would go
@@ -26,8 +26,8 @@ enum SendmailCommand {
 
         Other standard sendmail options are ignored. Local addresses are looked up in /etc/aliases.
         Exit status: 0 accepted or spooled for at least one recipient; 64 usage error; 75 neither accepted
-        nor spooled. With 65 (malformed address), 69 (rejected) or 78 (invalid settings), the message is
-        held in the spool.
+        nor spooled. If the exit status is 65 (malformed address), 69 (rejected) or 78 (invalid settings),
+        the message is held in the spool.
         """
 
     static func run(_ words: [String]) async -> Int32 {

@@ -11,7 +11,8 @@ let setupCommands = [
             OptionSpec("hosts", "A,B,C", "names or addresses of all hosts, including this one (default: one node)"),
             OptionSpec("upstream", "HOST:PORT", "the server to deliver mail through; can be added later"),
             OptionSpec("user", "NAME", "the user name for logging in to the upstream"),
-            OptionSpec("password-file", "FILE", "the upstream password's file, on every host, private to Baton's user"),
+            OptionSpec(
+                "password-file", "FILE", "file with the upstream password, on each host, private to Baton's user"),
             OptionSpec(
                 "relay-from", "NETWORK", "clients that may relay without a login; never a balancer or NAT address"),
             OptionSpec("balancer", "ADDRESS", "a load balancer that passes client addresses by the PROXY protocol"),

@@ -19,8 +19,9 @@ let classifyCommands = [
             in any order. The columns code (which may be empty) and text are required; \\n in the text is a line break.
             The optional columns enhanced, provider and stage (connect, helo, mail, rcpt, data, eod, auth) improve the
             result; other columns are ignored. For each reply, the command prints three tab-separated fields: the class,
-            what the failure is attributed to, and the reason. The reason is the matching rule (file:line and pattern),
-            or reply-words.tsv followed by the words that overrode a general rule.
+            what is at fault (such as the recipient or the upstream), and the reason for the class. The reason is
+            usually the matching rule (file:line and pattern). If the statistical classifier overrode a general rule,
+            the reason is reply-words.tsv, followed by the decisive words of the reply.
             JSON: replies[{line, class, against, rule}], where against is what the failure is attributed to.
             """,
         run: classify)

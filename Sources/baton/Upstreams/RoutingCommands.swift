@@ -13,8 +13,9 @@ let routingCommands = [
         ] + AdminClient.options,
         examples: ["baton upstreams explain --to x@gmail.com"],
         details: """
-            An upstream's effective weight is its configured weight × health × reputation × headroom (unused limits) ×
-            cost. Mail is shared by these weights within the first tier (fallback level) that has a usable upstream. You
+            An upstream's effective weight is its configured weight multiplied by four factors from 0 to 1: health,
+            reputation, headroom (unused limits) and cost. Mail is shared by these weights within the first tier
+            (fallback level) that has a usable upstream. You
             can ask any node, because all nodes route by the same cluster-wide data. Exit 1: no upstream can accept the
             message now.
             JSON: from, to, route, provider, next (the upstream that would get the message), node, upstreams[{name,

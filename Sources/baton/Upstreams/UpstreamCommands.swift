@@ -14,7 +14,8 @@ let upstreamCommands = [
             JSON: upstreams[{name, state, share, wantedShare, sentPerSecond, connections, maximumConnections,
             transientShare, permanentShare, medianSeconds, ready, failure, downSeconds, nextProbeSeconds, sent,
             deferred, failed, downAt[]}], silent[] (unreachable nodes). The keys transientShare and permanentShare are
-            the fractions of 4xx and 5xx replies, ready counts waiting messages, and downAt lists the nodes that cannot
+            the fractions of 4xx and 5xx replies. The key 'ready' counts the messages that wait for the upstream, and
+            downAt lists the nodes that cannot
             use the upstream.
             """,
         run: list),
@@ -28,9 +29,9 @@ let upstreamCommands = [
             JSON: as in upstreams list. With --at, the JSON has name, trust (reputation, 0 to 100), blind (no delivery
             reports arrive after the 250), node, limits[{name, limit, used}], spentToday, spentThisMonth,
             providers[{name, trust, state, returningPercent, sinceSeconds, good, refused, refusedByFeedback,
-            refusedInBlock, resultsInBlock, refusedInBlockByFeedback, nextProbeSeconds, lastReply}]. In providers, good
-            and refused count successes and rejections; ByFeedback means reported after the 250, and InBlock means since
-            the provider's block began.
+            refusedInBlock, resultsInBlock, refusedInBlockByFeedback, nextProbeSeconds, lastReply}]. In providers,
+            'good' and 'refused' count successes and rejections. Keys that end in ByFeedback count rejections reported
+            after the 250. Keys that contain InBlock count from when the provider began to block the upstream.
             """, run: show),
     CommandSpec(
         ["upstreams", "enable"], "re-enables a disabled upstream on all nodes", arguments: "NAME",

@@ -8,7 +8,7 @@ let setupCommands = [
     CommandSpec(
         ["setup"], "writes the configuration for a node or a new cluster", arguments: "[INVITATION]",
         options: [
-            OptionSpec("hosts", "A,B,C", "names or addresses of all hosts, including this one (default: one node)"),
+            OptionSpec("hosts", "A,B,C", "names or addresses of all hosts, including this one (default: no cluster)"),
             OptionSpec("upstream", "HOST:PORT", "the server to deliver mail through; can be added later"),
             OptionSpec("user", "NAME", "the user name for logging in to the upstream"),
             OptionSpec(

@@ -69,7 +69,9 @@ def main(*tests):
     sys.exit(1 if failures else 0)
 
 
-PORTS = iter(random.sample(range(10_000, 32_000), 22_000))
+# ops/test gives suites that run at the same time separate ranges.
+PORT_RANGE = range(*map(int, os.environ.get("BATON_TEST_PORTS", "10000-30000").split("-")))
+PORTS = iter(random.sample(PORT_RANGE, len(PORT_RANGE)))
 
 
 def free_port():

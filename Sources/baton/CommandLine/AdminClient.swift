@@ -15,7 +15,7 @@ struct AdminClient: Sendable {
         OptionSpec("config", "FILE", "the node's configuration file, used to find its admin socket"),
         OptionSpec("data", "DIR", "the node's data directory (default /var/lib/baton)"),
         OptionSpec("socket", "PATH", "the path of the node's admin socket"),
-        OptionSpec("node", "URL", "a node's admin.listen address, such as http://10.0.0.1:7480; needs --token-file"),
+        OptionSpec("node", "URL", "a node's admin API, such as http://10.0.0.1:7480; needs --token-file"),
         OptionSpec("token-file", "FILE", "the file with the token for --node"),
         OptionSpec("ca-file", "FILE", "CA certificates for an https:// node (default: the system's)"),
         OptionSpec("json", nil, "print JSON with stable keys"),

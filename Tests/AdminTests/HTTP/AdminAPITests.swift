@@ -127,7 +127,7 @@ struct AdminAPITests {
                 "state: expected one of due, sending, retrying, waiting, held, scheduled, cancelled, got sleeping"
             ),
             ("olderThan", "soon", "olderThan: expected a duration such as 2h, got soon"),
-            ("colour", "red", "unknown parameter colour"), ("id", "U!", "U! is not the beginning of a message id"),
+            ("colour", "red", "unknown parameter colour"), ("id", "U!", "U! is not a message id or the start of one"),
         ])
     func badFilters(_ name: String, _ value: String, _ message: String) async throws {
         let answer = await get("/api/v1/queue", api, query: [(name, value)])

@@ -190,6 +190,6 @@ struct HTTPServerTests {
         #expect(
             error?.text
                 == "health.listen: cannot listen on 127.0.0.1:\(first.port): Address already in use; "
-                + "another program has it: ss -ltnp 'sport = :\(first.port)'")
+                + "another program is using the port; find it with: ss -ltnp 'sport = :\(first.port)'")
     }
 }

@@ -225,6 +225,7 @@ package struct Configuration: Hashable, Sendable {
             seed: seed)
         result.incarnation = incarnation
         result.replicas = cluster.replicas
+        result.listedNodes = cluster.nodeCount
         result.lease = cluster.lease
         result.isFastFailover = cluster.fastFailover
         result.healAfter = cluster.healAfter

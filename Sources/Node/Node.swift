@@ -72,6 +72,7 @@ package struct Node: ~Copyable, Sendable {
             stalled: StalledMessages(upstreams: configuration.upstreams.count),
             lifetimes: Lifetimes(configuration, expiryAllowedFrom: now.instant))
         clockOffset = now.wall.milliseconds - now.instant.nanoseconds / 1_000_000
+        divideLimits(among: [configuration.replica.node], now)
     }
 
     /// Takes what happened and appends what follows.
@@ -96,6 +97,8 @@ package struct Node: ~Copyable, Sendable {
             // It may have ended without a word.
             if cluster.isRestart(peer, incarnation) { inbound.repeats.accepts.doubt(peer) }
             inbound.repeats.lostPeers[peer] = nil
+            // From now on the limits are shared with this peer.
+            shared.routing.next = now.instant
             run(.greeted(peer, incarnation: incarnation), now, &effects)
         case .cluster(let event):
             run(event, now, &effects)

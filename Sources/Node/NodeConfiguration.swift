@@ -56,6 +56,8 @@ package struct NodeConfiguration: Hashable, Sendable {
     package var incarnation: UInt64 = 1
     /// Members of each journal that this node opens.
     package var replicas = 1
+    /// The number of nodes that the configuration lists, including this one.
+    package var listedNodes = 1
     package var lease = Duration.seconds(2)
     /// Whether a proved process death ends a promise before its time.
     package var isFastFailover = true

@@ -188,7 +188,9 @@ extension Node {
         if outbound.lanes[lane].domains == nil {
             outbound.lanes[lane].pipelinable.append(id)
             pump(lane, now, &effects)
-        } else if outbound.lanes[lane].hasJobs(for: outbound.connections[id.key].domain) {
+        } else if outbound.lanes[lane].hasJobs(for: outbound.connections[id.key].domain),
+            outbound.lanes[lane].open <= router.limits.connections(upstream: lane, at: now.instant)
+        {
             hand(to: id, now, &effects)
         }
     }

@@ -54,7 +54,8 @@ extension Node {
                 open(lane, job: job, now, &effects)
             }
         }
-        guard outbound.lanes[lane].open >= allowed else { return }
+        // Surplus connections are closed between transactions, which pipelining would prevent.
+        guard (allowed...lent).contains(outbound.lanes[lane].open) else { return }
         while outbound.lanes[lane].reusableCount > 0, !outbound.lanes[lane].isPaused,
             let connection = outbound.lanes[lane].pipelinable.popLast()
         {

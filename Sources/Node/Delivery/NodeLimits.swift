@@ -9,6 +9,7 @@ extension Node {
     /// Takes what a transaction needs of the upstream's limits; one that gets nothing waits for its provider's turn.
     mutating func isGranted(_ key: JobKey, _ lane: Int, _ now: Now) -> Bool {
         if queue.jobs[key].hasToken { return true }
+        if takeBackForQuota(key, lane, now) { return false }
         let provider = queue.jobs[key].provider
         if let until = outbound.lanes[lane].paced[provider]?.until, until > now.instant, isPaced(key, lane, now) {
             pace(key, lane, until: until)
@@ -53,9 +54,10 @@ extension Node {
         guard !outbound.lanes[lane].paced.isEmpty else { return }
         let enough = max(4, Node.grantedAhead * router.health[lane].allowedConnections)
         for provider in outbound.lanes[lane].paced.keys.sorted() {
-            while outbound.lanes[lane].readyCount < enough,
+            while outbound.lanes[lane].readyCount < enough, !outbound.lanes[lane].isPaused,
                 let key = outbound.lanes[lane].popPaced(of: provider, at: now.instant)
             {
+                if takeBackForQuota(key, lane, now) { continue }
                 switch reserve(key, lane, now) {
                 case .granted where outbound.lanes[lane].domains != nil: standInLine(key, lane)
                 case .granted:

@@ -46,6 +46,8 @@ extension Node {
                 upstream: lane, provider: handed.provider, recipients: handed.recipients.count, at: now.instant)
         } else {
             router.limits.finished(upstream: lane, provider: handed.provider, at: now.instant)
+            router.limits.refundBudget(
+                upstream: lane, recipients: handed.recipients.count, accepted: results.count(where: \.isDelivered))
         }
         if let orphan = transaction?.orphan {
             return orphanEnded(

@@ -157,7 +157,11 @@ extension Node {
     mutating func place(_ key: JobKey, _ now: Now, _ effects: inout [NodeEffect]) {
         if !waits.destinations.isEmpty, parkLimited(of: key, now) { return }
         let isNullSender = queue[queue.jobs[key].message].reversePath == nil
-        let choice = choose(for: key, isNullSender: isNullSender, now)
+        let withoutQuota = upstreamsWithoutQuota(for: key, isNullSender: isNullSender)
+        var choice = choose(for: key, excluding: withoutQuota, isNullSender: isNullSender, now)
+        if withoutQuota != 0, choice == .exhausted || choice == .noneUsable {
+            choice = .noneFree(until: now.instant + Node.quotaRetry)
+        }
         switch choice {
         case .upstream(let lane), .probe(let lane):
             var next: JobKey? = key
@@ -236,7 +240,9 @@ extension Node {
         endJob(key, now, &effects)
     }
 
-    private mutating func choose(for key: JobKey, isNullSender: Bool, _ now: Now) -> Router.Choice {
+    private mutating func choose(for key: JobKey, excluding others: Router.Mask, isNullSender: Bool, _ now: Now)
+        -> Router.Choice
+    {
         var idle: Router.Mask = 0
         for lane in outbound.lanes.indices {
             router.ready[lane] = outbound.lanes[lane].countLine()
@@ -244,7 +250,7 @@ extension Node {
             idle |= 1 << Router.Mask(lane)
         }
         let (route, provider, excluded) = (
-            queue.jobs[key].route, queue.jobs[key].provider, queue.jobs[key].tried | queue.jobs[key].lacking
+            queue.jobs[key].route, queue.jobs[key].provider, queue.jobs[key].tried | queue.jobs[key].lacking | others
         )
         if let lane = queue.jobs[key].greylisting?.lane {
             let choice = router.choose(

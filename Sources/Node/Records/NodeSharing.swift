@@ -26,20 +26,23 @@ extension Node {
 
     /// Records are written about so often.
     private static let recordInterval = Duration.seconds(1)
+    /// For this long after its start, a node assumes that the listed peers are running even if it has never met them.
+    private static let discoveryTime = Duration.seconds(5)
 
     /// With each pulse: hear, tell, and write down.
     mutating func shareRouting(_ now: Now, _ effects: inout [NodeEffect]) {
         guard now.instant >= shared.routing.next else { return }
-        shared.routing.next = now.instant + (isAlone ? Node.recordInterval : cluster.settings.pulseInterval)
         let live = cluster.live(at: now.instant)
         // A node whose disk was replaced lives with both for a moment; it is one node.
         let peers = cluster.otherNodes.filter { live.contains($0) }
         let names = (peers + [configuration.replica]).map(\.node).sorted()
-        router.limits.nodes(alive: names, known: cluster.otherNodes.count + 1, at: now.instant)
+        divideLimits(among: names, now)
+        shared.routing.next = now.instant + (isAlone ? Node.recordInterval : cluster.settings.pulseInterval)
         for lane in outbound.lanes.indices { router.health[lane].nodes(alive: names) }
         inbound.clients.nodes(alive: names)
         // A dead one's last word would look fresh.
         for peer in peers { hear(peer, now) }
+        router.planBudgets(at: now)
         publishDemand()
         publish(now)
         if now.instant >= shared.routing.nextRecords {
@@ -49,7 +52,14 @@ extension Node {
         noteReputation(now, &effects)
     }
 
-    private var isAlone: Bool { cluster.otherNodes.isEmpty }
+    /// Tells the limits which nodes share them.
+    mutating func divideLimits(among alive: [String], _ now: Now) {
+        let listed = now.instant - began < Node.discoveryTime ? configuration.listedNodes : 1
+        router.limits.quorum = configuration.replicas / 2 + 1
+        router.limits.nodes(alive: alive, known: max(cluster.otherNodes.count + 1, listed), at: now.instant)
+    }
+
+    private var isAlone: Bool { cluster.otherNodes.isEmpty && router.limits.isAlone }
 
     /// Nil where nothing is shared and no limit needs the time.
     var sharingDeadline: Instant? { isAlone && !router.needsTime ? nil : shared.routing.next }
@@ -144,5 +154,6 @@ extension Node {
                 router.cost.recordChanged(key: record.key, value: record.value, at: now)
             }
         }
+        router.planBudgets(at: now)
     }
 }

@@ -4,8 +4,8 @@ package import Primitives
 /// What mail costs at each upstream, and whether there is money left.
 ///
 /// Each node counts what it spends itself, in millionths of the prices' currency, in cluster records that only it writes:
-/// `spent/UPSTREAM/2026-12-01/NODE` and `spent/UPSTREAM/2026-12/NODE`. What the cluster spent is the sum. A budget is kept
-/// as far as the nodes know of each other: it may be passed by what is sent within some seconds.
+/// `spent/UPSTREAM/2026-12-01/NODE` and `spent/UPSTREAM/2026-12/NODE`. What the cluster spent is the sum. The sum lags by
+/// some seconds, so `LimitsQuotas` enforces the budgets in advance.
 package struct Cost: Sendable {
     package enum Budget: String, Hashable, Sendable { case day, month }
 
@@ -113,6 +113,15 @@ package struct Cost: Sendable {
         if let month = entry.budgets.month, entry.month.sum >= month { return .month }
         if let day = entry.budgets.day, entry.day.sum >= day { return .day }
         return nil
+    }
+
+    /// What the whole of today may cost, in the prices' currency; nil without a budget.
+    mutating func allowance(upstream: Int, at now: Now) -> Double? {
+        observe(now.wall)
+        let entry = entries[upstream]
+        let earlierDays = entry.month.sum - min(entry.month.sum, entry.day.sum)
+        let restOfMonth = entry.budgets.month.map { $0 - min($0, earlierDays) }
+        return [entry.budgets.day, restOfMonth].compactMap(\.self).min().map { Double($0) / Cost.millionths }
     }
 
     package func spent(upstream: Int) -> Spent {

@@ -39,6 +39,8 @@ struct Lender: Sendable {
         var holdings: [String: Holding] = [:]
         var wantedAt: Instant
         var changedAt: Instant
+        /// The equal parts that are withheld for nodes that may be delivering behind a partition.
+        var withheld = (nodes: 0, amount: 0)
     }
 
     /// A round waits so long for late acknowledgements before it goes on without them.
@@ -61,10 +63,11 @@ struct Lender: Sendable {
 
     /// - Parameters:
     ///   - borrowers: The living nodes, this one among them, by name.
+    ///   - quorum: If at least this many known nodes are missing, their equal parts are not lent to others.
     ///   - elsewhere: Of a day's limit (id, day), what nodes that are not among them have used.
     /// - Returns: Whether something is lent in another way than before.
     mutating func lend(
-        to borrowers: [LimitsBorrower], known: Int, elsewhere: (UInt64, Int) -> Int, at now: Instant
+        to borrowers: [LimitsBorrower], known: Int, quorum: Int, elsewhere: (UInt64, Int) -> Int, at now: Instant
     ) -> Bool {
         acknowledge(borrowers)
         let membership = borrowers.map(\.name)
@@ -99,9 +102,11 @@ struct Lender: Sendable {
             entry.total = whole.total
             if wants.contains(where: { $0?.isActive ?? false }) { entry.wantedAt = now }
             let isIdle = entry.kind != .day && now - entry.wantedAt >= Lender.idle
+            let used = elsewhere(id, entry.day)
+            let missing = known - borrowers.count
+            Lender.withhold(&entry, for: missing >= quorum ? missing : 0, of: known, wants, elsewhere: used)
             if !isIdle,
-                divide(
-                    &entry, id, wants, borrowers, known: known, elsewhere: elsewhere(id, entry.day), at: now)
+                divide(&entry, id, wants, borrowers, known: known, elsewhere: used + entry.withheld.amount, at: now)
             {
                 isChanged = true
             }
@@ -151,6 +156,18 @@ struct Lender: Sendable {
         return whole
     }
 
+    /// A node that is cut off keeps an equal part: of the whole, or of what was left of a daily limit at that time.
+    private static func withhold(
+        _ entry: inout Lent, for nodes: Int, of known: Int, _ wants: [LimitWant?], elsewhere: Int
+    ) {
+        var left = entry.total
+        if entry.kind == .day {
+            guard nodes != entry.withheld.nodes else { return }
+            left -= wants.reduce(elsewhere) { $0 + ($1?.day == entry.day ? $1?.use ?? 0 : 0) }
+        }
+        entry.withheld = (nodes, max(0, left) / max(1, known) * nodes)
+    }
+
     private mutating func acknowledge(_ borrowers: [LimitsBorrower]) {
         let present = Dictionary(uniqueKeysWithValues: borrowers.map { ($0.name, $0) })
         for id in lent.keys {
@@ -177,7 +194,9 @@ struct Lender: Sendable {
         var entry = Lent(
             kind: whole.kind, total: whole.total, day: whole.day, wantedAt: now, changedAt: .init(nanoseconds: 0))
         for borrower in borrowers {
-            let has = Lender.claim(of: borrower, id, whole, known: known)
+            var has = Lender.claim(of: borrower, id, whole, known: known)
+            // A node that has just started may meanwhile follow an earlier version, which divides this limit equally.
+            if version > 0, !borrower.hasBase, whole.kind != .day { has = max(has, whole.total / max(1, known)) }
             entry.holdings[borrower.name] = Holding(granted: has, ceiling: has, heldAt: now, since: now)
         }
         lent[id] = entry
@@ -207,7 +226,8 @@ struct Lender: Sendable {
         }
         let targets = self.targets(entry, wants, borrowers, holdings, elsewhere: elsewhere, at: now)
         var isChanged = false
-        if isWorthIt(entry, targets, holdings, wants, at: now) {
+        let isOverLimit = holdings.reduce(elsewhere) { $0 + $1.granted } > entry.total
+        if isOverLimit || isWorthIt(entry, targets, holdings, wants, at: now) {
             var room = entry.total - elsewhere
             for index in holdings.indices {
                 if targets[index] < holdings[index].granted {
@@ -277,7 +297,7 @@ struct Lender: Sendable {
         switch entry.kind {
         case .rate:
             let parts = Apportionment.divided(
-                entry.total,
+                entry.total - elsewhere,
                 wants: speaking.map { Double(counted[$0]?.due ?? 0) + Double(counted[$0]?.use ?? 0) / 1000 })
             for (index, part) in zip(speaking, parts) { targets[index] = part }
         case .day:
@@ -295,19 +315,20 @@ struct Lender: Sendable {
             let parts = Apportionment.divided(left, wants: speaking.map { Double(counted[$0]?.due ?? 0) })
             for (index, part) in zip(speaking, parts) { targets[index] += part }
         case .connections, .transactions:
-            let parts = connections(entry, speaking.map { counted[$0] }, speaking.map { holdings[$0] }, at: now)
+            let parts = connections(
+                entry.total - elsewhere, speaking.map { counted[$0] }, speaking.map { holdings[$0] }, at: now)
             for (index, part) in zip(speaking, parts) { targets[index] = part }
         }
         return targets
     }
 
     /// Fewer than want them go round: who has had one for its turn gives it to who has waited longest.
-    private func connections(_ entry: Lent, _ wants: [LimitWant?], _ holdings: [Holding], at now: Instant) -> [Int] {
+    private func connections(_ total: Int, _ wants: [LimitWant?], _ holdings: [Holding], at now: Instant) -> [Int] {
         let sizes = wants.map { want in
-            want.map { $0.due == 0 && $0.use == 0 ? 0 : min(entry.total, max($0.use, $0.due)) } ?? 0
+            want.map { $0.due == 0 && $0.use == 0 ? 0 : min(total, max($0.use, $0.due)) } ?? 0
         }
         let wanting = sizes.indices.filter { sizes[$0] > 0 }
-        let turn = Lender.turn(of: entry.total, among: wanting.count)
+        let turn = Lender.turn(of: total, among: wanting.count)
         func isInTurn(_ index: Int) -> Bool { holdings[index].granted > 0 && now - holdings[index].since < turn }
         let order = wanting.sorted { one, another in
             let keep = (isInTurn(one), isInTurn(another))
@@ -317,7 +338,7 @@ struct Lender: Sendable {
             if held.0 { return (holdings[one].since, one) > (holdings[another].since, another) }
             return (holdings[one].heldAt, one) < (holdings[another].heldAt, another)
         }
-        return Apportionment.connections(entry.total, wants: sizes, order: order)
+        return Apportionment.connections(total, wants: sizes, order: order)
     }
 
     /// How long one keeps its connection, so that nobody waits 5 s: half a second a hand-over is reckoned with.

@@ -49,6 +49,8 @@ package struct Limits: Sendable {
     var pairs: [Pair]
     /// Whether anything limits an upstream's transactions now: most are free, and asked about most often.
     var isLimited: [Bool]
+    /// Per upstream, the daily limiter that enforces its budget (`LimitsQuotas`).
+    var budgets: [Int?] = []
     let perProvider: [[String: ProviderLimits]]
     let maximumConnections: [Int]
     let providerNumbers: [String: ProviderID]
@@ -65,6 +67,8 @@ package struct Limits: Sendable {
     // The exchange (`LimitsExchange`).
     var alive: [String]
     var known = 1
+    /// The fewest nodes that can deliver without the others, because they hold a majority of a journal's replicas.
+    package var quorum = Int.max
     var standing = Standing.alone
     var peers: [String: LimitsPeer] = [:]
     var followed: Followed?
@@ -130,6 +134,7 @@ package struct Limits: Sendable {
             if !scopes[scope].taken.contains(limiter) { scopes[scope].taken.append(limiter) }
             scopes[scope].warmup = (limiter, plan)
         }
+        addBudget(of: upstream)
     }
 
     private mutating func limiter(_ owner: String, _ rate: Rate) -> Int {
@@ -179,12 +184,13 @@ package struct Limits: Sendable {
     mutating func noteLimited(_ upstream: Int) {
         let scope = scopeOf[upstream]
         isLimited[upstream] =
-            !scopes[scope].taken.isEmpty || !perProvider[upstream].isEmpty
+            !scopes[scope].taken.isEmpty || !perProvider[upstream].isEmpty || budgets[upstream] != nil
             || paces.keys.contains { $0.scope == scope }
     }
 
     private mutating func make(_ upstream: Int, _ index: Int, at now: Instant) {
         pairs[index].isMade = true
+        if let budget = budgets[upstream] { pairs[index].taken.append(budget) }
         let provider = ProviderID(number: UInt16(index % Limits.maximumProviders))
         let named = name(of: provider)
         let owner = "\(scopes[scopeOf[upstream]].name)@\(named)"

@@ -141,7 +141,7 @@ extension Limits {
         let present = Set(borrowers.map(\.name))
         let keys = Dictionary(limiters.map { ($0.id, $0.key) }, uniquingKeysWith: { first, _ in first })
         _ = lender.lend(
-            to: borrowers, known: known,
+            to: borrowers, known: known, quorum: quorum,
             elsewhere: { id, day in
                 guard let key = keys[id] else { return 0 }
                 return counts[key]?[day]?.reduce(0) { present.contains($1.key) ? $0 : $0 + $1.value } ?? 0

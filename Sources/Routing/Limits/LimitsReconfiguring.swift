@@ -38,6 +38,13 @@ extension Limits {
             limiters[scope.connections].open = scope.members.reduce(0) { $0 + openAt[$1] }
         }
         planWarmups(at: now)
+        // A new equal part of what is left would add to the part that this node has already used.
+        for (same, base) in before.dayBases {
+            guard let index = limiterOfKey[before.limiters[same].key],
+                limiters[index].total == before.limiters[same].total
+            else { continue }
+            dayBases[index] = base
+        }
         review(at: now)
     }
 
@@ -45,7 +52,7 @@ extension Limits {
         (alive, known, standing, peers) = (before.alive, before.known, before.standing, before.peers)
         (followed, lender, highestTerm) = (before.followed, before.lender, before.highestTerm)
         (vacantSince, quietUntil) = (before.vacantSince, before.quietUntil)
-        (counter, told) = (before.counter, before.told)
+        (counter, told, quorum) = (before.counter, before.told, before.quorum)
     }
 
     private mutating func goOnWithRecords(of before: Limits) {

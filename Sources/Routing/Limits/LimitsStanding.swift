@@ -55,6 +55,7 @@ extension Limits {
     /// Who starts, or lost its lender, waits so long for one before it goes by equal parts.
     static let settlingTime = Duration.seconds(2)
 
+    package var isAlone: Bool { known == 1 }
     var hasMajority: Bool { alive.count * 2 > known }
 
     /// - Parameters:

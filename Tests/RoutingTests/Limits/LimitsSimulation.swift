@@ -58,6 +58,7 @@ struct LimitsSimulation {
     let names: [String]
     var random: SeededRandom
     var loss = 0.05
+    var quorum = Int.max
     /// Nodes look at what came only when they are about to speak.
     var looksWithPulses = false
     /// The true time; the wall clock begins at noon of 1 December 2026.
@@ -108,6 +109,7 @@ struct LimitsSimulation {
             nextRecords: time)
         machine.heard[name] = Known(incarnation: incarnation, version: 1, movedAt: time)
         let now = Self.now(time, wallStart, machine)
+        machine.limits.quorum = quorum
         machine.limits.nodes(alive: [name], known: names.count, at: now.instant)
         for (key, value) in records.sorted(by: { $0.key < $1.key }) {
             machine.limits.recordChanged(key: key, value: value, at: now)
@@ -233,7 +235,7 @@ struct LimitsSimulation {
     private mutating func write(_ key: String, _ value: [UInt8], by name: String) {
         records[key] = value
         recordWrites.append((time, key))
-        for other in living {
+        for other in living where canHear(other, name) {
             let delay = other == name ? 20 : 50 + Int64(random.fraction() * 300)
             arrivals.append((time + .milliseconds(delay), .record(to: other, key: key, value: value)))
         }

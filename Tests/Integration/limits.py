@@ -1,0 +1,182 @@
+#!/usr/bin/env python3
+"""Cluster-wide limits hold across starts, reloads and partitions, as counted by the upstream."""
+
+import bisect
+import os
+import select
+import socket
+import socketserver
+import threading
+import time
+from pathlib import Path
+
+from stage import send
+from support import Stage, Upstream, check, command, equal, free_port, main, until
+
+
+class Counting(Upstream):
+    """Records the number of open sessions and the time at each MAIL. A transaction takes at least `delay` seconds."""
+
+    def __init__(self, stage, delay=0):
+        self.delay, self.open, self.samples = delay, set(), []
+        super().__init__(stage, self.count)
+
+    def count(self, session, step, _):
+        if step == "connect":
+            self.open.add(session)
+        elif step == "QUIT":
+            self.open.discard(session)
+        elif step == "MAIL":
+            self.samples.append((time.monotonic(), len(self.open.intersection(self.sessions))))
+        elif step == ".":
+            threading.Event().wait(self.delay)
+
+    def most_open(self, first=0):
+        return max((count for _, count in self.samples[first:]), default=0)
+
+    def most_within(self, seconds):
+        times = sorted(at for at, _ in self.samples)
+        return max(bisect.bisect(times, at + seconds) - index for index, at in enumerate(times))
+
+    def await_more(self, count):
+        wanted = len(self.mail) + count
+        until(lambda: len(self.mail) >= wanted, f"{count} more messages arrive", 60)
+
+
+def limited_cluster(stage, upstream, replicas=3, **limits):
+    cluster = stage.cluster([upstream.port])
+    for node in cluster.nodes:
+        node.configuration["cluster"]["replicas"] = replicas
+    configure(cluster, maximumMessagesPerConnection=10_000, **limits)
+    return cluster
+
+
+def configure(cluster, **limits):
+    for node in cluster.nodes:
+        node.configuration["upstreams"][0].update(limits)
+        node.write()
+
+
+def fill(ports, count):
+    equal(send(ports, "--count", count, "--sessions", 30, "--size", "512B", "--retry")["accepted"], count, "accepted")
+
+
+def connections():
+    """Three new nodes keep to maximumConnections, and to a lower value after a reload"""
+    with Stage() as stage:
+        upstream = Counting(stage, delay=0.2)
+        cluster = limited_cluster(stage, upstream, maximumConnections=20)
+        for node in cluster.nodes:
+            node.launch()
+        # The senders retry, so the mail arrives as soon as the nodes accept any.
+        fill(cluster.ports, 600)
+        upstream.await_more(100)
+        check(18 <= upstream.most_open() <= 20, f"{upstream.most_open()} connections were open")
+        configure(cluster, maximumConnections=9)
+        command(cluster.nodes[0], "reload").check_returncode()
+        upstream.await_more(100)
+        first = len(upstream.samples)
+        upstream.await_more(40)
+        check(upstream.most_open(first) <= 9, f"{upstream.most_open(first)} connections were open after the reload")
+
+
+def budget():
+    """Three new nodes with a backlog spend exactly their budget"""
+    with Stage() as stage:
+        upstream = Counting(stage)
+        cluster = limited_cluster(stage, upstream, price="1/10", budget={"day": 1.5})
+        fill(cluster.start().ports, 150)
+        until(lambda: "upstream-budget-spent" in cluster.nodes[0].problems(), "status reports the budget")
+        equal(len(upstream.mail), 15, "messages")
+
+
+def rate():
+    """A rate holds across a start, a restart and a reload"""
+    with Stage() as stage:
+        upstream = Counting(stage)
+        cluster = limited_cluster(stage, upstream, rate="30/s")
+        fill(cluster.start().ports, 600)
+        upstream.await_more(60)
+        cluster.nodes[0].kill()
+        cluster.nodes[0].start()
+        upstream.await_more(90)
+        configure(cluster, idleTimeout="6s")
+        command(cluster.nodes[0], "reload").check_returncode()
+        upstream.await_more(120)
+        # A node may save up a quarter of a second.
+        check(upstream.most_within(5) <= 160, f"{upstream.most_within(5)} messages within 5 s")
+        return f"at most {upstream.most_within(5)} in 5 s"
+
+
+def daily_quota():
+    """A daily limit holds when all nodes are killed and restarted"""
+    with Stage() as stage:
+        upstream, spare = Counting(stage), Counting(stage)
+        cluster = stage.cluster([upstream.port, spare.port], routes=[{"upstreams": ["up1"], "fallback": ["up2"]}])
+        configure(cluster, rate="90/d")
+        fill(cluster.start().ports, 200)
+        upstream.await_more(1)
+        for node in cluster.nodes:
+            node.kill()
+        cluster.start().await_empty(180)
+        check(40 <= len(upstream.mail) <= 90, f"{len(upstream.mail)} messages")
+        return f"{len(upstream.mail)} of 90"
+
+
+class PeerProxy(socketserver.ThreadingTCPServer):
+    """Carries the connections to one node, and stops forwarding those between `isolated` nodes and the others."""
+
+    daemon_threads = True
+
+    def __init__(self, stage, node, nodes, isolated):
+        self.node, self.nodes, self.isolated = node, nodes, isolated
+        self.address = f"127.0.0.1:{free_port()}"
+        super().__init__(("127.0.0.1", int(self.address.split(":")[1])), None)
+        threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
+        stage.cleanups += [self.server_close, self.shutdown]
+
+    def owner(self, port):
+        """The node whose socket has this local port."""
+        rows = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()]
+        sockets = {f"socket:[{row[9]}]" for row in rows if row[1].endswith(f":{port:04X}")}
+        for node in self.nodes:
+            links = Path(f"/proc/{node.process.pid}/fd").iterdir() if node.process else ()
+            if any(os.path.basename(os.path.realpath(link)) in sockets for link in links):
+                return node
+        return None
+
+    def finish_request(self, client, address):
+        try:
+            source = self.owner(address[1])
+            host, port = self.node.configuration["cluster"]["listen"].split(":")
+            with socket.create_connection((host, port)) as server:
+                while data := (ready := select.select([client, server], [], [])[0][0]).recv(65536):
+                    if (source in self.isolated) == (self.node in self.isolated):
+                        (server if ready is client else client).sendall(data)
+        except OSError:
+            return  # The nodes reconnect.
+
+
+def partition():
+    """A rate holds while both sides of a partition deliver"""
+    with Stage() as stage:
+        upstream, isolated = Counting(stage), []
+        cluster = limited_cluster(stage, upstream, replicas=1, rate="30/s")
+        proxies = [PeerProxy(stage, node, cluster.nodes, isolated) for node in cluster.nodes]
+        for proxy in proxies:
+            proxy.node.configuration["cluster"].update(advertise=proxy.address, peers=[p.address for p in proxies])
+            proxy.node.write()
+        fill(cluster.start().ports, 900)
+        upstream.await_more(60)
+        isolated.append(cluster.nodes[2])
+        upstream.await_more(150)
+        before = cluster.nodes[2].log().count("status=sent")
+        upstream.await_more(180)
+        check("peer-down" in cluster.nodes[2].log(), "the node was not cut off")
+        check(cluster.nodes[2].log().count("status=sent") > before, "the isolated node delivered nothing")
+        check(upstream.most_within(5) <= 160, f"{upstream.most_within(5)} messages within 5 s")
+        return f"at most {upstream.most_within(5)} in 5 s"
+
+
+if __name__ == "__main__":
+    main(connections, *((budget, rate, daily_quota, partition) if os.environ.get("BATON_SLOW_TESTS") else ()))

@@ -120,6 +120,7 @@ extension Configuration {
               perProvider: { google: { rate: "20/s", maximumConnections: 5 } },  // "*": each provider not listed
               // Raises the daily limit of a new sending address gradually. `since` defaults to the day a node first loads this.
               // warmup: { from: "200/d", to: "100000/d", over: "30d", since: "2026-12-01" },
+              quotaReserve: 0.1,                // share of each daily limit that low-priority mail leaves unused
               price: "0.10/1000",               // by recipients; use the same currency for all upstreams
               budget: { day: 50, month: 1000 }, // the upstream gets no more mail once this is spent
               // Webhook for delivery events after its 250, posted to feedback.listen at /feedback/main. Types:
@@ -141,6 +142,7 @@ extension Configuration {
             { recipientDomain: ["gmail.com", "*.gmail.com"], upstreams: ["main"], fallback: ["own"] },
             // { client: ["10.0.3.0/24"], header: { "X-Campaign": "news*" }, upstreams: ["main"], retry: ["1h"], lifetime: "1d" },
             // { priority: "high", upstreams: ["main"], fallback: [["own"], ["last"]] },    // tiers, tried in order
+            // { sender: ["news@example.com"], assignPriority: "low", upstreams: ["main"] },  // other mail goes first
             { upstreams: ["main", "own"] },
           ],
 

@@ -16,6 +16,7 @@ extension Configuration {
         }
         readCost(section, into: &upstream)
         upstream.warmup = readWarmUp(section)
+        upstream.quotaReserve = section.number("quotaReserve", in: 0...0.9) ?? upstream.quotaReserve
         readProviders(section, into: &upstream)
     }
 

@@ -5,7 +5,7 @@ import SMTP
 extension Configuration {
     private static let routeKeys = [
         "recipientDomain", "senderDomain", "sender", "user", "client", "header", "size", "priority", "upstreams",
-        "fallback", "retry", "lifetime", "hours", "days", "timeZone",
+        "fallback", "retry", "lifetime", "hours", "days", "timeZone", "assignPriority",
     ]
     /// More fallback tiers than anyone can reason about.
     private static let maximumTiers = 8
@@ -81,6 +81,7 @@ extension Configuration {
         route.retry = retryWaits(section)
         route.lifetime = section.duration("lifetime", in: Configuration.lifetimes)
         route.window = readWindow(section)
+        route.assignedPriority = section.choice("assignPriority", of: Route.Priority.allCases)
         routes.append(route)
     }
 

@@ -12,7 +12,7 @@ extension Configuration {
             "name", "type", "port", "maximumConnectionsPerDomain", "address", "helo", "sourceAddresses", "weight",
             "maximumConnections", "maximumMessagesPerConnection", "idleTimeout", "pipelining", "chunking",
             "maximumRecipients", "maximumMessageSize", "nullSender", "timeouts", "rate", "account", "price", "budget",
-            "warmup", "perProvider", "feedback", "envelopeSender", "spf",
+            "warmup", "quotaReserve", "perProvider", "feedback", "envelopeSender", "spf",
         ] + upstreamTLSKeys + upstreamLoginKeys
 
     mutating func readUpstreams(_ file: ConfigurationSection, _ directory: String) {

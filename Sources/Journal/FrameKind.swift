@@ -61,6 +61,7 @@ enum AcceptTag {
     static let concerns: UInt64 = 13
     static let uncertain: UInt64 = 14
     static let headerField: UInt64 = 15
+    static let author: UInt64 = 16
     // What the envelope's parameters asked for.
     static let returned: UInt64 = 40
     static let envelopeID: UInt64 = 41

@@ -95,6 +95,8 @@ package struct AcceptRecord: Hashable, Sendable {
     package var concerns: MessageID?
     /// Set when a message of a damaged journal was accepted again and may have been delivered already.
     package var isUncertain = false
+    /// A hash of the `From` address, by which deliveries are scheduled; 0 if it is unknown.
+    package var author: UInt32 = 0
     /// What the client asked for with its envelope.
     package var options: EnvelopeOptions
     /// Fields of newer versions, kept as they came.

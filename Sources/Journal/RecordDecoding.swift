@@ -136,6 +136,9 @@ private struct RecordReader {
                 accept.concerns = MessageID(try value.readULID())
             case AcceptTag.uncertain: accept.isUncertain = true
             case AcceptTag.headerField: accept.headerFields.append(bytes(range))
+            case AcceptTag.author:
+                var value = ByteReader(fields.bytes, in: range)
+                accept.author = try narrow(try value.readVariable())
             case AcceptTag.pieces:
                 accept.content = try pieces(range)
                 hasContent = true

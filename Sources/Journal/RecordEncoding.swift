@@ -92,6 +92,11 @@ extension AcceptRecord {
         }
         sink.flag(AcceptTag.uncertain, isUncertain)
         for field in headerFields { sink.field(AcceptTag.headerField, field) }
+        if author != 0 {
+            sink.variable(AcceptTag.author)
+            sink.variable(sink.length(UInt64(author)))
+            sink.variable(UInt64(author))
+        }
         if !options.isEmpty { options.write(to: &sink) }
         for unknown in unknownFields { sink.field(unknown.tag, unknown.bytes) }
     }

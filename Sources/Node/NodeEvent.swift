@@ -146,12 +146,14 @@ package final class Submission: Sendable {
     package let helo: [UInt8]
     package let user: String
     package let tls: String
+    /// A hash of the `From` address; 0 without one.
+    package let author: UInt32
 
     package init(
         id: MessageID, envelope: Envelope, prefix: [UInt8], content: Content, size: UInt64, hasEightBit: Bool,
         messageIDField: [UInt8] = [], headerFields: [[UInt8]] = [], fingerprint: Fingerprint? = nil,
         clientAddress: String = "", helo: [UInt8] = [], user: String = "",
-        tls: String = ""
+        tls: String = "", author: UInt32 = 0
     ) {
         self.id = id
         self.envelope = envelope
@@ -166,6 +168,7 @@ package final class Submission: Sendable {
         self.helo = helo
         self.user = user
         self.tls = tls
+        self.author = author
     }
 
     /// The same with other bytes.
@@ -174,7 +177,7 @@ package final class Submission: Sendable {
             id: id, envelope: envelope, prefix: prefix ?? self.prefix, content: content ?? self.content, size: size,
             hasEightBit: hasEightBit,
             messageIDField: messageIDField, headerFields: headerFields, fingerprint: fingerprint,
-            clientAddress: clientAddress, helo: helo, user: user, tls: tls)
+            clientAddress: clientAddress, helo: helo, user: user, tls: tls, author: author)
     }
 }
 

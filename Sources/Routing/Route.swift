@@ -7,7 +7,12 @@ package import SMTP
 package struct Route: Hashable, Sendable {
     /// What its sender says of a message's urgency: `X-Priority` (1 and 2 high, 4 and 5 low), `Priority` (`urgent`,
     /// `non-urgent`) or `Importance` (`high`, `low`), the first of them that says something; otherwise normal.
-    package enum Priority: String, Hashable, Sendable, CaseIterable { case low, normal, high }
+    package enum Priority: String, Hashable, Sendable, CaseIterable {
+        case low, normal, high
+
+        /// As an MT-PRIORITY value (RFC 6710, appendix B).
+        package var level: Int8 { self == .low ? -4 : self == .high ? 4 : 0 }
+    }
 
     /// One field whose value, unfolded and without white space around it, matches one of the patterns.
     package struct Header: Hashable, Sendable {
@@ -45,6 +50,8 @@ package struct Route: Hashable, Sendable {
     /// Instead of the whole configuration's.
     package var retry: [Duration]?
     package var lifetime: Duration?
+    /// Schedules the route's mail, instead of the priority that it was submitted with.
+    package var assignedPriority: Priority?
     /// Outside it mail waits; nil: it goes at any time.
     package var window: DeliveryWindow?
 

@@ -14,6 +14,8 @@ struct RouteTable: Sendable {
     private var masks: [Router.Mask] = []
     /// Per route its bit in a message's marks; 0 for one that asks nothing of the message as a whole.
     private var marks: [Router.Marks] = []
+    /// Per route, the priority that it assigns. Every job reads it, and `routes` would copy the whole route.
+    private var priorities: [Int8?] = []
     /// What each bit stands for: routes that ask the same share one.
     private var conditions: [Route] = []
     /// Those of the configuration, in its order.
@@ -40,6 +42,7 @@ struct RouteTable: Sendable {
             tiers.append(found.filter { !$0.isEmpty })
             masks.append(found.joined().reduce(0) { $0 | 1 << Router.Mask($1) })
             marks.append(route.asksOfMessage ? mark(of: route.ofMessage) : 0)
+            priorities.append(route.assignedPriority?.level)
             return routes.count - 1
         }
         hasWindows = new.contains { $0.window != nil }
@@ -63,6 +66,8 @@ struct RouteTable: Sendable {
     func mask(of route: Int) -> Router.Mask {
         route < RouteTable.alone ? masks[route] : 1 << Router.Mask(route - RouteTable.alone)
     }
+
+    func priority(of route: Int) -> Int8? { route < RouteTable.alone ? priorities[route] : nil }
 
     /// Where a route stands in the configuration; nil for one of an earlier one.
     func position(of route: Int) -> Int? { present.firstIndex(of: route) }

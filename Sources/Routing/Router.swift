@@ -174,6 +174,9 @@ package struct Router: Sendable {
     package func retry(route: Int) -> [Duration]? { table[route]?.retry }
     package func lifetime(route: Int) -> Duration? { table[route]?.lifetime }
 
+    /// The priority that a route assigns to its mail, if any.
+    package func priority(route: Int) -> Int8? { table.priority(of: route) }
+
     /// Whether some route delivers at certain times only.
     package var hasWindows: Bool { table.hasWindows }
     /// When a route delivers again; nil while it does.

@@ -62,6 +62,8 @@ package struct Upstream: Hashable, Sendable {
     package var budgetPerDay: Double?
     package var budgetPerMonth: Double?
     package var warmup: WarmUp?
+    /// The share of each daily quota that low-priority mail leaves unused.
+    package var quotaReserve = 0.1
     /// Limits of the pair of this upstream and one mailbox provider, by its name; `*` for each that is not named.
     package var perProvider: [String: ProviderLimits] = [:]
     /// Its events; nil when it sends none.

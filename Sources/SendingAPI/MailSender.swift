@@ -112,7 +112,7 @@ struct MailSender: Sendable {
         if let time = mail.sendAt, time > order.request.time { envelope.options.hold = .until(time) }
         if let delay = mail.delay { envelope.options.hold = .interval(UInt32(clamping: Int(delay.inSeconds))) }
         if mail.requiresTLS { envelope.options.tls = .required }
-        envelope.options.priority = mail.priority
+        envelope.options.priority = order.key.priority(requested: mail.priority)
         let digest = order.digests[index] + withUnsafeBytes(of: UInt32(index).littleEndian) { Array($0) }
         var mail = mail
         mail.guessAttachmentTypes(from: MailSender.mediaTypes)

@@ -162,7 +162,10 @@ package final class ArrivingMessage {
         let repair = { @Sendable [framing, fields = pipeline.headerFields] in
             original.repaired(framing, defaults, headerFields: fields, spool: spool)
         }
+        let originalAuthor = summary.author
         (content, summary) = original.extents.isEmpty ? repair() : await spool.repairThread.run(repair)
+        // An added From is the envelope sender, which may differ for each recipient (VERP).
+        summary.author = originalAuthor
         if let failure = content.failure { throw pipeline.refusal(for: failure) }
         if let reply = summary.refusal { throw Refusal(reply: reply) }
     }

@@ -25,7 +25,7 @@ package struct IncomingMessage {
             id: id, envelope: envelope, prefix: prefix, content: content, size: summary.size,
             hasEightBit: summary.hasEightBit,
             messageIDField: summary.messageID, headerFields: summary.headerFields, fingerprint: fingerprint,
-            clientAddress: client, helo: helo, user: user, tls: tls)
+            clientAddress: client, helo: helo, user: user, tls: tls, author: summary.author)
         self.quota = quota
         _digest = Rare(wrappedValue: digest)
     }

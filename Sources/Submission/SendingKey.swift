@@ -3,6 +3,7 @@ package import Cluster
 internal import FoundationEssentials
 internal import Node
 package import Primitives
+internal import Routing
 internal import Synchronization
 
 /// The key of an application that sends over HTTP: a record of the cluster, `key/NAME`. The name counts as that of a user, for
@@ -23,6 +24,8 @@ package struct SendingKey: Codable, Hashable, Sendable {
     package var senders: [String]
     package var messagesPerHour: Int?
     package var recipientsPerHour: Int?
+    /// `low`, `normal` or `high`; nil leaves the priority to each request.
+    package var priority: String?
     package var by: String
     /// When it was made.
     package var at: String
@@ -48,6 +51,12 @@ package struct SendingKey: Codable, Hashable, Sendable {
     package var write: RecordWrite {
         // Texts and numbers alone: they can be written.
         RecordWrite(key: SendingKey.prefix + name, value: (try? JSONEncoder().encode(self)).map { Array($0) })
+    }
+
+    /// The priority of a message that is sent with this key. A request may lower the key's priority, but not raise it.
+    package func priority(requested: Int8?) -> Int8? {
+        guard let own = priority.flatMap({ Route.Priority(rawValue: $0) })?.level else { return requested }
+        return min(own, requested ?? own)
     }
 
     var quota: Quota? { Quota(user: name, HourlyUse.Limits(messages: messagesPerHour, recipients: recipientsPerHour)) }

@@ -530,11 +530,13 @@ struct Draft {
     var fingerprint: Fingerprint?
     var clientAddress = ""
     var user = ""
+    var author: UInt32 = 0
 
     var submission: Submission {
         Submission(
             id: id, envelope: envelope, prefix: prefix, content: content, size: size, hasEightBit: hasEightBit,
             messageIDField: messageIDField,
-            headerFields: headerFields, fingerprint: fingerprint, clientAddress: clientAddress, user: user)
+            headerFields: headerFields, fingerprint: fingerprint, clientAddress: clientAddress, user: user,
+            author: author)
     }
 }

@@ -5,6 +5,7 @@ internal import FoundationEssentials
 internal import HTTP
 internal import Primitives
 internal import Relay
+internal import Routing
 internal import Submission
 
 /// `GET /api/v1/keys`: the keys of applications that send over HTTP, without their secrets.
@@ -15,6 +16,7 @@ package struct KeysAnswer: Codable, Hashable, Sendable {
         package var accessKeyId: String?
         package var messagesPerHour: Int?
         package var recipientsPerHour: Int?
+        package var priority: String?
         package var by: String
         package var at: String
 
@@ -24,6 +26,7 @@ package struct KeysAnswer: Codable, Hashable, Sendable {
             accessKeyId = key.accessKeyID
             messagesPerHour = key.messagesPerHour
             recipientsPerHour = key.recipientsPerHour
+            priority = key.priority
             by = key.by
             at = key.at
         }
@@ -38,6 +41,7 @@ package struct KeyRequest: Codable, Hashable, Sendable {
     package var senders: [String]?
     package var messagesPerHour: Int?
     package var recipientsPerHour: Int?
+    package var priority: String?
     /// The key that the application has already; nil: a new one is made.
     package var key: String?
     /// For clients of Amazon SES: the key is kept itself, as its signatures can't be checked without.
@@ -76,6 +80,9 @@ extension AdminAPI {
         if let wrong = senders.first(where: { !UsersFile.isSender($0) }) {
             throw BadRequest("senders: expected addresses, domains or *, got \(wrong)")
         }
+        if let priority = asked.priority, Route.Priority(rawValue: priority) == nil {
+            throw BadRequest("priority: expected low, normal or high, got \(priority)")
+        }
         let known = await services.records.records(prefix: SendingKey.prefix).compactMap { SendingKey($0) }
         if known.contains(where: { $0.name == asked.name }) {
             throw BadRequest(
@@ -102,6 +109,7 @@ extension AdminAPI {
             at: await services.state.time())
         key.messagesPerHour = asked.messagesPerHour
         key.recipientsPerHour = asked.recipientsPerHour
+        key.priority = asked.priority
         if let other = known.first(where: { $0.hash == key.hash || (id != nil && $0.accessKeyID == id) }) {
             throw BadRequest("\(other.name) already uses this key", status: 409)
         }

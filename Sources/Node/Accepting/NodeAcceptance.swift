@@ -94,6 +94,7 @@ extension Node {
             messageIDField: submission.messageIDField,
             headerFields: submission.headerFields, clientAddress: submission.clientAddress, helo: submission.helo,
             user: submission.user, tls: submission.tls, options: submission.envelope.options)
+        record.author = submission.author
         let key: MessageKey
         switch submission.content {
         case .inline(let content):

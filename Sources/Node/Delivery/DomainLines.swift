@@ -6,11 +6,11 @@ typealias DomainKey = SlabKey
 ///
 /// A connection is opened *for* a domain and takes nothing else. Whose turn it is for a new one is the lane's to say, as for any
 /// upstream (`Lane.dequeue`); the job whose turn came stays in its domain's line, and whichever connection of the domain is
-/// free first takes the oldest there, fairly by user. A domain with neither jobs nor connections is forgotten.
+/// free first takes the next there, by priority, user and author. A domain with neither jobs nor connections is forgotten.
 struct DomainLines: Sendable {
     struct Line: Sendable {
         let domain: DirectDomain
-        var jobs = FairQueue<JobKey>()
+        var jobs = PriorityQueue<JobKey>()
         var open = 0
         var connecting = 0
         /// It refused one more while it had so many.
@@ -36,13 +36,14 @@ struct DomainLines: Sendable {
 
     /// Before all others in its domain's line, or behind what its user has there.
     mutating func append(
-        _ job: JobKey, to domain: DirectDomain, user: UInt64, isFirst: Bool
-    ) -> (DomainKey, FairQueue<JobKey>.Handle) {
+        _ job: JobKey, to domain: DirectDomain, for key: FairKey, priority: Int8, isFirst: Bool
+    ) -> (DomainKey, PriorityQueue<JobKey>.Handle) {
         let line = line(of: domain)
         jobCount += 1
         let place =
             isFirst
-            ? lines[line].jobs.prepend(job) : lines[line].jobs.append(job, for: FairKey(user: user, destination: 0))
+            ? lines[line].jobs.prepend(job, priority: priority)
+            : lines[line].jobs.append(job, for: key, priority: priority)
         return (line, place)
     }
 
@@ -62,12 +63,11 @@ struct DomainLines: Sendable {
     }
 
     /// The next one, which stays the next one, under another handle.
-    mutating func renewFirst(of line: DomainKey) -> (JobKey, FairQueue<JobKey>.Handle)? {
-        guard lines.contains(line), let job = lines[line].jobs.popFirst() else { return nil }
-        return (job, lines[line].jobs.prepend(job))
+    mutating func renewFirst(of line: DomainKey) -> (JobKey, PriorityQueue<JobKey>.Handle)? {
+        lines.contains(line) ? lines[line].jobs.renewFirst() : nil
     }
 
-    mutating func remove(_ handle: FairQueue<JobKey>.Handle, of line: DomainKey) {
+    mutating func remove(_ handle: PriorityQueue<JobKey>.Handle, of line: DomainKey) {
         guard lines.contains(line), lines[line].jobs.remove(handle) != nil else { return }
         jobCount -= 1
         forgetIfUnused(line)

@@ -3,7 +3,7 @@ internal import Routing
 
 /// The way to one upstream: what is ready to go there, and the connections that take it.
 ///
-/// First tries and retries wait apart, each by priority, and fairly between users and between destinations.
+/// First tries and retries wait apart, each by priority, and fairly between users, authors and destinations.
 struct Lane: ~Copyable, Sendable {
     /// Where a ready job stands.
     enum Standing: Hashable, Sendable {
@@ -12,15 +12,17 @@ struct Lane: ~Copyable, Sendable {
         case retry(PriorityQueue<JobKey>.Handle)
         case fresh
         case reserved
-        case paced(ProviderID, PriorityQueue<JobKey>.Handle)
+        case paced(ProviderID?, PriorityQueue<JobKey>.Handle)
         /// In its domain's line, and for a new connection in `turn`, if that has not come yet.
-        case domain(DomainKey, FairQueue<JobKey>.Handle, turn: PriorityQueue<JobKey>.Handle, isRetry: Bool)
+        case domain(DomainKey, PriorityQueue<JobKey>.Handle, turn: PriorityQueue<JobKey>.Handle, isRetry: Bool)
     }
 
-    /// What waits for a limit, of one mailbox provider.
+    /// Jobs that wait for the same limits.
     struct Paced: Sendable {
+        /// Nil for all providers without limits of their own, so that their mail is scheduled as one queue.
+        let provider: ProviderID?
         var queue = PriorityQueue<JobKey>()
-        /// When the limit is asked again.
+        /// When the limits are checked again.
         var until: Instant
     }
 
@@ -51,7 +53,9 @@ struct Lane: ~Copyable, Sendable {
     var retriesPausedUntil: Instant?
     /// How often retries were paused since the last delivery.
     var retryPauses = 0
-    private(set) var paced: [ProviderID: Paced] = [:]
+    /// None is empty, and the one that was served last is last. At most one per provider.
+    private(set) var paced: [Paced] = []
+    private var pacedTurn = 0
     /// What is in line here, by provider: limits are lent by it. So few are found sooner than hashed.
     private(set) var demand: [(provider: ProviderID, count: Int)] = []
     /// Connections that may take a transaction, the latest used last.
@@ -90,7 +94,7 @@ struct Lane: ~Copyable, Sendable {
     var readyCount: Int { domains?.jobCount ?? (first.count + retries.count + fresh.count) }
     /// And what waits for a limit.
     func countLine() -> Int {
-        paced.isEmpty ? readyCount : paced.values.reduce(readyCount) { $0 + $1.queue.count }
+        paced.isEmpty ? readyCount : paced.reduce(readyCount) { $0 + $1.queue.count }
     }
     func hasReady() -> Bool { readyCount > 0 }
     var freshCount: Int { fresh.count }
@@ -134,7 +138,8 @@ struct Lane: ~Copyable, Sendable {
     mutating func enqueue(
         _ job: JobKey, at domain: DirectDomain, for key: FairKey, priority: Int8, isRetry: Bool, isFirst: Bool = false
     ) -> Standing {
-        guard let (line, place) = domains?.append(job, to: domain, user: key.user, isFirst: isFirst) else {
+        guard let (line, place) = domains?.append(job, to: domain, for: key, priority: priority, isFirst: isFirst)
+        else {
             return enqueue(job, for: key, priority: priority, isRetry: isRetry)
         }
         return takeTurn(job, at: line, place, for: key, priority: priority, isRetry: isRetry)
@@ -142,7 +147,7 @@ struct Lane: ~Copyable, Sendable {
 
     /// For a new connection to its domain.
     mutating func takeTurn(
-        _ job: JobKey, at line: DomainKey, _ place: FairQueue<JobKey>.Handle, for key: FairKey, priority: Int8,
+        _ job: JobKey, at line: DomainKey, _ place: PriorityQueue<JobKey>.Handle, for key: FairKey, priority: Int8,
         isRetry: Bool
     ) -> Standing {
         let turn =
@@ -167,9 +172,9 @@ struct Lane: ~Copyable, Sendable {
 
     /// Everything that was in line, in order of the choices that would have been made.
     mutating func drain() -> [JobKey] {
-        let waiting = reserved.map(\.job) + paced.keys.sorted().flatMap { paced[$0]?.queue.drain() ?? [] }
+        let waiting = reserved.map(\.job) + paced.indices.flatMap { paced[$0].queue.drain() }
         reserved = []
-        paced = [:]
+        paced = []
         if let direct = domains?.removeAll(where: { _ in true }) {
             _ = (first.drain(), retries.drain())
             return direct + waiting
@@ -189,9 +194,12 @@ struct Lane: ~Copyable, Sendable {
 
     /// Those of one provider, wherever they are in line.
     mutating func remove(of provider: ProviderID, where isOfProvider: (JobKey) -> Bool) -> [JobKey] {
-        let waiting = reserved.map(\.job).filter(isOfProvider) + (paced[provider]?.queue.drain() ?? [])
+        var waiting = reserved.map(\.job).filter(isOfProvider)
+        for index in paced.indices where paced[index].provider ?? provider == provider {
+            waiting += paced[index].queue.removeAll(where: isOfProvider)
+        }
         reserved.removeAll { isOfProvider($0.job) }
-        paced[provider] = nil
+        paced.removeAll { $0.queue.isEmpty }
         if let direct = domains?.removeAll(where: isOfProvider) {
             _ = (first.removeAll(where: isOfProvider), retries.removeAll(where: isOfProvider))
             return direct + waiting
@@ -202,36 +210,53 @@ struct Lane: ~Copyable, Sendable {
             + retries.removeAll(where: isOfProvider) + waiting
     }
 
-    /// Its provider's limit is used up until then; what is paced behind it waits as well.
+    /// Queues a job behind the others that wait for the same limits.
     mutating func pace(
-        _ job: JobKey, of provider: ProviderID, for key: FairKey, priority: Int8, until: Instant
+        _ job: JobKey, of provider: ProviderID?, for key: FairKey, priority: Int8, until: Instant
     ) -> Standing {
-        .paced(provider, paced[provider, default: Paced(until: until)].queue.append(job, for: key, priority: priority))
+        let index = pacedIndex(of: provider, until: until)
+        return .paced(provider, paced[index].queue.append(job, for: key, priority: priority))
     }
 
-    /// The limit is not free yet after all: it goes on to be the next one.
-    mutating func paceFirst(_ job: JobKey, of provider: ProviderID, priority: Int8, until: Instant) -> Standing {
-        let handle = paced[provider, default: Paced(until: until)].queue.prepend(job, priority: priority)
-        paced[provider]?.until = until
-        return .paced(provider, handle)
+    /// Returns a job that the limits refused to the head of its queue.
+    mutating func paceFirst(_ job: JobKey, of provider: ProviderID?, priority: Int8, until: Instant) -> Standing {
+        let index = pacedIndex(of: provider, until: until)
+        paced[index].until = until
+        return .paced(provider, paced[index].queue.prepend(job, priority: priority))
     }
 
-    /// The next one of a provider whose limit may be asked again; nil when there is none, or the time has not come.
-    mutating func popPaced(of provider: ProviderID, at now: Instant) -> JobKey? {
-        guard let until = paced[provider]?.until, until <= now, let job = paced[provider]?.queue.popFirst() else {
-            return nil
-        }
-        if paced[provider]?.queue.isEmpty == true { paced[provider] = nil }
-        return job
+    private mutating func pacedIndex(of provider: ProviderID?, until: Instant) -> Int {
+        if let known = paced.firstIndex(where: { $0.provider == provider }) { return known }
+        paced.insert(Paced(provider: provider, until: until), at: 0)
+        return 0
     }
 
-    /// The limits changed: no line waits for what it was told before.
+    func pacedUntil(_ provider: ProviderID?) -> Instant? { paced.first { $0.provider == provider }?.until }
+
+    /// The next job whose limits may be checked again. The queues compete for the upstream's own limits, so they take turns,
+    /// by priority in nine of ten.
+    mutating func popPaced(at now: Instant) -> (job: JobKey, queue: ProviderID?)? {
+        let due = paced.indices.filter { paced[$0].until <= now }
+        let chosen = pacedTurn == 9 ? due.first : due.max { paced[$0].queue.highest < paced[$1].queue.highest }
+        guard let index = chosen, let job = paced[index].queue.popFirst() else { return nil }
+        let provider = paced[index].provider
+        if paced[index].queue.isEmpty { paced.remove(at: index) }
+        return (job, provider)
+    }
+
+    /// The limits granted a job of this queue, which moves to the end of the round.
+    mutating func servedPaced(_ provider: ProviderID?) {
+        pacedTurn = (pacedTurn + 1) % 10
+        if let index = paced.firstIndex(where: { $0.provider == provider }) { paced.append(paced.remove(at: index)) }
+    }
+
+    /// Ends all waits for limits, because they may have changed.
     mutating func askLimits(at now: Instant) {
-        for provider in paced.keys { paced[provider]?.until = now }
+        for index in paced.indices { paced[index].until = now }
     }
 
-    /// When a limit is to be asked again first.
-    func nextPaced() -> Instant? { paced.isEmpty ? nil : paced.values.map(\.until).min() }
+    /// The earliest time at which a limit is checked again.
+    func nextPaced() -> Instant? { paced.isEmpty ? nil : paced.lazy.map(\.until).min() }
 
     mutating func remove(_ job: JobKey, at standing: Standing) {
         switch standing {
@@ -242,8 +267,9 @@ struct Lane: ~Copyable, Sendable {
         case .fresh: fresh.removeAll { $0 == job }
         case .reserved: reserved.removeAll { $0.job == job }
         case .paced(let provider, let handle):
-            paced[provider]?.queue.remove(handle)
-            if paced[provider]?.queue.isEmpty == true { paced[provider] = nil }
+            guard let index = paced.firstIndex(where: { $0.provider == provider }) else { break }
+            paced[index].queue.remove(handle)
+            if paced[index].queue.isEmpty { paced.remove(at: index) }
         case .domain(let domain, let place, let turn, let isRetry):
             domains?.remove(place, of: domain)
             if isRetry { retries.remove(turn) } else { first.remove(turn) }

@@ -116,9 +116,7 @@ extension Node {
         {
             turns -= 1
             guard case .domain(let line, _, _, _) = queue.jobs[key].standing else { continue }
-            if let until = outbound.lanes[lane].paced[queue.jobs[key].provider]?.until, until > now.instant,
-                isPaced(key, lane, now)
-            {
+            if let until = waitForLimits(key, lane, now) {
                 outbound.lanes[lane].remove(key, at: queue.jobs[key].standing)
                 pace(key, lane, until: until)
                 renewTurn(at: line, lane)

@@ -10,8 +10,7 @@ extension Node {
     mutating func isGranted(_ key: JobKey, _ lane: Int, _ now: Now) -> Bool {
         if queue.jobs[key].hasToken { return true }
         if takeBackForQuota(key, lane, now) { return false }
-        let provider = queue.jobs[key].provider
-        if let until = outbound.lanes[lane].paced[provider]?.until, until > now.instant, isPaced(key, lane, now) {
+        if let until = waitForLimits(key, lane, now) {
             pace(key, lane, until: until)
             return false
         }
@@ -23,6 +22,19 @@ extension Node {
         }
     }
 
+    /// The time until which other jobs wait for the limits that this one needs; nil if none does.
+    mutating func waitForLimits(_ key: JobKey, _ lane: Int, _ now: Now) -> Instant? {
+        guard !outbound.lanes[lane].paced.isEmpty, let until = outbound.lanes[lane].pacedUntil(pacedQueue(key, lane)),
+            until > now.instant, isPaced(key, lane, now)
+        else { return nil }
+        return until
+    }
+
+    private func pacedQueue(_ key: JobKey, _ lane: Int) -> ProviderID? {
+        let provider = queue.jobs[key].provider
+        return router.limits.hasOwnLimits(upstream: lane, provider: provider) ? provider : nil
+    }
+
     private mutating func reserve(_ key: JobKey, _ lane: Int, _ now: Now) -> Limits.Taken {
         let taken = router.limits.reserve(
             upstream: lane, provider: queue.jobs[key].provider, recipients: nextRecipients(of: key, lane),
@@ -32,42 +44,50 @@ extension Node {
     }
 
     /// 'Too fast' may have been said to others for their own sake: it slows down those who heard it.
-    mutating func isPaced(_ key: JobKey, _ lane: Int, _ now: Now) -> Bool {
+    private mutating func isPaced(_ key: JobKey, _ lane: Int, _ now: Now) -> Bool {
         guard router.limits.hasPaces else { return true }
         return outbound.refusedSenders.contains(
             queue[queue.jobs[key].message].senderKey, at: .upstream(lane), now.instant)
     }
 
     /// Of a long job its next transaction.
-    mutating func nextRecipients(of key: JobKey, _ lane: Int) -> Int {
+    func nextRecipients(of key: JobKey, _ lane: Int) -> Int {
         min(queue.jobs[key].recipients.count, outbound.lanes[lane].maximumRecipients)
     }
 
     mutating func pace(_ key: JobKey, _ lane: Int, until: Instant) {
-        let provider = queue.jobs[key].provider
+        let provider = pacedQueue(key, lane)
         queue.jobs[key].standing = outbound.lanes[lane].pace(
             key, of: provider, for: queue.jobs[key].fairKey, priority: queue.jobs[key].priority, until: until)
     }
 
     /// Those whose limit is free again go before what came later, as far as connections may take them soon.
     mutating func releasePaced(_ lane: Int, _ now: Now) {
-        guard !outbound.lanes[lane].paced.isEmpty else { return }
+        guard let next = outbound.lanes[lane].nextPaced(), next <= now.instant else { return }
+        // Otherwise the queue whose wait happens to end first would get every token.
+        outbound.lanes[lane].askLimits(at: now.instant)
         let enough = max(4, Node.grantedAhead * router.health[lane].allowedConnections)
-        for provider in outbound.lanes[lane].paced.keys.sorted() {
-            while outbound.lanes[lane].readyCount < enough, !outbound.lanes[lane].isPaused,
-                let key = outbound.lanes[lane].popPaced(of: provider, at: now.instant)
-            {
-                if takeBackForQuota(key, lane, now) { continue }
-                switch reserve(key, lane, now) {
-                case .granted where outbound.lanes[lane].domains != nil: standInLine(key, lane)
-                case .granted:
+        while outbound.lanes[lane].readyCount < enough, !outbound.lanes[lane].isPaused,
+            let (key, source) = outbound.lanes[lane].popPaced(at: now.instant)
+        {
+            if takeBackForQuota(key, lane, now) { continue }
+            switch reserve(key, lane, now) {
+            case .granted:
+                outbound.lanes[lane].servedPaced(source)
+                if outbound.lanes[lane].domains != nil {
+                    standInLine(key, lane)
+                } else {
                     queue.jobs[key].standing = outbound.lanes[lane].enqueue(
                         key, for: queue.jobs[key].fairKey, priority: queue.jobs[key].priority,
                         isRetry: queue.jobs[key].isRetry)
-                case .wait(let until):
-                    queue.jobs[key].standing = outbound.lanes[lane].paceFirst(
-                        key, of: provider, priority: queue.jobs[key].priority, until: until)
                 }
+            case .wait(let until) where pacedQueue(key, lane) == source:
+                queue.jobs[key].standing = outbound.lanes[lane].paceFirst(
+                    key, of: source, priority: queue.jobs[key].priority, until: until)
+            case .wait(let until):
+                // Its provider has gained or lost a limit, which may move a whole backlog.
+                pace(key, lane, until: until)
+                outbound.lanes[lane].takenBack += 1
             }
         }
     }

@@ -28,6 +28,8 @@ extension Node {
     }
 
     private func lacksQuota(_ key: JobKey, _ lane: Int) -> Bool {
-        router.isQuotaExhausted(upstream: lane, provider: queue.jobs[key].provider)
+        router.isQuotaExhausted(
+            upstream: lane, provider: queue.jobs[key].provider, recipients: nextRecipients(of: key, lane),
+            priority: queue.jobs[key].priority)
     }
 }

@@ -89,7 +89,7 @@ extension Node {
         record.isInternationalized = content.smtputf8
         record.concerns = queue[key].id
         // It is as urgent as what it is about (RFC 6710 §4.6), and tells of it (RFC 8689 §5).
-        record.options.priority = queue[key].options.priority
+        record.options.priority = queue[key].priority
         if queue[key].options.tls == .required { record.options.tls = .required }
         return record
     }

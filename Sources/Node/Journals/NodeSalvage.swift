@@ -78,7 +78,9 @@ extension Node {
             record.messageIDField = old.messageIDField
             record.concerns = old.concerns
             record.isUncertain = old.isUncertain
-            record.options = old.options.choosing(old.recipients.indices.filter { !old.recipients[$0].isFinished })
+            record.author = old.author
+            record.options = old.envelopeOptions.choosing(
+                old.recipients.indices.filter { !old.recipients[$0].isFinished })
             let new =
                 bytes.count <= Node.inlineLimit
                 ? accept(&record, prefix: [], content: bytes, in: current, now)

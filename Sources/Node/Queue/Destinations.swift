@@ -187,11 +187,11 @@ struct Destinations: Sendable {
 
     /// A message is due for it and may not go. `isWarned`: its sender needs no delay warning any more.
     mutating func park(
-        _ message: MessageKey, user: UInt64, accepted: WallTime, hasSender: Bool, isWarned: Bool,
+        _ message: MessageKey, for fairKey: FairKey, accepted: WallTime, hasSender: Bool, isWarned: Bool,
         at key: DestinationKey, _ now: Instant
     ) -> ParkedKey {
         let entry = parked.insert(Parked(message: message, destination: key, handle: nil))
-        parked[entry].handle = all[key].parked.append(entry, for: FairKey(user: user, destination: 0))
+        parked[entry].handle = all[key].parked.append(entry, for: fairKey)
         if all[key].oldest.isEmpty { all[key].oldest = Waiting.allCases.map { _ in MinimumHeap() } }
         let age = Age(accepted: accepted, key: entry)
         all[key].oldest[hasSender ? Waiting.withSender.rawValue : Waiting.withoutSender.rawValue].insert(age)

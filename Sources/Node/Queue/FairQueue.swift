@@ -1,15 +1,15 @@
-/// Whose turn an element takes, and for where it goes. Each part is a `nameKey`.
+/// Whose turns an element takes. Each part is a hash of a name.
 struct FairKey: Hashable, Sendable {
     var user: UInt64
     var destination: UInt64
+    var author: UInt32 = 0
 }
 
-/// A queue in which noSlot waits behind another's backlog: users take turns, within a user its destinations do, and within
-/// one of those the oldest is first.
+/// A hierarchical round-robin queue: users take turns, within a user its authors do, and within an author its destinations.
 ///
-/// The users with something to do stand in a ring, each has a ring of its destinations, and each of those a list. Whoever
-/// comes goes to the end of its round; who has nothing left goes away, so that memory follows what waits, not who was ever
-/// seen. Every operation takes constant time, taking an element out of the middle too.
+/// The groups form a tree. The children of a group are linked in a ring, and each leaf has a list of elements, oldest first. A
+/// new group joins at the end of its round and an empty one is removed, so memory is proportional to what waits. Every
+/// operation takes constant time, including removal from the middle.
 struct FairQueue<Element: Sendable>: Sendable {
     /// Names one element while it is in the queue, and none after it.
     struct Handle: Hashable, Sendable {
@@ -21,41 +21,45 @@ struct FairQueue<Element: Sendable>: Sendable {
     private struct Entry: Sendable {
         var element: Element?
         var number: UInt32
-        var flow: Int32
+        var leaf: Int32
         var next: Int32
         var previous: Int32
     }
 
-    /// What one user has for one destination.
-    private struct Flow: Sendable {
-        var key: FairKey
-        var user: Int32
-        var first: Int32 = -1
-        var last: Int32 = -1
-        /// In the user's ring.
-        var next: Int32 = -1
-        var previous: Int32 = -1
+    private enum Level: UInt8, Sendable { case user, author, destination }
+
+    /// Identifies a group. The parts of the key below its level are 0.
+    private struct Path: Hashable, Sendable {
+        var key = FairKey(user: 0, destination: 0)
+        var level = Level.user
+
+        var parent: Path? {
+            switch level {
+            case .user: nil
+            case .author: Path(key: FairKey(user: key.user, destination: 0), level: .user)
+            case .destination: Path(key: FairKey(user: key.user, destination: 0, author: key.author), level: .author)
+            }
+        }
     }
 
-    private struct User: Sendable {
-        var name: UInt64
-        /// The flow whose turn it is.
-        var turn: Int32 = -1
-        var next: Int32 = -1
-        var previous: Int32 = -1
+    private struct Group: Sendable {
+        var path = Path()
+        var parent = noSlot
+        /// In a leaf, the first entry; otherwise the child whose turn it is.
+        var first = noSlot
+        /// In a leaf, the last entry.
+        var last = noSlot
+        /// In the parent's ring. In a free slot, `next` names the next free one.
+        var next = noSlot
+        var previous = noSlot
     }
 
     private var entries: [Entry] = []
-    private var freeEntry: Int32 = -1
-    /// The first is of those that go before all others, and belongs to no user.
-    private var flows = [Flow(key: FairKey(user: 0, destination: 0), user: -1)]
-    private var freeFlow: Int32 = -1
-    private var flowOf: [FairKey: Int32] = [:]
-    private var users: [User] = []
-    private var freeUser: Int32 = -1
-    private var userOf: [UInt64: Int32] = [:]
-    /// The user whose turn it is.
-    private var turn: Int32 = -1
+    private var freeEntry = noSlot
+    /// Begins with `front` and `root`.
+    private var groups = [Group(), Group()]
+    private var freeGroup = noSlot
+    private var groupOf: [Path: Int32] = [:]
     /// An element that has the queue for itself stands in no ring: nearly every message finds the queue empty.
     private var lone: Int32 = -1
     private var loneKey = FairKey(user: 0, destination: 0)
@@ -67,24 +71,23 @@ struct FairQueue<Element: Sendable>: Sendable {
     init(after lastNumber: UInt32 = 0) { self.lastNumber = lastNumber }
 
     var isEmpty: Bool { count == 0 }
-    /// Users with something to do; the lone one is not counted.
-    var userCount: Int { userOf.count }
-    var flowCount: Int { flowOf.count }
+    /// Users, authors and destinations with waiting elements; a lone element has none.
+    var groupCount: Int { groupOf.count }
 
     // MARK: In and out
 
     @discardableResult
     mutating func append(_ element: Element, for key: FairKey) -> Handle {
         let entry = insert(element)
-        if turn == noSlot, lone == noSlot {
+        if groups[root].first == noSlot, lone == noSlot {
             lone = entry
             loneKey = key
         } else {
             if lone != noSlot {
-                link(lone, at: flow(loneKey))
+                link(lone, at: group(Path(key: loneKey, level: .destination)))
                 lone = noSlot
             }
-            link(entry, at: flow(key))
+            link(entry, at: group(Path(key: key, level: .destination)))
         }
         return Handle(slot: entry, number: entries[Int(entry)].number)
     }
@@ -93,24 +96,26 @@ struct FairQueue<Element: Sendable>: Sendable {
     @discardableResult
     mutating func prepend(_ element: Element) -> Handle {
         let entry = insert(element)
-        entries[Int(entry)].flow = 0
-        let second = flows[0].first
+        entries[Int(entry)].leaf = Int32(front)
+        let second = groups[front].first
         entries[Int(entry)].next = second
-        if second == noSlot { flows[0].last = entry } else { entries[Int(second)].previous = entry }
-        flows[0].first = entry
+        if second == noSlot { groups[front].last = entry } else { entries[Int(second)].previous = entry }
+        groups[front].first = entry
         return Handle(slot: entry, number: entries[Int(entry)].number)
     }
 
     /// The one whose turn it is.
     mutating func popFirst() -> Element? {
-        if flows[0].first != noSlot { return removeEntry(flows[0].first) }
+        if groups[front].first != noSlot { return removeEntry(groups[front].first) }
         if lone != noSlot { return removeEntry(lone) }
-        guard turn != noSlot else { return nil }
-        let user = Int(turn)
-        let flow = Int(users[user].turn)
-        users[user].turn = flows[flow].next
-        turn = users[user].next
-        return removeEntry(flows[flow].first)
+        guard groups[root].first != noSlot else { return nil }
+        var group = root
+        repeat {
+            let child = Int(groups[group].first)
+            groups[group].first = groups[child].next
+            group = child
+        } while groups[group].path.level != .destination
+        return removeEntry(groups[group].first)
     }
 
     func contains(_ handle: Handle) -> Bool {
@@ -149,7 +154,7 @@ struct FairQueue<Element: Sendable>: Sendable {
     private mutating func insert(_ element: Element) -> Int32 {
         count += 1
         lastNumber &+= 1
-        let entry = Entry(element: element, number: lastNumber, flow: -1, next: -1, previous: -1)
+        let entry = Entry(element: element, number: lastNumber, leaf: -1, next: -1, previous: -1)
         let slot = freeEntry
         guard slot != noSlot else {
             entries.append(entry)
@@ -175,112 +180,65 @@ struct FairQueue<Element: Sendable>: Sendable {
         self = FairQueue(after: lastNumber)
     }
 
-    private mutating func link(_ entry: Int32, at flow: Int32) {
-        let last = flows[Int(flow)].last
-        entries[Int(entry)].flow = flow
+    private mutating func link(_ entry: Int32, at leaf: Int32) {
+        let last = groups[Int(leaf)].last
+        entries[Int(entry)].leaf = leaf
         entries[Int(entry)].previous = last
-        if last == noSlot { flows[Int(flow)].first = entry } else { entries[Int(last)].next = entry }
-        flows[Int(flow)].last = entry
+        if last == noSlot { groups[Int(leaf)].first = entry } else { entries[Int(last)].next = entry }
+        groups[Int(leaf)].last = entry
     }
 
     private mutating func unlink(_ entry: Int32) {
-        let (flow, next, previous) = (
-            entries[Int(entry)].flow, entries[Int(entry)].next, entries[Int(entry)].previous
+        let (leaf, next, previous) = (
+            entries[Int(entry)].leaf, entries[Int(entry)].next, entries[Int(entry)].previous
         )
-        if previous == noSlot {
-            flows[Int(flow)].first = next
-        } else {
-            entries[Int(previous)].next = next
-        }
-        if next == noSlot { flows[Int(flow)].last = previous } else { entries[Int(next)].previous = previous }
-        if flow != 0, flows[Int(flow)].first == noSlot { removeFlow(flow) }
+        if previous == noSlot { groups[Int(leaf)].first = next } else { entries[Int(previous)].next = next }
+        if next == noSlot { groups[Int(leaf)].last = previous } else { entries[Int(next)].previous = previous }
+        if leaf != front, groups[Int(leaf)].first == noSlot { removeGroup(leaf) }
     }
 
     // MARK: Rings
 
-    /// The flow of a key, at the end of its user's round if it is new.
-    private mutating func flow(_ key: FairKey) -> Int32 {
-        if let known = flowOf[key] { return known }
-        let user = self.user(key.user)
-        var new = Flow(key: key, user: user)
-        let slot: Int32
-        if freeFlow == noSlot {
-            slot = Int32(flows.count)
-            flows.append(new)
-        } else {
-            slot = freeFlow
-            freeFlow = flows[Int(slot)].next
-        }
-        let present = users[Int(user)].turn
-        if present == noSlot {
+    /// Finds a group, or adds it at the end of its parent's round.
+    private mutating func group(_ path: Path) -> Int32 {
+        if let known = groupOf[path] { return known }
+        let parent = path.parent.map { group($0) } ?? Int32(root)
+        var new = Group(path: path, parent: parent)
+        let slot = freeGroup == noSlot ? Int32(groups.count) : freeGroup
+        if freeGroup == noSlot { groups.append(new) } else { freeGroup = groups[Int(slot)].next }
+        let current = groups[Int(parent)].first
+        if current == noSlot {
             (new.next, new.previous) = (slot, slot)
-            users[Int(user)].turn = slot
+            groups[Int(parent)].first = slot
         } else {
-            let last = flows[Int(present)].previous
-            (new.next, new.previous) = (present, last)
-            flows[Int(last)].next = slot
-            flows[Int(present)].previous = slot
+            let last = groups[Int(current)].previous
+            (new.next, new.previous) = (current, last)
+            groups[Int(last)].next = slot
+            groups[Int(current)].previous = slot
         }
-        flows[Int(slot)] = new
-        flowOf[key] = slot
+        groups[Int(slot)] = new
+        groupOf[path] = slot
         return slot
     }
 
-    private mutating func removeFlow(_ flow: Int32) {
-        let removed = flows[Int(flow)]
-        flowOf[removed.key] = nil
-        if removed.next == flow {
-            removeUser(removed.user)
-        } else {
-            flows[Int(removed.previous)].next = removed.next
-            flows[Int(removed.next)].previous = removed.previous
-            if users[Int(removed.user)].turn == flow { users[Int(removed.user)].turn = removed.next }
-        }
-        flows[Int(flow)].next = freeFlow
-        freeFlow = flow
-    }
-
-    /// A user, at the end of the round if it is new.
-    private mutating func user(_ name: UInt64) -> Int32 {
-        if let known = userOf[name] { return known }
-        var new = User(name: name)
-        let slot: Int32
-        if freeUser == noSlot {
-            slot = Int32(users.count)
-            users.append(new)
-        } else {
-            slot = freeUser
-            freeUser = users[Int(slot)].next
-        }
-        if turn == noSlot {
-            (new.next, new.previous) = (slot, slot)
-            turn = slot
-        } else {
-            let last = users[Int(turn)].previous
-            (new.next, new.previous) = (turn, last)
-            users[Int(last)].next = slot
-            users[Int(turn)].previous = slot
-        }
-        users[Int(slot)] = new
-        userOf[name] = slot
-        return slot
-    }
-
-    private mutating func removeUser(_ user: Int32) {
-        let removed = users[Int(user)]
-        userOf[removed.name] = nil
-        if removed.next == user {
-            turn = noSlot
-        } else {
-            users[Int(removed.previous)].next = removed.next
-            users[Int(removed.next)].previous = removed.previous
-            if turn == user { turn = removed.next }
-        }
-        users[Int(user)].next = freeUser
-        freeUser = user
+    /// Removes an empty group, and its parent if that has no other child.
+    private mutating func removeGroup(_ slot: Int32) {
+        let removed = groups[Int(slot)]
+        let parent = Int(removed.parent)
+        groupOf[removed.path] = nil
+        groups[Int(removed.previous)].next = removed.next
+        groups[Int(removed.next)].previous = removed.previous
+        if groups[parent].first == slot { groups[parent].first = removed.next == slot ? noSlot : removed.next }
+        groups[Int(slot)].next = freeGroup
+        freeGroup = slot
+        if parent != root, groups[parent].first == noSlot { removeGroup(removed.parent) }
     }
 }
 
+/// The leaf of the elements that precede all turns. It has no parent.
+private let front = 0
+/// The parent of all users.
+private let root = 1
 /// In place of a slot.
 private let noSlot: Int32 = -1
 

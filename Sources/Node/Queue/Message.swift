@@ -123,6 +123,8 @@ struct Message: ~Copyable, Sendable {
     let reversePath: Address?
     /// Transactions begun.
     var attempts: UInt32 = 0
+    /// A hash of its `From` address; 0 if that is unknown.
+    let author: UInt32
     private let firstRun: ContentPiece
     var unfinished: Int32
     var jobs: Int32 = 0
@@ -139,6 +141,8 @@ struct Message: ~Copyable, Sendable {
     var isScheduled: Bool
     /// This node began a transaction of it in the present epoch: the index of a journal that is lost is made anew.
     var hasBegun = false
+    /// Kept apart from `options`, so that a campaign with a priority needs no `Exception` per message.
+    let priority: Int8?
 
     init(
         _ accept: borrowing AcceptRecord, in journal: JournalID, runs: [ContentPiece], at now: Now
@@ -155,7 +159,10 @@ struct Message: ~Copyable, Sendable {
         hasUser = !accept.user.isEmpty
         origin = hasUser ? accept.user : accept.clientAddress
         // Named in a closure, the whole record would be copied.
-        let options = accept.options
+        var options = accept.options
+        priority = options.priority
+        if priority != nil { options.priority = nil }
+        author = accept.author
         hasWarned = !accept.recipients.indices.contains { options.recipient($0).wants(.delay) }
         isScheduled = options.hold != nil
         firstRun = runs.first ?? ContentPiece(offset: 0, count: 0)
@@ -197,6 +204,9 @@ struct Message: ~Copyable, Sendable {
         return reversePath.map { nameKey($0.domain, kind: 2) } ?? nameKey(origin.utf8, kind: 3)
     }
 
+    /// - Parameter destination: An `Address.destinationKey`, or 0 in a queue that has one destination.
+    func fairKey(to destination: UInt64) -> FairKey { FairKey(user: user, destination: destination, author: author) }
+
     /// What stands for its sender, and its user where there is one, in `RecentRefusals`.
     var senderKey: UInt64 { nameKey(reversePath?.bytes ?? [], kind: 4) ^ user }
 
@@ -209,6 +219,7 @@ struct Message: ~Copyable, Sendable {
     func transaction(
         _ id: UInt64, attempt: UInt32, to chosen: [UInt32], content: ContentReference, senderOfReports: Address? = nil
     ) -> Transaction {
+        let options = envelopeOptions
         let request = TransactionRequest(
             id: id, reversePath: reversePath ?? senderOfReports,
             recipients: chosen.map { recipients.read(Int($0)) { $0.address } },
@@ -286,8 +297,15 @@ extension Message {
     /// For a bounce or warning: the message that it speaks of.
     var concerns: MessageID? { exception?.concerns }
 
-    /// What the client asked for with its envelope.
+    /// What the client asked for with its envelope, except for `priority`.
     var options: EnvelopeOptions { exception?.options ?? EnvelopeOptions() }
+
+    /// The same including `priority`.
+    var envelopeOptions: EnvelopeOptions {
+        var all = options
+        if priority != nil { all.priority = priority }
+        return all
+    }
 
     /// When it may go first: once it is accepted, or later if its sender wants that (RFC 4865). Its lifetime counts from then.
     var start: WallTime {

@@ -31,7 +31,7 @@ extension Node {
             let parked =
                 entry
                 ?? waits.destinations.park(
-                    key, user: queue[key].user, accepted: queue[key].accepted,
+                    key, for: queue[key].fairKey(to: 0), accepted: queue[key].accepted,
                     hasSender: queue[key].reversePath != nil, isWarned: queue[key].hasWarned, at: destination,
                     now.instant)
             queue[key].recipients[position].state = .parked(parked)

@@ -134,8 +134,8 @@ extension Node {
             message: key, recipients: recipients, route: way.route, generation: waits.review.generation,
             provider: way.provider,
             isRetry: isRetry,
-            begun: begun, queued: now.instant, fairKey: FairKey(user: queue[key].user, destination: destination),
-            priority: queue[key].options.priority ?? 0, countedBy: way.counted,
+            begun: begun, queued: now.instant, fairKey: queue[key].fairKey(to: destination),
+            priority: router.priority(route: way.route) ?? queue[key].priority ?? 0, countedBy: way.counted,
             greylisting: way.greylisting)
         if let counted = way.counted, !isCounted { waits.destinations.began(counted) }
         queue[key].jobs += 1

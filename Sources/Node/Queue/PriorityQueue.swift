@@ -43,6 +43,12 @@ struct PriorityQueue<Element: Sendable>: Sendable {
         return with(priority) { $0.popFirst() }
     }
 
+    /// The first element of the highest priority, which stays first under a new handle.
+    mutating func renewFirst() -> (Element, Handle)? {
+        let priority = highest
+        return with(priority) { $0.popFirst() }.map { ($0, prepend($0, priority: priority)) }
+    }
+
     @discardableResult
     mutating func remove(_ handle: Handle) -> Element? { with(handle.priority) { $0.remove(handle.place) } }
 

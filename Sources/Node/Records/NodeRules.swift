@@ -90,7 +90,7 @@ extension Node {
             Job(
                 message: key, recipients: suppressed.map(\.recipient), route: 0, provider: .other, isRetry: false,
                 begun: now.wall,
-                queued: now.instant, fairKey: FairKey(user: queue[key].user, destination: 0)))
+                queued: now.instant, fairKey: queue[key].fairKey(to: 0)))
         queue[key].jobs += 1
         queue.claim(job)
         end(job, with: suppressed, now, &effects)

@@ -45,6 +45,8 @@ extension Node {
         router.planBudgets(at: now)
         publishDemand()
         publish(now)
+        // A share may have grown since the wait for it was calculated.
+        if !isAlone { for lane in outbound.lanes.indices { outbound.lanes[lane].askLimits(at: now.instant) } }
         if now.instant >= shared.routing.nextRecords {
             shared.routing.nextRecords = now.instant + Node.recordInterval
             writeRoutingRecords(now, &effects)

@@ -324,9 +324,9 @@ struct Lender: Sendable {
 
     /// Fewer than want them go round: who has had one for its turn gives it to who has waited longest.
     private func connections(_ total: Int, _ wants: [LimitWant?], _ holdings: [Holding], at now: Instant) -> [Int] {
-        let sizes = wants.map { want in
-            want.map { $0.due == 0 && $0.use == 0 ? 0 : min(total, max($0.use, $0.due)) } ?? 0
-        }
+        // If there are plenty, an idle node keeps one, so that its next message need not wait for a round.
+        let least = total >= 4 * wants.count ? 1 : 0
+        let sizes = wants.map { min(total, max(least, $0?.use ?? 0, $0?.due ?? 0)) }
         let wanting = sizes.indices.filter { sizes[$0] > 0 }
         let turn = Lender.turn(of: total, among: wanting.count)
         func isInTurn(_ index: Int) -> Bool { holdings[index].granted > 0 && now - holdings[index].since < turn }

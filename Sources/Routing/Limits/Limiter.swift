@@ -134,6 +134,13 @@ struct Limiter: Sendable {
         usage.remove(amount)
     }
 
+    /// The weight by which the lender divides a rate. A backlog counts only as a second's worth, so that it cannot starve other
+    /// nodes. The factor outweighs the average use, which the lender adds and which lingers for seconds after the mail has gone.
+    func rateDemand(due: Int, at now: Instant) -> Int {
+        let secondsWorth = max(2, Int(limit / period.inSeconds))
+        return 10 * min(due + usage.lastSecond(at: now), secondsWorth)
+    }
+
     /// What is told to others, and begins to be summed anew.
     mutating func demandSinceLast() -> (due: Int, need: Int) {
         defer {

@@ -218,6 +218,11 @@ package struct Limits: Sendable {
     /// Somebody was told 'too fast' not long ago.
     package var hasPaces: Bool { !paces.isEmpty }
 
+    /// Whether mail for this provider is subject to limits that the upstream's other mail is not.
+    package func hasOwnLimits(upstream: Int, provider: ProviderID) -> Bool {
+        pairs[Limits.place(upstream, provider)].taken.contains { $0 != budgets[upstream] }
+    }
+
     /// One transaction of so many recipients begins now; takes what it needs of every limit or nothing.
     ///
     /// - Parameter isPaced: Whether it heeds the pace that was lowered after 'too fast', which others may have been told.

@@ -67,7 +67,9 @@ extension Limits {
             want.need = need
             want.share = limiter.share
             switch limiter.kind {
-            case .rate: want.use = Int(min(rate * 1000, 1e12))
+            case .rate:
+                want.use = Int(min(rate * 1000, 1e12))
+                want.due = limiter.rateDemand(due: due, at: now)
             case .day:
                 want.day = max(0, limiter.count.day ?? 0)
                 want.use = limiter.count.used

@@ -21,11 +21,18 @@ extension Limits {
         limiters[index].giveBack(limiters[index].amount(recipients) - paid)
     }
 
-    fileprivate func isQuotaExhausted(upstream: Int, provider: ProviderID) -> Bool {
+    /// - Parameter reserve: The share of each quota that the transaction must leave unused.
+    fileprivate func isQuotaExhausted(upstream: Int, provider: ProviderID, recipients: Int, reserve: Double) -> Bool {
         func isExhausted(_ index: Int) -> Bool {
-            limiters[index].kind == .day && isSpent(index) && limiters[index].count.used >= limiters[index].share
+            guard limiters[index].kind == .day else { return false }
+            let (total, used) = (limiters[index].total, limiters[index].count.used)
+            let usable = total - Int(Double(total) * reserve)
+            guard usable < total else { return isSpent(index) && used >= limiters[index].share }
+            // `elsewhere` includes what other nodes have reserved in advance, so together they do not overshoot.
+            return used + limiters[index].elsewhere + min(limiters[index].amount(recipients), usable) > usable
         }
         return scopes[scopeOf[upstream]].taken.contains(where: isExhausted)
+            || budgets[upstream].map(isExhausted) == true
             || pairs[Limits.place(upstream, provider)].taken.contains(where: isExhausted)
     }
 }
@@ -43,9 +50,11 @@ extension Router {
     }
 
     /// Whether the cluster has used up a quota that this transaction needs, so that waiting at this upstream is pointless.
-    package func isQuotaExhausted(upstream: Int, provider: ProviderID) -> Bool {
+    /// Mail with a negative priority may not use the upstream's `quotaReserve`.
+    package func isQuotaExhausted(upstream: Int, provider: ProviderID, recipients: Int, priority: Int8) -> Bool {
         guard limits.isLimited[upstream] else { return false }
-        return limits.isQuotaExhausted(upstream: upstream, provider: provider)
+        let reserve = priority < 0 ? upstreams[upstream].quotaReserve : 0
+        return limits.isQuotaExhausted(upstream: upstream, provider: provider, recipients: recipients, reserve: reserve)
             || cost.overBudget(upstream: upstream) != nil
     }
 }

@@ -33,10 +33,12 @@ struct Usage: Hashable, Sendable {
     func rate(at now: Instant) -> Double { decayed(at: now) / Usage.memory }
 
     /// The same, at the fastest of late: what has only begun is not yet in the mean.
-    func peak(at now: Instant) -> Double {
+    func peak(at now: Instant) -> Double { max(rate(at: now), Double(lastSecond(at: now))) }
+
+    /// The count of the current or the previous second, whichever is higher.
+    func lastSecond(at now: Instant) -> Int {
         let current = now.nanoseconds / 1_000_000_000
-        let lately = current == second ? max(inSecond, inSecondBefore) : current == second + 1 ? inSecond : 0
-        return max(rate(at: now), Double(lately))
+        return current == second ? max(inSecond, inSecondBefore) : current == second + 1 ? inSecond : 0
     }
 
     private func decayed(at now: Instant) -> Double {

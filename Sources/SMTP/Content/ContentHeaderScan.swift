@@ -17,6 +17,8 @@ struct HeaderScan {
     private var isKeeping = false
     /// Of the last field, if it holds addresses.
     private var addresses: MissingDomainScan?
+    /// Set while the last field is the first `From`.
+    private var author: AuthorScan?
     private var hasFault = false
 
     init(wanted: [[UInt8]]) { self.wanted = wanted }
@@ -47,10 +49,12 @@ struct HeaderScan {
         } else if isBlank(bytes[start]), hasField {
             addresses?.consume(bytes[start..<end])
             if isKeeping { extendField(bytes[start..<end], &summary) }
+            if author != nil { takeAuthor(bytes[start..<end], &summary) }
             if awaitsMessageID { takeMessageID(bytes[start..<end], &summary) }
         } else if let colon = FieldName.end(in: bytes, from: start, to: end) {
             hasField = true
             awaitsMessageID = false
+            author = nil
             hasFault = isMalformed || colon.name < colon.colon
             addresses = MissingDomainScan(name: start..<colon.name, in: bytes)
             addresses?.consume(bytes[colon.colon + 1..<end])
@@ -76,7 +80,10 @@ struct HeaderScan {
         case 3: if hasWord("BCC", in: bytes, at: name.lowerBound) { summary.hasBlindCopies = true }
         case 4:
             if hasWord("DATE", in: bytes, at: name.lowerBound) { summary.hasDate = true }
-            if hasWord("FROM", in: bytes, at: name.lowerBound) { summary.hasFrom = true }
+            guard hasWord("FROM", in: bytes, at: name.lowerBound), !summary.hasFrom else { return }
+            summary.hasFrom = true
+            author = AuthorScan()
+            takeAuthor(bytes[body], &summary)
         case 8:
             if hasWord("RECEIVED", in: bytes, at: name.lowerBound) { summary.receivedCount += 1 }
         case 10:
@@ -115,6 +122,11 @@ struct HeaderScan {
         while let end = text.last, isBlank(end) { text.removeLast() }
         let room = ContentSummary.maximumHeaderField - summary.headerFields[last].count
         summary.headerFields[last].append(contentsOf: text.prefix(max(0, room)))
+    }
+
+    private mutating func takeAuthor(_ text: Slice<UnsafeRawBufferPointer>, _ summary: inout ContentSummary) {
+        author?.consume(text)
+        summary.author = author?.hash ?? 0
     }
 
     private mutating func takeMessageID(_ text: Slice<UnsafeRawBufferPointer>, _ summary: inout ContentSummary) {

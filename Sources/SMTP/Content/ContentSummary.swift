@@ -9,6 +9,8 @@ package struct ContentSummary: Hashable, Sendable {
     package var receivedCount = 0
     package var hasDate = false
     package var hasFrom = false
+    /// A hash of the `From` address (`AuthorScan`); 0 without one.
+    package var author: UInt32 = 0
     package var hasMessageID = false
     /// It begins with the line that separates messages in a mailbox file: the header follows it.
     package var hasMailboxLine = false

@@ -8,6 +8,7 @@ let keyCommands = [
             OptionSpec("sender", "ADDRESS", "a permitted sender: an address, a domain or '*'; may be repeated"),
             OptionSpec("messages-per-hour", "N", "the cluster-wide limit on messages per hour"),
             OptionSpec("recipients-per-hour", "N", "the cluster-wide limit on recipients per hour"),
+            OptionSpec("priority", "LEVEL", "the priority of its mail: low, normal or high"),
             OptionSpec("ses", nil, "also generates an access key ID, for Amazon SES clients"),
             OptionSpec("access-key-id", "ID", "uses an Amazon SES client's existing access key ID"),
             OptionSpec("take-over", nil, "imports the application's existing key from a prompt or a pipe"),
@@ -27,7 +28,7 @@ let keyCommands = [
     CommandSpec(
         ["key", "list"], "lists the API keys", options: AdminClient.options, examples: ["baton key list"],
         details: """
-            JSON: keys[{name, senders[], accessKeyId, messagesPerHour, recipientsPerHour, by, at}], where by and at
+            JSON: keys[{name, senders[], accessKeyId, messagesPerHour, recipientsPerHour, priority, by, at}], where by and at
             say who created the key and when.
             """,
         run: listKeys),
@@ -46,6 +47,7 @@ private func addKey(_ arguments: Arguments) async throws -> Int32 {
     }
     request.messagesPerHour = try arguments.integer("messages-per-hour", in: 1...1_000_000_000)
     request.recipientsPerHour = try arguments.integer("recipients-per-hour", in: 1...1_000_000_000)
+    request.priority = arguments.text("priority")
     request.ses = arguments.has("ses")
     request.accessKeyId = arguments.text("access-key-id")
     request.by = invoker
@@ -85,13 +87,16 @@ private func listKeys(_ arguments: Arguments) async throws -> Int32 {
         Output.line("there are no API keys; to create one, run: baton key add NAME")
         return 0
     }
-    var table = TextTable([("NAME", .left), ("SENDERS", .left), ("SES", .left), ("AN HOUR", .right), ("SINCE", .left)])
+    var table = TextTable([
+        ("NAME", .left), ("SENDERS", .left), ("SES", .left), ("AN HOUR", .right), ("SINCE", .left), ("PRIORITY", .left),
+    ])
     for key in answer.keys {
         let limits = [key.messagesPerHour.map { "\($0)" }, key.recipientsPerHour.map { "\($0) recipients" }].compactMap(
             \.self)
         table.add([
             printable(key.name), printable(key.senders.joined(separator: ", ")), key.accessKeyId ?? "-",
             limits.isEmpty ? "-" : limits.joined(separator: ", "), String(key.at.prefix(10)),
+            printable(key.priority ?? "-"),
         ])
     }
     Output.write(table.lines.joined(separator: "\n") + "\n")

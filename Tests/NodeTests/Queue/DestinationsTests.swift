@@ -30,7 +30,7 @@ struct DestinationsTests {
             guard let key = all.limited(dead) else { preconditionFailure("it is not backed off") }
             next += 2
             return all.park(
-                MessageKey(slot: next, generation: 1), user: user,
+                MessageKey(slot: next, generation: 1), for: FairKey(user: user, destination: 0),
                 accepted: WallTime(milliseconds: accepted), hasSender: hasSender, isWarned: false, at: key, now)
         }
 

@@ -28,9 +28,17 @@ struct FairQueueTests {
     @Test("users take turns, and within a user destinations do")
     func turns() {
         var queue = filled((1, 1, 3), (1, 2, 2), (2, 1, 2))
-        #expect(queue.userCount == 2 && queue.flowCount == 3)
+        #expect(queue.groupCount == 7)
         #expect(queue.drain() == ["1.1.0", "2.1.0", "1.2.0", "2.1.1", "1.1.1", "1.2.1", "1.1.2"])
-        #expect(queue.userCount == 0 && queue.flowCount == 0)
+        #expect(queue.groupCount == 0)
+    }
+
+    @Test("an author with many destinations gets no more turns than one with a single destination")
+    func authors() {
+        var queue = filled((1, 1, 1), (1, 2, 1), (1, 3, 1), (2, 1, 2))
+        for name in ["a", "b"] { queue.append(name, for: FairKey(user: 1, destination: 1, author: 7)) }
+        #expect(queue.drain() == ["1.1.0", "2.1.0", "a", "2.1.1", "1.2.0", "b", "1.3.0"])
+        #expect(queue.groupCount == 0)
     }
 
     @Test("who comes to a long backlog waits for one round, not for the backlog")
@@ -81,7 +89,7 @@ struct FairQueueTests {
     func givesBack() {
         var queue = FairQueue<Int>()
         let handles = (0..<5000).map { queue.append($0, for: key(UInt64($0 % 50), UInt64($0))) }
-        #expect(queue.drain().count == 5000 && queue.userCount == 0 && queue.flowCount == 0)
+        #expect(queue.drain().count == 5000 && queue.groupCount == 0)
         let new = (0..<5000).map { queue.append($0, for: key(1, 1)) }
         #expect(handles.allSatisfy { !queue.contains($0) } && new.allSatisfy { queue.contains($0) })
         #expect(queue.count == 5000)

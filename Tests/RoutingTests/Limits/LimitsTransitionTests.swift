@@ -78,4 +78,21 @@ struct LimitsTransitionTests {
         simulation.run(.seconds(30))
         #expect(simulation.count(from: .zero, to: simulation.time) == 100)
     }
+
+    @Test(
+        "one node's backlog leaves another node a connection and the rate that it needs", arguments: [1, 2] as [UInt64])
+    func backlogElsewhere(seed: UInt64) {
+        var simulation = busy(nodes: 3, LimitsClusterTests.upstream(rates: ["14/s"]), seed: seed)
+        simulation.usesConnections = [0]
+        simulation.endless = ["a": [0]]
+        simulation.run(.seconds(10))
+        simulation.due["b"] = [0: 1]
+        simulation.run(.milliseconds(50))
+        #expect(simulation.due["b"] == [0: 0])
+        for _ in 0..<40 {
+            simulation.due["b"]?[0]? += 1
+            simulation.run(.milliseconds(500))
+        }
+        #expect(simulation.due["b"]?[0] ?? 0 <= 2)
+    }
 }

@@ -36,10 +36,13 @@ extension Configuration {
     }
 
     mutating func readSuppressions(_ file: ConfigurationSection) {
-        guard let section = file.section("suppressions", keys: ["check", "hardBounces", "expiry"]) else { return }
+        guard let section = file.section("suppressions", keys: ["check", "hardBounces", "expiry", "outageDeferral"])
+        else { return }
         suppressions.check = section.choice("check", of: Suppressions.Check.allCases) ?? suppressions.check
         suppressions.hardBounces = section.boolean("hardBounces") ?? suppressions.hardBounces
         suppressions.expiry = section.duration("expiry", in: .hours(1)...Duration.days(3650)) ?? suppressions.expiry
+        suppressions.outageDeferral =
+            section.duration("outageDeferral", in: .seconds(10)...Duration.days(3)) ?? suppressions.outageDeferral
     }
 
     private mutating func readDelayWarning(_ section: ConfigurationSection) {

@@ -178,6 +178,7 @@ extension Configuration {
             check: "auto",                      // reject your entries, bounce automatic ones; "rcpt", "routing", "off"
             hardBounces: true,                  // suppresses an address that bounces as a bad recipient
             expiry: "90d",
+            outageDeferral: "12h",              // how long a provider that rejects known addresses is not believed
           },
 
           // Receives bounces, complaints and delivery events for mail that an upstream has accepted.

@@ -11,7 +11,8 @@ extension Note {
             .handedOver, .copyMade, .peerUp, .opened, .diskOK, .suppressed, .suppressionsChanged, .ruled, .ruleEnded:
             .info
         case .lateOutcome, .retired: .debug
-        case .upstreamDown, .upstreamRefusing, .upstreamBlocked, .bounceStorm, .ownershipLost, .peerDown, .clockStepped,
+        case .upstreamDown, .upstreamRefusing, .upstreamBlocked, .bounceStorm, .providerOutage, .ownershipLost,
+            .peerDown, .clockStepped,
             .bounceDropped,
             .diskLow:
             .warning
@@ -79,6 +80,8 @@ extension Note {
         case .clockStepped(let by): ("clock-stepped", [.init("by", by.short)])
         case .bounceDropped(let message, let reason):
             ("bounce-dropped", [.init("id", message.description), .init("reason", reason)])
+        case .providerOutage(let provider, let reply):
+            ("provider-outage", [.init("provider", provider), .init("reply", reply)])
         case .suppressed(let entry):
             (
                 "suppressed",

@@ -35,6 +35,8 @@ package struct NodeConfiguration: Hashable, Sendable {
         /// Whether a bad recipient's bounce puts it on the list.
         package var hardBounces = true
         package var expiry = Duration.days(90)
+        /// How long known addresses are deferred once a provider's outage is detected.
+        package var outageDeferral = Duration.hours(12)
         package init() {}
     }
 

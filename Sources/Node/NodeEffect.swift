@@ -141,6 +141,8 @@ package enum Note: Sendable {
     case bounceDropped(MessageID, reason: String)
     /// Put onto the list by the node itself.
     indirect case suppressed(Suppression)
+    /// A provider rejects addresses that recently accepted mail.
+    indirect case providerOutage(String, reply: String)
     /// By people; the address when it is one.
     indirect case suppressionsChanged(added: Int, removed: Int, address: String, by: String)
     indirect case ruled(MailRule)

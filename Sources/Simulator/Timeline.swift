@@ -166,6 +166,7 @@ extension Note {
         case .damage(let journal, let at, let reason): "damage in \(journal.short) at \(at): \(reason)"
         case .clockStepped(let by): "the clock stepped by \(by)"
         case .bounceDropped(let message, let reason): "bounce of \(message.short) dropped: \(reason)"
+        case .providerOutage(let provider, let reply): "\(provider) rejects known addresses: \(reply)"
         case .suppressed(let entry): "suppressed \(entry.address): \(entry.reason)"
         case .suppressionsChanged(let added, let removed, _, _): "suppressions: \(added) added, \(removed) removed"
         case .ruled(let rule): "rule: mail \(rule.subject.words), \(rule.action.word)"

@@ -22,7 +22,7 @@ extension ProblemAnswer.Action {
                 label: "Mark as fixed and use \(upstream) again", path: "upstreams/\(upstream)/reset\(provider)",
                 body: [:])
         case .diskLow, .foreignFrom, .reloadRefused, .restartNeeded, .certificateExpiry, .diskBroken, .queueFull,
-            .destinationDeferred,
+            .destinationDeferred, .providerOutage,
             .journalDamaged, .journalNewer, .nodeDown, .noMajority, .tooFewNodes, .journalOwnerless, .noAnswer,
             .partition,
             .clock, .copyLacking, .singleCopy, .versionSkew, .configurationSkew, .peerRefused, .nodeNameTaken,

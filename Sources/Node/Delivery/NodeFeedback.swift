@@ -50,7 +50,10 @@ extension Node {
                 provider: router.providers.name(provider), stage: nil)
             if event.kind == .bounced, found.replyClass == .badRecipient {
                 let reply = Reply(event.code ?? 550, event.enhanced, text: event.text)
-                hardBounced(event.recipient, reply, upstream: event.upstream, now, &effects)
+                // Without the message, no delivery is known to have preceded it.
+                let submitted = event.message?.ulid.time ?? WallTime(milliseconds: 0)
+                confirmUnknownUser(
+                    event.recipient, reply, provider, upstream: event.upstream, submitted: submitted, now, &effects)
             }
             // How fast an upstream that queues speaks to the provider is its own matter: throttled there, it is slow for us too.
             guard found.against == .upstream || found.against.isThrottling else { return }

@@ -136,7 +136,6 @@ extension Node {
     }
 
     func place(of key: MessageKey, _ recipient: UInt32, _ provider: ProviderID) -> RecentRefusals.Place {
-        provider == .other
-            ? .domain(queue[key].recipients[Int(recipient)].address.destinationKey) : .provider(provider)
+        RecentRefusals.Place(queue[key].recipients[Int(recipient)].address, provider)
     }
 }

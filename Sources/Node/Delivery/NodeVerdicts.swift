@@ -82,6 +82,7 @@ extension Node {
             switch result.outcome {
             case .delivered(let reply):
                 evidence.delivered += 1
+                noteDelivery(to: queue[key].recipients.read(Int(recipient)) { $0.address }, handed.provider, now)
                 if queue[key].recipients.read(Int(recipient), { $0.accessRefused != nil }) {
                     evidence.hasAccessAgain = true
                 }
@@ -113,8 +114,12 @@ extension Node {
         decideFailover(evidence.refused, lane, handed.job, isStopping: isStopping, &settlement)
         decideDoubtful(evidence.doubtful, lane, handed.job, isStopping: isStopping, &settlement, now, &effects)
         for (recipient, reply) in evidence.hardBounces {
-            hardBounced(
-                queue[key].recipients[Int(recipient)].address, reply, upstream: settlement.upstream, now, &effects)
+            let address = queue[key].recipients[Int(recipient)].address
+            if !confirmUnknownUser(address, reply, handed.provider, upstream: settlement.upstream, now, &effects),
+                let position = settlement.verdicts.firstIndex(where: { $0.recipient == recipient })
+            {
+                settlement.verdicts[position].verdict = .deferred(reply)
+            }
         }
         learn(evidence, lane, queue.jobs[handed.job].provider, took: settlement.facts.transaction, now, &effects)
         if settlement.continuing.isEmpty, !evidence.refused.isEmpty {

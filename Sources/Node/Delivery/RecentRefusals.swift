@@ -14,7 +14,7 @@ struct RecentRefusals: Sendable {
         /// At a recipient domain of the long tail, by its `destinationKey`.
         case domain(UInt64)
 
-        fileprivate var number: UInt64 {
+        var number: UInt64 {
             switch self {
             case .upstream(let lane): UInt64(lane) | 1 << 62
             case .provider(let provider): UInt64(provider.number) | 1 << 63

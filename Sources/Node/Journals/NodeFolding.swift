@@ -80,7 +80,9 @@ extension Node {
             queue[key].recipients[position].tries = has(.triesForgotten) ? 0 : result.tries
             queue[key].recipients[position].upstream = outcome.upstream
             switch result.status {
-            case .delivered: queue[key].finish(position, .delivered)
+            case .delivered:
+                recallDelivery(to: queue[key].recipients.read(position) { $0.address }.bytes, at: outcome.time)
+                queue[key].finish(position, .delivered)
             case .failed: queue[key].finish(position, .failed)
             case .expired: queue[key].finish(position, .expired)
             case .deferred, .notSent, .unanswered:

@@ -51,6 +51,7 @@ extension Node {
         shared.exchange.next = now.instant + cluster.settings.pulseInterval
         shared.records.expire(at: now.wall)
         readRules(now, &effects)
+        reviewOutages(now, &effects)
         countSuppressions(now)
         storeRecords(&effects)
         tellRecords(&effects)

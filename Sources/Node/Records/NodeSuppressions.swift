@@ -36,7 +36,8 @@ extension Node {
     /// A code that says that there is no such mailbox (RFC 3463: X.1.1, X.1.3, X.1.6, X.1.10, X.2.1) is enough. Without one
     /// it takes a second such bounce here: words alone are sometimes about something else.
     mutating func hardBounced(
-        _ address: Address, _ reply: Reply, upstream: String, _ now: Now, _ effects: inout [NodeEffect]
+        _ address: Address, _ reply: Reply, upstream: String, expiry: Duration? = nil, _ now: Now,
+        _ effects: inout [NodeEffect]
     ) {
         guard configuration.suppressions.hardBounces, reply.code >= 500 else { return }
         let key = Suppression.key(address.description)
@@ -47,7 +48,7 @@ extension Node {
             shared.suppressions.bouncedOnce.insert(key)
             return
         }
-        suppress(address, cause: .bounce, reason: reply.description, upstream: upstream, now, &effects)
+        suppress(address, cause: .bounce, reason: reply.description, upstream: upstream, expiry: expiry, now, &effects)
     }
 
     /// Puts an address onto the list, unless it is there for longer. One whose record finds no room stays off it, which
@@ -76,6 +77,22 @@ extension Node {
         }
         guard (try? shared.records.set([entry.write], at: now.wall)) != nil else { return }
         effects.append(.note(.suppressed(entry)))
+        recordsChanged(now, &effects)
+    }
+
+    /// Removes the entries that bounces caused for these addresses. Complaints and an operator's entries remain.
+    mutating func withdrawSuppressions(of addresses: [Address], _ now: Now, _ effects: inout [NodeEffect]) {
+        var writes: [RecordWrite] = []
+        for key in addresses.map({ Suppression.key($0.description) }).sorted() {
+            shared.suppressions.bouncedOnce.remove(key)
+            guard let entry = suppression(key: key, at: now), entry.isAutomatic, entry.cause == .bounce else {
+                continue
+            }
+            writes.append(RecordWrite(key: key, value: nil))
+        }
+        // A removal needs no room, so it is not refused.
+        guard !writes.isEmpty, (try? shared.records.set(writes, at: now.wall)) != nil else { return }
+        noteSuppressions(writes, by: Node.ownName, &effects)
         recordsChanged(now, &effects)
     }
 

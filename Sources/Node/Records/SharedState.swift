@@ -10,6 +10,7 @@ struct SharedState: Sendable {
     var routing: RoutingShare
     var rules = MailRules()
     var suppressions: SuppressionNotes
+    var outages = ProviderOutages()
 
     init(_ configuration: NodeConfiguration, at now: Instant) {
         records = ClusterRecords(me: configuration.replica)

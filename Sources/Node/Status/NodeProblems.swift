@@ -16,7 +16,7 @@ extension Node {
                     you: "set upstreams in /etc/baton/baton.json5 (baton config example), then: baton reload"
                 ))
         }
-        problems += reputationProblems(at: now)
+        problems += reputationProblems(at: now) + outageProblems(at: now)
         if let problem = waits.destinations.problem(at: now) { problems.append(problem) }
         if storage.disk.isLow {
             problems.append(

@@ -39,6 +39,7 @@ package struct Problem: Hashable, Sendable {
         case bounceStorm = "bounce-storm"
         case upstreamCertificate = "upstream-certificate"
         case upstreamBudgetSpent = "upstream-budget-spent"
+        case providerOutage = "provider-outage"
         case suspended
         case redirected
         case recordsFull = "records-full"

@@ -76,7 +76,16 @@ package final class HistoryFollower: Sendable {
             _ = answer.receive(into: &batch, within: 2)
             return batch.first ?? []
         }
-        thread.withLock { $0 = SystemThread("history") { [self] in run(marks) } }
+        thread.withLock {
+            $0 = SystemThread("history") { [self] in
+                do throws(DatabaseError) {
+                    try history.recallDeliveries(for: host)
+                } catch {
+                    log.log("history-failed", .warning, [.init("reason", error.description)])
+                }
+                run(marks)
+            }
+        }
     }
 
     func reload(_ new: MailHistory.Limits) { limits.withLock { $0 = new } }

@@ -1,0 +1,103 @@
+internal import Primitives
+internal import SMTP
+
+/// Counts unknown-user replies for addresses that used to work, per mailbox provider, and decides when they are a surge.
+///
+/// Mailboxes do close, but a list loses only a few percent a month. A surge is at least `threshold` such addresses within an
+/// hour that make up a fifth of the provider's results. SMTP replies are compared with the deliveries between them, which
+/// detects an outage at once. Bounces that a relay reports arrive long after their deliveries, so they are compared with all
+/// deliveries of the last one to two hours.
+struct RejectionSurges: Sendable {
+    typealias Place = RecentRefusals.Place
+
+    struct Provider: Sendable {
+        /// The provider's name, or the domain if it has none.
+        let name: String
+        /// The rejected addresses of the last hour, oldest first.
+        fileprivate(set) var rejected = Deque<(address: Address, at: WallTime, deliveries: UInt32)>()
+        fileprivate(set) var lastRejected: WallTime
+        fileprivate(set) var lastReply = ""
+        /// False once a rejected address has accepted mail again.
+        fileprivate(set) var isRejecting = true
+    }
+
+    static let threshold = 10
+    /// Beyond these bounds, further providers are not watched and further addresses are not counted.
+    static let maximumProviders = 1000
+    static let maximumRejected = 50_000
+    private static let deliveriesPerRejection = 4
+    private static let window = Duration.hours(1)
+    private static let counters = 4096
+
+    private(set) var providers: [Place: Provider] = [:]
+    private var rejectedCount = 0
+    /// Wrapping counts of deliveries, by the hash of the place. A collision only makes detection less sensitive.
+    private var deliveries = [UInt32](repeating: 0, count: counters)
+    /// The counts at the start of the current and the previous window.
+    private var snapshots: (current: [UInt32], previous: [UInt32])
+    private var windowStart = Instant(nanoseconds: 0)
+
+    init() { snapshots = (deliveries, deliveries) }
+
+    mutating func delivered(at place: Place, wasRejected: Bool, _ now: Instant) {
+        advanceWindow(now)
+        deliveries[RejectionSurges.counter(of: place)] &+= 1
+        if wasRejected { providers[place]?.isRejecting = false }
+    }
+
+    /// Notes a rejection of a known address, whether or not it counts towards a surge.
+    mutating func rejected(at place: Place, named name: String, _ reply: Reply, _ now: WallTime) {
+        guard providers[place] != nil || providers.count < RejectionSurges.maximumProviders else { return }
+        providers[place, default: Provider(name: name, lastRejected: now)].lastRejected = now
+        providers[place]?.lastReply = String(reply.description.prefix(Suppression.maximumReason))
+        providers[place]?.isRejecting = true
+    }
+
+    /// Counts an address after `rejected`. Returns whether the provider's rejections are now a surge.
+    mutating func count(_ address: Address, at place: Place, isReported: Bool, _ now: Now) -> Bool {
+        guard providers[place] != nil, rejectedCount < RejectionSurges.maximumRejected else { return false }
+        advanceWindow(now.instant)
+        let counter = RejectionSurges.counter(of: place)
+        let delivered = deliveries[counter]
+        providers[place]?.rejected.append((address, now.wall, delivered))
+        rejectedCount += 1
+        guard let rejected = providers[place]?.rejected, rejected.count >= RejectionSurges.threshold else {
+            return false
+        }
+        if isReported {
+            // These deliveries include the ones that bounced.
+            let all = Int(delivered &- snapshots.previous[counter])
+            return all - rejected.count <= rejected.count * RejectionSurges.deliveriesPerRejection
+        }
+        let between = delivered &- rejected[rejected.count - RejectionSurges.threshold].deliveries
+        return between <= RejectionSurges.threshold * RejectionSurges.deliveriesPerRejection
+    }
+
+    /// Removes and returns up to `limit` of the oldest addresses that were rejected until then.
+    mutating func take(_ limit: Int, at place: Place, until time: WallTime) -> [Address] {
+        var taken: [Address] = []
+        while taken.count < limit, let oldest = providers[place]?.rejected.first, oldest.at <= time {
+            _ = providers[place]?.rejected.popFirst()
+            taken.append(oldest.address)
+        }
+        rejectedCount -= taken.count
+        return taken
+    }
+
+    /// Drops up to `limit` rejections that have left the window, and the provider once it has none.
+    mutating func expire(_ limit: Int, at place: Place, _ now: WallTime) {
+        let start = now + (.zero - RejectionSurges.window)
+        _ = take(limit, at: place, until: start)
+        if let provider = providers[place], provider.rejected.isEmpty, provider.lastRejected <= start {
+            providers[place] = nil
+        }
+    }
+
+    private mutating func advanceWindow(_ now: Instant) {
+        guard now - windowStart >= RejectionSurges.window else { return }
+        snapshots = (deliveries, now - windowStart < RejectionSurges.window * 2 ? snapshots.current : deliveries)
+        windowStart = now
+    }
+
+    private static func counter(of place: Place) -> Int { Int(place.number % UInt64(counters)) }
+}

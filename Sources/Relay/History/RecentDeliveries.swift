@@ -1,0 +1,28 @@
+internal import EventLoop
+internal import MailHistory
+internal import Node
+internal import Primitives
+
+extension MailHistory {
+    /// Reading more would delay the history for too long after a start.
+    private static let maximumRecalled = 200_000
+    private static let recalledPerTurn = 1000
+
+    /// Tells the node which addresses accepted mail before it started, so that it can recognise a provider's outage. Blocks.
+    func recallDeliveries(for host: NodeHost) throws(DatabaseError) {
+        var query = MailQuery()
+        query.state = .delivered
+        query.limit = MailHistory.recalledPerTurn
+        query.until = Clock.wall()
+        query.since = query.until + (.zero - Node.deliveryMemory)
+        for _ in 0..<MailHistory.maximumRecalled / query.limit {
+            let rows = try find(query).rows
+            guard let oldest = rows.last else { return }
+            let deliveries = rows.map { (address: Array("\($0.local)@\($0.domain)".utf8), at: $0.id.ulid.time) }
+            host.loop.post { _ in
+                host.borrow { node in for (address, time) in deliveries { node.recallDelivery(to: address, at: time) } }
+            }
+            query.until = oldest.id.ulid.time + .milliseconds(-1)
+        }
+    }
+}

@@ -112,6 +112,20 @@ package struct ClusterNode: Sendable {
         return turn.effects
     }
 
+    /// When this epoch is released, the successor claims first.
+    package mutating func nominate(_ successor: ReplicaID, for journal: JournalID, after epoch: UInt64) {
+        journals[journal]?.nominee = (epoch, successor)
+    }
+
+    /// Like the event `release`, except that these replicas stay bound until their promises expire.
+    package mutating func release(
+        _ journal: JournalID, withoutTelling untold: [ReplicaID], at now: Instant
+    ) -> [ClusterEffect] {
+        var turn = ClusterTurn(now: now, settings: settings)
+        journals[journal]?.release(withoutTelling: untold, &turn)
+        return turn.effects
+    }
+
     // MARK: Events
 
     package mutating func handle(_ event: ClusterEvent, at now: Instant) -> [ClusterEffect] {

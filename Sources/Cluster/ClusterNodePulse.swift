@@ -125,7 +125,12 @@ extension ClusterNode {
         let candidates = replica.replicas.filter { candidate in
             candidate == me || (candidate != owner && gossip.isAlive(candidate, within: settings.lease, at: now))
         }
-        return WhoClaims.delay(of: me, among: candidates, for: replica.journal)
+        let delay = WhoClaims.delay(of: me, among: candidates, for: replica.journal)
+        guard let (epoch, successor) = replica.nominee, epoch == replica.promisedEpoch,
+            owner == me || replica.lastRelease?.epoch == epoch, candidates.contains(successor)
+        else { return delay }
+        // The successor gets a head start of one lease, in case it needs replicas that were not told of the release.
+        return successor == me ? .zero : settings.lease + delay
     }
 }
 

@@ -74,6 +74,8 @@ package enum Mutation: String, Hashable, Sendable, CaseIterable {
     case outcomesForgotten = "outcomes-forgotten"
     case triesForgotten = "tries-forgotten"
     case holdsForgotten = "holds-forgotten"
+    /// A node keeps mail that only its peers can deliver.
+    case noEgressHandover = "no-egress-handover"
     /// A finalized version is written, to every peer, before they have marked their disks with it.
     case versionUnready = "version-unready"
 }

@@ -64,6 +64,8 @@ package struct Replica: Sendable {
     var highestSeen: UInt64 = 0
     /// The epoch that was released last, as far as this process has heard, while its owner is not known to be dead.
     var lastRelease: (epoch: UInt64, owner: ReplicaID)?
+    /// The replica that should claim first when this epoch is released.
+    var nominee: (epoch: UInt64, successor: ReplicaID)?
 
     private var asked = DiskMark(0)
     private var durable = DiskMark(0)

@@ -284,10 +284,10 @@ extension Replica {
     }
 
     /// Stops being the owner, then says so.
-    mutating func release(_ turn: inout ClusterTurn) {
+    mutating func release(withoutTelling untold: [ReplicaID] = [], _ turn: inout ClusterTurn) {
         guard case .owning(let ownership) = role else { return }
         if !turn.settings.has(.releaseStillCounts) { stepDown(.released, &turn) }
-        for replica in ownership.owner.replicas where replica != me {
+        for replica in ownership.owner.replicas where replica != me && !untold.contains(replica) {
             turn.send(.release([JournalEpoch(journal, ownership.owner.epoch)]), to: replica)
         }
     }

@@ -10,6 +10,7 @@ extension Note {
             .reclaimed,
             .handedOver, .copyMade, .peerUp, .opened, .diskOK, .suppressed, .suppressionsChanged, .ruled, .ruleEnded:
             .info
+        case .mailStranded: .info
         case .lateOutcome, .retired: .debug
         case .upstreamDown, .upstreamRefusing, .upstreamBlocked, .bounceStorm, .providerOutage, .ownershipLost,
             .peerDown, .clockStepped,
@@ -57,6 +58,14 @@ extension Note {
             )
         case .handedOver(let journal, let epoch):
             ("handed-over", [.init("journal", journal.description), .init("epoch", "\(epoch)")])
+        case .mailStranded(let journal, let upstreams, let successor):
+            (
+                "mail-stranded",
+                [
+                    .init("journal", journal.description), .init("upstream", upstreams.joined(separator: ",")),
+                    .init("peer", successor),
+                ]
+            )
         case .copyMade(let journal, let disk, let bytes):
             (
                 "copy-made",

@@ -47,6 +47,7 @@ package struct Node: ~Copyable, Sendable {
     var waits: Waits
     var router: Router
     var outbound: Outbound
+    var egress = Egress()
     var shared: SharedState
     var statistics = Statistics()
 
@@ -190,6 +191,7 @@ package struct Node: ~Copyable, Sendable {
         watchPeers(now, &effects)
         exchangeRecords(now, &effects)
         shareRouting(now, &effects)
+        reviewEgress(now, &effects)
         expireAccepts(now, &effects)
         doubtTheSilent(now, &effects)
         inbound.forgetLostPeers(now)

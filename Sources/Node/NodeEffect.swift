@@ -128,6 +128,8 @@ package enum Note: Sendable {
     /// This node owns the journal no more.
     case ownershipLost(JournalID, epoch: UInt64, LossReason)
     case handedOver(JournalID, epoch: UInt64)
+    /// This node cannot use upstreams that the journal has mail for, and starts handing it to a peer that can.
+    indirect case mailStranded(JournalID, upstreams: [String], successor: String)
     /// A lost copy was made again, on this disk.
     indirect case copyMade(JournalID, on: ReplicaID, bytes: ByteCount)
     case peerUp(ReplicaID)

@@ -314,6 +314,17 @@ package struct UpstreamHealth: Hashable, Sendable {
         condition = .down(since: since, nextProbe: min(probe, probes.next(at: now)))
     }
 
+    /// Whether a peer has asked for this node's contacts with the upstream.
+    package var isWatched: Bool {
+        get { probes.isWatched }
+        set { probes.isWatched = newValue }
+    }
+
+    /// When a peer last reported a response from the upstream; nil if the upstream is down there.
+    package func lastContact(of node: String) -> Instant? {
+        probes.views[node].flatMap { $0.downSince == nil ? $0.lastContact : nil }
+    }
+
     /// Who is alive, this node included.
     package mutating func nodes(alive: [String]) { probes.alive = alive.sorted() }
 

@@ -54,6 +54,8 @@ struct UpstreamProbes: Hashable, Sendable {
     var alive: [String] = []
     /// The view changed: it is told at the next pulse.
     var hasNews = false
+    /// A peer wants to know of every contact, although it may not consider the upstream down.
+    var isWatched = false
     private(set) var views: [String: View] = [:]
     /// The bytes of each view, so that one that is told twice is not taken for a new one.
     private var values: [String: [UInt8]] = [:]
@@ -129,12 +131,12 @@ struct UpstreamProbes: Hashable, Sendable {
 
     mutating func publish(_ view: View, at now: Instant) -> [UInt8]? {
         let silence = published.map { now - $0 } ?? .days(1)
-        // A healthy one needs no words, but for a peer that sees it down.
+        // Contacts with a healthy upstream are published only for peers that have trouble with it.
         let isDue =
             view.downSince == nil
             ? silence >= UpstreamProbes.urgentRefresh
                 && view.lastContact.map { $0 > published ?? Instant(nanoseconds: .min) } ?? false
-                && views.values.contains { isFresh($0, now) && $0.downSince != nil }
+                && (isWatched || views.values.contains { isFresh($0, now) && $0.downSince != nil })
             : silence >= UpstreamProbes.refresh
         guard hasNews || isDue else { return nil }
         hasNews = false

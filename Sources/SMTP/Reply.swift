@@ -109,6 +109,9 @@ extension Reply {
     package func speaksOfUpstream(at stage: Stage) -> Bool {
         stage.isBeforeMail ? !isSuccess : [530, 534, 535, 538].contains(code)
     }
+
+    /// Postfix's reply to a client address that it does not admit. By default it is delayed until RCPT (`smtpd_delay_reject`).
+    package var deniesClientHost: Bool { text.contains(words: Array("client host rejected: access denied".utf8)) }
 }
 
 extension [UInt8] {

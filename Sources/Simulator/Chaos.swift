@@ -22,6 +22,7 @@ extension Simulation {
         if plan.faults.contains(.toggleUpstream) { occasionally(plan.duration / 4) { $0.toggleUpstream() } }
         if plan.faults.contains(.reconfigure) { occasionally(plan.duration / 2) { $0.reconfigure() } }
         if plan.nodes > 1 { scheduleClusterFaults() }
+        if plan.faults.contains(.egress) { scheduleBarriers() }
         let possible = SimulatedUpstream.moodFaults + [.reducedCapabilities]
         if !plan.faults.isDisjoint(with: possible) {
             for index in upstreams.indices { occasionally(plan.moodEvery) { $0.changeMood(index) } }

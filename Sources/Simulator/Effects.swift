@@ -77,6 +77,10 @@ extension Simulation {
             totals.takeovers += 1
             checkTakeover(journal, epoch, machine)
         case .result(let result) where result.status == .expired: totals.expired += 1
+        case .mailStranded(let journal, _, _):
+            let epoch = machine.node?.owner(of: journal)?.epoch ?? 0
+            strandedJournals.insert(JournalEpoch(journal, epoch))
+        case .handedOver(let journal, let epoch): checkHandover(journal, epoch, machine)
         case .lateOutcome: totals.lateOutcomes += 1
         case .retired: totals.retired += 1
         default: break

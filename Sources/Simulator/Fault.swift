@@ -27,6 +27,7 @@ package enum Fault: String, Hashable, Sendable, CaseIterable {
     case drainByRecord = "drained by a record"
     case rollingRestart = "rolling restart"
     case wholeOutage = "all nodes killed at once"
+    case egress = "upstreams unreachable from some nodes"
     /// Never by chance: a negative test.
     case forgedDeath = "forged death"
     // The upstreams, before MAIL.
@@ -69,6 +70,7 @@ package enum Fault: String, Hashable, Sendable, CaseIterable {
     package static let ofSeveral: Set<Fault> = [
         .pause, .isolation, .oneWayCut, .partialCut, .slowNetwork, .lossyNetwork, .repeatingNetwork, .disorder,
         .resetConnections, .wipedDisk, .formerDisk, .drainByRecord, .rollingRestart, .wholeOutage, .forgedDeath,
+        .egress,
     ]
 }
 
@@ -102,6 +104,8 @@ package struct Totals: Sendable {
     package var starts = 0
     package var takeovers = 0
     package var reclaimed = 0
+    /// Journals that were released because their mail was stranded.
+    package var transfers = 0
     package var lateOutcomes = 0
     package var records = 0
     package var retired = 0
@@ -121,6 +125,7 @@ package struct Totals: Sendable {
         recognised += other.recognised
         sentTwice += other.sentTwice
         reclaimed += other.reclaimed
+        transfers += other.transfers
         lateOutcomes += other.lateOutcomes
         records += other.records
         doubleLeases += other.doubleLeases
@@ -156,6 +161,7 @@ package struct Totals: Sendable {
                 + "\(warnings) delay warnings, \(expired) expired, \(lateOutcomes) came late and were used",
             "nodes: \(starts) starts, \(takeovers) takeovers with \(reclaimed) messages, \(retired) copies retired, "
                 + "\(commands) commands answered, \(records) records written, \(upgrades) changes of the build",
+            "egress: \(transfers) journals with stranded mail handed over",
             "faults:",
         ]
         for fault in Fault.allCases {

@@ -77,6 +77,9 @@ extension Simulation {
         if (domain == nil) != (settings.kind == .smtp) {
             fail("a connection to \(name) for \(domain?.name ?? "no domain")")
         }
+        if let (wait, failure) = barrierFailure(link) {
+            return later(wait, link) { [unowned self] in failConnect(link, failure) }
+        }
         if let domain, let failure = domainFailure(domain.name, index) {
             return later(wire() + wire(), link) { [unowned self] in failConnect(link, failure) }
         }
@@ -93,16 +96,21 @@ extension Simulation {
     }
 
     private func failConnect(_ link: Link, _ text: String) {
-        let failure = UpstreamFailure(stage: .connect, text: text)
+        failConnect(link, UpstreamFailure(stage: .connect, text: text))
+    }
+
+    private func failConnect(_ link: Link, _ failure: UpstreamFailure) {
         if link.domain != nil { return failConnect(link, DomainFailure(failure, remote: "")) }
         guard link.isOpen else { return }
         forget(link)
+        if failure.stage == .connect { upstreams[link.upstream].unreachableFrom.insert(link.machine.index) }
         feed(link.machine, .connectionFailed(link.id, failure))
     }
 
     private func failConnect(_ link: Link, _ failure: DomainFailure) {
         guard link.isOpen else { return }
         forget(link)
+        if failure.isSilent { upstreams[link.upstream].unreachableFrom.insert(link.machine.index) }
         feed(link.machine, .domainFailed(link.id, failure))
     }
 

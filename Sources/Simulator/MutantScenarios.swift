@@ -13,6 +13,7 @@ extension Simulation {
         case .lateOutcomeIgnored: lateOutcome([.lateOutcomeIgnored])
         case .lateOutcomeWrongEpoch: lateRefusal([.lateOutcomeWrongEpoch])
         case .releasedResent: releasedBehindDot([.releasedResent])
+        case .noEgressHandover: strandedMessage([.noEgressHandover])
         case .versionUnready:
             (1...40).lazy.map { finalizing([.versionUnready], seed: $0) }.first { $0.violation != nil }
         default: nil

@@ -70,6 +70,17 @@ package struct Plan: Sendable {
         return configuration
     }
 
+    /// The same, with a route for each upstream: mail for the domain `NAME.example` can use only the upstream `NAME`.
+    package static func configuration(separateUpstreams count: Int, seed: UInt64) -> NodeConfiguration {
+        var configuration = configuration(upstreams: count, seed: seed)
+        configuration.routes = configuration.upstreams.map { upstream in
+            var route = Route(upstreams: [upstream.name])
+            route.recipientDomains = ["\(upstream.name).example"]
+            return route
+        }
+        return configuration
+    }
+
     /// Whether the plan breaks what leases rest upon.
     var mayBreakLeases: Bool { clocksBeyondBound || faults.contains(.forgedDeath) }
 

@@ -21,7 +21,12 @@ extension Plan {
         self.init(seed: seed, duration: duration, messages: random.number(3...25), configuration: configuration)
         self.nodes = nodes
         let share = random.fraction()
-        for fault in Fault.allCases where fault != .forgedDeath && random.chance(share) { faults.insert(fault) }
+        // Drawn separately, so that the other faults of recorded seeds stay the same.
+        var barriers = SeededRandom(seed: seed ^ 0xe62e_5500)
+        if nodes > 1, barriers.chance(0.4) { faults.insert(.egress) }
+        for fault in Fault.allCases where fault != .forgedDeath && fault != .egress && random.chance(share) {
+            faults.insert(fault)
+        }
         crashEvery = duration / random.number(1...8)
         crashPerEffect = random.pick([0, 0, 0.002, 0.01])
         moodEvery = duration / random.number(1...10)

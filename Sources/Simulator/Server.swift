@@ -32,6 +32,7 @@ extension Simulation {
     }
 
     func arrive(_ item: ToServer, _ link: Link) {
+        if barrier(link) == .blackHole { link.server.phase = .over }
         guard link.server.phase != .over, violation == nil else { return }
         switch item {
         case .end:
@@ -189,6 +190,9 @@ extension Simulation {
         let upstream = link.upstream
         guard link.server.hasMail else { return reply(answer(503, 5, 5, 1, "MAIL first"), link) }
         if refusesSender(link.server.reversePath, at: .rcpt, link) { return }
+        if barrier(link) == .blockedAtRecipient {
+            return reply(answer(554, 5, 7, 1, "<relay[192.0.2.7]>: Client host rejected: Access denied"), link)
+        }
         if address.starts(with: "dead".utf8) || strikes(.recipientPermanent, upstream) {
             markRefused(address, link)
             return reply(answer(550, 5, 1, 1, "no such user"), link)

@@ -5,6 +5,7 @@ import Primitives
 extension Simulation {
     package func settle() {
         heal()
+        deliverDespiteBarriers()
         runUntilQuiet("after everything was healed")
         // Connections of before may end in another unanswered dot.
         for _ in 0..<5 where !heldMessages.isEmpty && violation == nil {

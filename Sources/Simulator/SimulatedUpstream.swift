@@ -34,6 +34,10 @@ struct SimulatedUpstream {
     private(set) var smallestLimit = UInt64.max
     /// Connections as the nodes have them.
     var connections: Set<LinkID> = []
+    /// What keeps single nodes from using it, by their index.
+    var barriers: [Int: Barrier] = [:]
+    /// The nodes that have failed to connect to it at some time.
+    var unreachableFrom: Set<Int> = []
     /// Of these domains it says so, for whatever recipient: its provider has something against it.
     var blocks: [String: Reply] = [:]
     /// The same, said of the whole message at its final dot.

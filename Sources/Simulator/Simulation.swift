@@ -42,6 +42,8 @@ package final class Simulation {
     var dirty: Set<JournalID> = []
     /// Epochs that their owner released, when, and in which process.
     var releases: [JournalEpoch: (at: Instant, machine: Int, process: Int)] = [:]
+    /// Epochs whose owner has begun to hand over stranded mail.
+    var strandedJournals: Set<JournalEpoch> = []
     var upstreams: [SimulatedUpstream]
     var links: [LinkID: Link] = [:]
     /// Some wall clock was not what it should be.

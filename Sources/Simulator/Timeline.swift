@@ -157,6 +157,8 @@ extension Note {
         case .reclaimed(let journal, let after): "the first delivery of \(journal.short) after \(after)"
         case .ownershipLost(let journal, let epoch, let reason): "lost \(journal.short), epoch \(epoch): \(reason)"
         case .handedOver(let journal, let epoch): "handed over \(journal.short), epoch \(epoch)"
+        case .mailStranded(let journal, let upstreams, let successor):
+            "\(journal.short) has mail for \(upstreams), which \(successor) can deliver"
         case .copyMade(let journal, let disk, _): "\(disk.node) has a copy of \(journal.short)"
         case .peerUp(let peer): "\(peer) is up"
         case .peerDown(let peer, let isProved): "\(peer) is down\(isProved ? ", proved" : "")"

@@ -75,7 +75,7 @@ extension Node {
 
     /// The upstream wants a login, say, or does not relay: that is no refusal of the message, which is tried again.
     private func isAboutAccess(_ reply: Reply, at stage: Stage) -> Bool {
-        reply.speaksOfUpstream(at: stage)
+        reply.speaksOfUpstream(at: stage) || reply.deniesClientHost
             || router.classifier.classify(reply, at: stage, provider: nil).against.deniesAccess
     }
 

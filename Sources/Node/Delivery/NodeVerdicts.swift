@@ -148,7 +148,8 @@ extension Node {
         let speaksOfRecipient = meaning.against == .recipient || meaning.against == .domain
         let isDirect = outbound.lanes[lane].domains != nil
         // One domain's host that wants a login, or does not relay, says nothing of all others.
-        let isAccess = !isDirect && (meaning.against.deniesAccess || reply.speaksOfUpstream(at: stage))
+        let isAccess =
+            !isDirect && (meaning.against.deniesAccess || reply.speaksOfUpstream(at: stage) || reply.deniesClientHost)
         // What does not bounce makes no storm of bounces.
         if !isAccess {
             outbound.lanes[lane].results.add(isStrange: reply.isPermanent && !speaksOfRecipient, at: present.instant)
@@ -162,6 +163,7 @@ extension Node {
         switch meaning.against {
         case _ where isAccess:
             evidence.isAccessRefused = true
+            noteDenial(by: lane)
             let isEnd =
                 isFinal && isAccessRefusedForGood(settlement.message, Int(recipient), lane)
                 && meaning.against != .account

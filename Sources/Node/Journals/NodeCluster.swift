@@ -91,8 +91,9 @@ extension Node {
         } else if reason != .buried {
             effects.append(.note(.ownershipLost(id, epoch: epoch, reason)))
         }
-        // One that was buried was finished: all were answered.
-        if reason != .buried {
+        let isTransferred = egress.transfers.removeValue(forKey: id) != nil && reason == .released
+        // Every client of a buried or transferred journal was answered.
+        if reason != .buried, !isTransferred {
             inbound.repeats.accepts.doubt(configuration.replica)
             if reason != .released { tellLastAccepts(in: id, now, &effects) }
         }
@@ -143,6 +144,7 @@ extension Node {
         // A copy that lacked the end may have had frames that nobody else had: they were never committed.
         if journals[id]?.hasRetire == false { inbound.repeats.accepts.cut(id, to: 0) }
         journals[id] = nil
+        egress.forget(id)
         effects.append(.note(.retired(id)))
     }
 

@@ -29,12 +29,16 @@ extension Node {
                 fold(outcome, of: key)
             }
             if let notice = outcome.notice { fold(notice, in: id) }
+            if !egress.turnover.isEmpty, outcome.results.contains(where: { $0.status == .delivered }) {
+                egress.turnover[id] = nil
+            }
         case .hold(let command): if !has(.holdsForgotten) { fold(command, .hold, in: id) }
         case .release(let command): fold(command, .release, in: id)
         case .cancel(let command):
             fold(command, .cancel, in: id)
             if command.by == Node.ownName { inbound.repeats.accepts.forget(command.message) }
         case .takeover(let takeover):
+            egress.noteTakeover(of: id, from: journals[id]?.lastWriter ?? "", at: present.instant)
             journals[id]?.lastWriter = takeover.owner.node
             // A takeover seals.
             journals[id]?.isSealed = true
@@ -43,6 +47,7 @@ extension Node {
             }
         case .seal: journals[id]?.isSealed = true
         case .open(let open):
+            egress.turnover[id] = nil
             journals[id]?.lastWriter = open.origin.node
             journals[id]?.accepter = inbound.repeats.accepts.number(of: open.origin)
         case .redirect(let command, let upstream): fold(command, .redirect, in: id, upstream: upstream)

@@ -5,7 +5,8 @@ internal import Primitives
 /// Lost copies are made again (`protocol.md`, 'Healing').
 ///
 /// The owner of a journal gives a live node a copy. Once that is complete the lost replica is removed and the new one added:
-/// one member at a time, each change committed before the next. One journal of each owner is copied at a time.
+/// one member at a time, each change committed before the next. One journal of each owner is copied at a time. The same steps
+/// make a node a replica before a journal is handed over to it.
 extension Node {
     /// Looked at with each tick; every step is taken from what stands, so a new owner goes on where the last one was.
     mutating func heal(_ now: Now, _ effects: inout [NodeEffect]) {
@@ -31,12 +32,12 @@ extension Node {
                 if isNext {
                     effects.append(.note(.copyMade(id, on: joining, bytes: ByteCount(bytes: owner.committed))))
                 }
-            } else if let surplus = surplus(of: owner.replicas, now),
+            } else if let surplus = surplus(of: owner.replicas, in: id, now),
                 mayBecome(owner.replicas.filter { $0 != surplus }, owner, now)
             {
                 append(.replicas(owner.replicas.filter { $0 != surplus }), to: id, then: .nothing, now, &effects)
             } else if !isCopying, let lack = lacks(owner.replicas, of: id, now),
-                let next = replacement(for: lack, owner, now)
+                let next = replacement(for: lack, of: id, owner, now)
             {
                 isCopying = true
                 run(.join(id, next), now, &effects)
@@ -67,15 +68,29 @@ extension Node {
     private func lacks(_ set: [ReplicaID], of id: JournalID, _ now: Now) -> Lack? {
         guard set.count <= configuration.replicas else { return nil }
         if let lost = set.first(where: { isLost($0, now) }) { return Lack(lost: lost, rest: set.filter { $0 != lost }) }
-        // One of before the cluster stays so.
+        if missingSuccessor(of: id, in: set) != nil, set.count == configuration.replicas,
+            let leaving = leastNeeded(of: set, besides: nil, now)
+        {
+            return Lack(lost: leaving, rest: set.filter { $0 != leaving })
+        }
+        // A journal from before the node joined a cluster keeps its single replica.
         let hadMore = set.count > 1 || cluster.journals[id]?.copy.isSetShrunk == true
         return hadMore && set.count < configuration.replicas ? Lack(lost: nil, rest: set) : nil
     }
 
     /// Who goes from a set that has more than it should, as after a change of `cluster.replicas`: the lost ones first.
-    private func surplus(of set: [ReplicaID], _ now: Now) -> ReplicaID? {
+    private func surplus(of set: [ReplicaID], in id: JournalID, _ now: Now) -> ReplicaID? {
         guard set.count > configuration.replicas else { return nil }
-        let others = set.filter { $0 != configuration.replica }
+        return leastNeeded(of: set, besides: egress.transfers[id]?.successor, now)
+    }
+
+    /// The node that a journal is being handed over to, if it is not in this set yet.
+    private func missingSuccessor(of id: JournalID, in set: [ReplicaID]) -> ReplicaID? {
+        egress.transfers[id].flatMap { set.contains($0.successor) ? nil : $0.successor }
+    }
+
+    private func leastNeeded(of set: [ReplicaID], besides successor: ReplicaID?, _ now: Now) -> ReplicaID? {
+        let others = set.filter { $0 != configuration.replica && $0 != successor }
         return others.first { isLost($0, now) } ?? others.first { !isPresent($0, now) } ?? others.last
     }
 
@@ -101,14 +116,17 @@ extension Node {
         member == configuration.replica || cluster.otherNodes.contains(member) && isLive(member, now)
     }
 
-    private func isCandidate(_ peer: ReplicaID, _ now: Now) -> Bool {
+    func isCandidate(_ peer: ReplicaID, _ now: Now) -> Bool {
         isLive(peer, now) && !isLeaving(peer) && text("disk", of: peer) != "low"
     }
 
-    private func replacement(for lack: Lack, _ owner: JournalOwner, _ now: Now) -> ReplicaID? {
+    private func replacement(for lack: Lack, of id: JournalID, _ owner: JournalOwner, _ now: Now) -> ReplicaID? {
         let candidates = cluster.otherNodes.filter { peer in
             isCandidate(peer, now) && owner.mayJoin(peer, at: now.instant)
                 && !lack.rest.contains { $0.node == peer.node }
+        }
+        if let successor = missingSuccessor(of: id, in: owner.replicas) {
+            return candidates.contains(successor) ? successor : nil
         }
         guard !candidates.isEmpty else { return nil }
         let loads = journalLoads

@@ -158,10 +158,10 @@ extension Node {
 
     // MARK: Rolling and retiring
 
-    /// Opens the next journal ahead of need, and moves on to it at the limit.
+    /// Opens the next journal ahead of need, and moves on to it at the limit or when the current one is being handed over.
     mutating func rollIfFull(_ now: Now, _ effects: inout [NodeEffect]) {
         guard let id = journals.current, state == .serving else { return }
-        let limit = configuration.journalLimit.bytes
+        let limit = egress.transfers[id] == nil ? configuration.journalLimit.bytes : 0
         if journals.upcoming == nil, journals.end(of: id) >= limit / 4 * 3 { openJournal(now, &effects) }
         guard let next = journals.upcoming, isActive(next), journals.end(of: id) >= limit || isLacking(id)
         else {

@@ -144,6 +144,7 @@ extension Node {
                     + "been resubmitted through another node",
                 now, &effects)
         }
+        retryStranded(keys, in: id, now)
         for key in keys where queue.contains(key) { queue.schedule(key) }
         if state == .serving { beginDueTries(now, &effects) }
         // A journal of nothing but finished messages has nothing else that would retire it.
@@ -156,6 +157,7 @@ extension Node {
         guard let held = journals[id] else { return }
         statistics.counters.takeovers += 1
         let from = held.lastWriter
+        egress.noteTakeover(of: id, from: from, at: now.instant)
         journals[id]?.lastWriter = configuration.replica.node
         let took = now.instant - held.wonAt
         effects.append(
@@ -171,6 +173,7 @@ extension Node {
     mutating func noteReclaimed(_ id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
         guard let held = journals[id] else { return }
         journals[id]?.reclaimedFrom = nil
+        egress.turnover[id] = nil
         let after = now.instant - held.wonAt
         effects.append(.note(.reclaimed(id, after: after)))
         statistics.delivered(id, epoch: held.epoch, after: after)

@@ -36,6 +36,7 @@ extension Node {
                     now.instant)
             queue[key].recipients[position].state = .parked(parked)
             last = (destination, parked)
+            if egress.faulty != 0 { noteParked(key, for: address) }
         }
         due = left
     }

@@ -21,7 +21,7 @@ extension Node {
     /// Makes jobs of the due recipients; those in `forced` ignore delivery windows and the back-off of destinations.
     mutating func beginTry(_ key: MessageKey, forcing forced: [Int] = [], _ now: Now, _ effects: inout [NodeEffect]) {
         guard queue[key].isCommitted, queue[key].pendingCommand == nil,
-            isActive(queue[key].journal)
+            isActive(queue[key].journal), !egress.isPaused(queue[key].journal)
         else { return }
         if queue[key].hasRemovals {
             removeUnrestored(of: key, now, &effects)

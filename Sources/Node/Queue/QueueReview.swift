@@ -46,10 +46,12 @@ extension Node {
             }
     }
 
-    /// Ends a job that was just taken from its lane, if the review has yet to apply a new rule to it; false when it may go.
+    /// Ends a job that was just taken from its lane, if the review has yet to apply a new rule to it or its journal is paused
+    /// for a handover. False if the job may proceed.
     mutating func takeBackForRule(_ key: JobKey, _ lane: Int, _ now: Now) -> Bool {
-        guard hasOtherRule(key), queue[queue.jobs[key].message].pendingCommand == nil else { return false }
         let message = queue.jobs[key].message
+        guard hasOtherRule(key) || egress.isPaused(queue[message].journal), queue[message].pendingCommand == nil
+        else { return false }
         leaveLine(key, lane)
         returnRecipients(of: key, to: message, now)
         queue.schedule(message)

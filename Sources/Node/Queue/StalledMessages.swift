@@ -11,6 +11,8 @@ struct StalledMessages: Sendable {
     private var messages = Deque<MessageKey>()
     /// How many wait for each upstream.
     private var counts: [Int]
+    /// The same per journal, without zeros.
+    private var countsByJournal: [JournalID: [Int: Int]] = [:]
     /// Upstreams that can be used again, and others that were tried in vain, since they were last looked at.
     private(set) var returned: Router.Mask = 0
     private(set) var failed: Router.Mask = 0
@@ -25,8 +27,19 @@ struct StalledMessages: Sendable {
 
     mutating func append(_ key: MessageKey) { messages.append(key) }
 
-    mutating func count(_ change: Int, for upstreams: Router.Mask) {
-        for upstream in counts.indices where upstreams & 1 << Router.Mask(upstream) != 0 { counts[upstream] += change }
+    mutating func count(_ change: Int, for upstreams: Router.Mask, in journal: JournalID) {
+        var ofJournal = countsByJournal.removeValue(forKey: journal) ?? [:]
+        for upstream in counts.indices where upstreams.has(upstream: upstream) {
+            counts[upstream] += change
+            let count = ofJournal[upstream, default: 0] + change
+            ofJournal[upstream] = count == 0 ? nil : count
+        }
+        if !ofJournal.isEmpty { countsByJournal[journal] = ofJournal }
+    }
+
+    /// The upstreams that each journal's messages wait for.
+    var upstreamsByJournal: [JournalID: Router.Mask] {
+        countsByJournal.mapValues { $0.keys.reduce(0) { $0 | Router.Mask(upstream: $1) } }
     }
 
     mutating func look(returned: Router.Mask = 0, failed: Router.Mask = 0) {
@@ -64,7 +77,7 @@ extension Node {
             queue[message].recipients[Int(recipient)].state = .stalled
         }
         queue[message].isBacklog = true
-        waits.stalled.count(1, for: upstreams & ~queue[message].stalledBy)
+        waits.stalled.count(1, for: upstreams & ~queue[message].stalledBy, in: queue[message].journal)
         queue[message].stalledBy |= upstreams
         if !queue[message].isAmongStalled { waits.stalled.append(message) }
         queue[message].isAmongStalled = true
@@ -74,7 +87,7 @@ extension Node {
     /// Those of its recipients that wait for an upstream are just due again: the try that waited is no try.
     mutating func endStall(of key: MessageKey, _ now: Now) {
         guard queue[key].stalledBy != 0 else { return }
-        waits.stalled.count(-1, for: queue[key].stalledBy)
+        waits.stalled.count(-1, for: queue[key].stalledBy, in: queue[key].journal)
         queue[key].stalledBy = 0
         for position in queue[key].recipients.indices where queue[key].recipients[position].state == .stalled {
             queue[key].recipients[position].tries -= 1

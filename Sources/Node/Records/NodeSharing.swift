@@ -78,6 +78,8 @@ extension Node {
                 router.limits.absorb(from: name, key: record.key, value: record.value, at: now)
             } else if record.key == ClientBook.record {
                 inbound.clients.absorb(from: name, record.value)
+            } else if record.key == EgressReport.key {
+                heardEgressReport(record.value, from: peer)
             } else if record.key.hasPrefix(SharedKey.health) {
                 let upstream = record.key.dropFirst(SharedKey.health.count)
                 guard let lane = outbound.lanes.index(of: String(upstream)) else { continue }

@@ -60,9 +60,9 @@ extension Node {
                 .upstreamUnreachableHere, severity: .warning,
                 summary: "\(name) has been unreachable from this node\(since), although other nodes reach it: "
                     + (health.lastFailure ?? "unreachable"),
-                effect: "this node's mail uses the other upstreams or waits; it is still "
+                effect: "this node's mail uses the other upstreams, or is delayed by a few seconds; it is still "
                     + "used by \(working.joined(separator: " and "))",
-                baton: "assumes a network fault on this node, and retries \(next)",
+                baton: "hands mail that has no other upstream to a node that reaches it, and retries \(next)",
                 you: "check this node's network routes, firewall and address: baton doctor")
         case .loginFailed(let reply):
             return Problem(

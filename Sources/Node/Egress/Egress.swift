@@ -1,0 +1,66 @@
+internal import Primitives
+internal import Routing
+
+/// What a node tracks in order to get mail delivered that only its peers can deliver (`protocol.md`, 'Egress failover').
+struct Egress: Sendable {
+    /// What is known about one upstream, in addition to its health.
+    struct Path: Sendable {
+        /// When the upstream first denied this node access since the last delivery through it.
+        var deniedSince: Instant?
+        /// With direct delivery: the domain that failed last, which peers are asked to probe.
+        var failedDomain = ""
+        /// Since when some peer has been able to use the upstream while this node cannot.
+        var confirmedSince: Instant?
+        /// When this node may next probe the upstream for a peer, and how often it has done so for the current request.
+        var nextProbe = Instant(nanoseconds: .min)
+        var probes = 0
+    }
+
+    /// A journal that is being handed over.
+    struct Transfer: Sendable {
+        let successor: ReplicaID
+        /// When the journal stopped starting deliveries; nil while it is being sealed or copied to the successor.
+        var pausedSince: Instant?
+    }
+
+    /// The takeovers of a journal since its last delivery. Every replica derives this from the frames.
+    struct Turnover: Sendable {
+        var takeovers = 0
+        /// When each former owner's turn ended, by node name.
+        var formerOwners: [String: Instant] = [:]
+    }
+
+    /// By upstream.
+    var paths: [Int: Path] = [:]
+    /// The upstreams that this node cannot use.
+    var faulty: Router.Mask = 0
+    /// Per journal and faulty upstream, the last message that was deferred there. It represents all such messages.
+    var deferred: [JournalID: [Int: MessageKey]] = [:]
+    var transfers: [JournalID: Transfer] = [:]
+    var turnover: [JournalID: Turnover] = [:]
+    /// The last report of each peer. Older versions publish none.
+    var reports: [ReplicaID: EgressReport] = [:]
+    /// Journals that were offered to this node, with the upstreams whose deferred recipients it retries on takeover.
+    var offers: [JournalID: [String]] = [:]
+    var nextReview = Instant(nanoseconds: .min)
+
+    /// Whether the journal starts no deliveries, because it is about to be released.
+    func isPaused(_ id: JournalID) -> Bool { !transfers.isEmpty && transfers[id]?.pausedSince != nil }
+
+    mutating func noteTakeover(of id: JournalID, from owner: String, at now: Instant) {
+        turnover[id, default: Turnover()].takeovers += 1
+        turnover[id]?.formerOwners[owner] = now
+    }
+
+    /// The journal is retired.
+    mutating func forget(_ id: JournalID) {
+        turnover[id] = nil
+        offers[id] = nil
+    }
+}
+
+extension Router.Mask {
+    init(upstream: Int) { self = 1 << Router.Mask(upstream) }
+
+    func has(upstream: Int) -> Bool { self & Router.Mask(upstream: upstream) != 0 }
+}

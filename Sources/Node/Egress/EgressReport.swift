@@ -1,0 +1,66 @@
+internal import Primitives
+
+/// The gossip record in which a node asks its peers for help with upstreams that it cannot use. Publishing the record, even
+/// empty, announces that the node understands it.
+struct EgressReport: Hashable, Sendable {
+    static let key = "egress"
+
+    /// Mail waits on this node for an upstream that it cannot use. Peers that have no recent contact with it probe it.
+    struct Request: Hashable, Sendable {
+        var upstream: String
+        /// With direct delivery, the domain to probe; otherwise empty.
+        var domain: String
+    }
+
+    /// This node is about to release a journal, and the successor should be the first to claim it.
+    struct Nomination: Hashable, Sendable {
+        var journal: JournalID
+        var epoch: UInt64
+        var successor: String
+        /// The successor immediately retries the recipients that were deferred at these upstreams.
+        var retry: [String]
+    }
+
+    var requests: [Request] = []
+    var nominations: [Nomination] = []
+
+    var encoded: [UInt8] {
+        var writer = ByteWriter()
+        writer.writeVariable(UInt64(requests.count))
+        for request in requests {
+            writer.writeString(request.upstream)
+            writer.writeString(request.domain)
+        }
+        writer.writeVariable(UInt64(nominations.count))
+        for nomination in nominations {
+            writer.write(nomination.journal.ulid)
+            writer.writeVariable(nomination.epoch)
+            writer.writeString(nomination.successor)
+            writer.writeVariable(UInt64(nomination.retry.count))
+            for upstream in nomination.retry { writer.writeString(upstream) }
+        }
+        return writer.bytes
+    }
+}
+
+extension EgressReport {
+    /// Nil if the record is malformed. Trailing bytes are ignored, so that later versions can append fields.
+    init?(_ value: [UInt8]) {
+        var reader = ByteReader(value)
+        do {
+            // Every item consumes input, so the record's length bounds these loops.
+            for _ in 0..<(try reader.readVariable()) {
+                requests.append(Request(upstream: try reader.readText(), domain: try reader.readText()))
+            }
+            for _ in 0..<(try reader.readVariable()) {
+                var nomination = Nomination(
+                    journal: JournalID(try reader.readULID()), epoch: try reader.readVariable(),
+                    successor: try reader.readText(), retry: [])
+                for _ in 0..<(try reader.readVariable()) { nomination.retry.append(try reader.readText()) }
+                nominations.append(nomination)
+            }
+        } catch {
+            return nil
+        }
+    }
+}

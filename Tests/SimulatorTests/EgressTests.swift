@@ -1,0 +1,170 @@
+import Node
+import Primitives
+import Simulator
+import Testing
+
+@Suite("mail is delivered if any live node can deliver it")
+struct EgressTests {
+    /// Mail for `upN.example` has only the upstream `upN`. Retries are far later than any deadline in these tests.
+    static func cluster(
+        nodes: Int = 3, replicas: Int = 3, upstreams: Int = 1, seed: UInt64 = 3,
+        _ change: (inout NodeConfiguration) -> Void = { _ in }
+    ) -> Simulation {
+        var configuration = Plan.configuration(separateUpstreams: upstreams, seed: seed)
+        configuration.replicas = replicas
+        configuration.lease = .seconds(2)
+        configuration.retry = [.hours(1)]
+        change(&configuration)
+        return Simulation(scenario: configuration, nodes: nodes)
+    }
+
+    /// Submits a message to node a for each recipient twice a second. Returns the longest time until a delivery.
+    static func longestDelay(_ simulation: Simulation, to recipients: [String], seconds: Int) throws -> Duration {
+        var waiting: [MessageID: Instant] = [:]
+        var longest = Duration.zero
+        simulation.onDelivery = { [unowned simulation] id, _, _ in
+            if let sent = waiting.removeValue(forKey: id) { longest = max(longest, simulation.clock - sent) }
+        }
+        for _ in 0..<2 * seconds {
+            for recipient in recipients { waiting[try #require(simulation.send(to: [recipient]))] = simulation.clock }
+            simulation.run(for: .milliseconds(500))
+        }
+        for _ in 0..<40 where !waiting.isEmpty { simulation.run(for: .seconds(1)) }
+        #expect(waiting.isEmpty)
+        #expect(simulation.violation == nil)
+        return longest
+    }
+
+    static func expectCleanEnd(_ simulation: Simulation) {
+        simulation.settle()
+        #expect(simulation.violation == nil)
+        #expect(simulation.totals.duplicates == 0 && simulation.totals.bounces == 0)
+        for node in 0..<simulation.nodeCount { #expect(simulation.status(of: node)?.counters.uncertain == 0) }
+    }
+
+    @Test("idle peers deliver the mail that a faulty node keeps accepting", arguments: Barrier.allCases)
+    func handsOver(_ barrier: Barrier) throws {
+        let simulation = EgressTests.cluster()
+        simulation.setBarrier(barrier, from: 0, to: "up1")
+        // The first attempt into a black hole fails only with the connect timeout.
+        let limit = Duration.seconds(barrier == .blackHole ? 25 : 15)
+        #expect(try EgressTests.longestDelay(simulation, to: ["r@up1.example"], seconds: 30) < limit)
+        #expect(simulation.totals.takeovers == simulation.totals.transfers)
+        EgressTests.expectCleanEnd(simulation)
+    }
+
+    @Test("direct delivery fails over too", arguments: [1, 8])
+    func direct(domains: Int) throws {
+        let simulation = EgressTests.cluster {
+            $0.upstreams[0].kind = .mx
+            $0.upstreams[0].addresses = []
+        }
+        simulation.setBarrier(.refused, from: 0, to: "up1")
+        let recipients = (0..<domains).map { "r@domain\($0).example" }
+        #expect(try EgressTests.longestDelay(simulation, to: recipients, seconds: 20) < .seconds(15))
+        EgressTests.expectCleanEnd(simulation)
+    }
+
+    @Test("the one capable node of five gets the mail, replica or not", arguments: [3, 5], 1...4)
+    func fiveNodes(replicas: Int, capable: Int) throws {
+        let simulation = EgressTests.cluster(nodes: 5, replicas: replicas)
+        for node in 0..<5 where node != capable { simulation.setBarrier(.refused, from: node, to: "up1") }
+        #expect(try EgressTests.longestDelay(simulation, to: ["r@up1.example"], seconds: 8) < .seconds(15))
+        #expect(simulation.totals.takeovers == simulation.totals.transfers)
+        EgressTests.expectCleanEnd(simulation)
+    }
+
+    @Test("a journal visits each node that alone reaches one of its upstreams")
+    func splitReachability() throws {
+        let simulation = EgressTests.cluster(upstreams: 3)
+        for node in 0..<3 {
+            for upstream in 0..<3 where upstream != node {
+                simulation.setBarrier(.refused, from: node, to: "up\(upstream + 1)")
+            }
+        }
+        let recipients = (1...3).map { "r@up\($0).example" }
+        #expect(try EgressTests.longestDelay(simulation, to: recipients, seconds: 15) < .seconds(15))
+        EgressTests.expectCleanEnd(simulation)
+    }
+
+    @Test("nothing moves while no node reaches the upstream, or when it returns for all")
+    func totalOutage() throws {
+        let simulation = EgressTests.cluster()
+        for node in 0..<3 { simulation.send(to: ["r@up1.example"], at: node) }
+        simulation.run(for: .seconds(1))
+        for node in 0..<3 { simulation.setBarrier(.blackHole, from: node, to: "up1") }
+        simulation.run(for: .minutes(1))
+        for node in 0..<3 { simulation.setBarrier(.refused, from: node, to: "up1") }
+        for round in 0..<60 {
+            #expect(simulation.send(to: ["r@up1.example"], at: round < 30 ? 0 : round % 3) != nil)
+            simulation.run(for: .seconds(1))
+        }
+        for node in 0..<3 { simulation.setBarrier(nil, from: node, to: "up1") }
+        simulation.run(for: .seconds(20))
+        #expect(simulation.backlog == 0 && simulation.totals.takeovers == 0)
+        EgressTests.expectCleanEnd(simulation)
+    }
+
+    @Test("mail that the upstream refuses to relay for any node visits each node once")
+    func deniedEverywhere() {
+        let simulation = EgressTests.cluster { $0.retry = [.seconds(20)] }
+        simulation.set("up1", [.mailRights: 1])
+        simulation.send(to: ["r@up1.example"])
+        simulation.run(for: .minutes(5))
+        #expect(simulation.totals.takeovers == 2)
+        EgressTests.expectCleanEnd(simulation)
+    }
+
+    @Test("mail that has another working upstream stays where it is")
+    func otherUpstream() throws {
+        let simulation = EgressTests.cluster(upstreams: 2)
+        simulation.setBarrier(.refused, from: 0, to: "up1")
+        #expect(try EgressTests.longestDelay(simulation, to: ["r@example.net"], seconds: 10) < .seconds(1))
+        #expect(simulation.totals.takeovers == 0)
+    }
+
+    @Test("a handover waits for a slow reply from an upstream that works")
+    func slowReply() throws {
+        let simulation = EgressTests.cluster(upstreams: 2)
+        simulation.setBarrier(.refused, from: 0, to: "up2")
+        simulation.delayDots(by: .seconds(20))
+        simulation.send(to: ["r@up1.example"])
+        let stranded = try #require(simulation.send(to: ["r@up2.example"]))
+        simulation.run(for: .seconds(18))
+        #expect(simulation.owner(of: stranded) == 0)
+        simulation.run(for: .seconds(5))
+        #expect(simulation.deliveries(of: stranded) == 1)
+        EgressTests.expectCleanEnd(simulation)
+    }
+
+    @Test("connections that hang in a black hole do not hold up the handover")
+    func hangingConnections() throws {
+        let simulation = EgressTests.cluster()
+        _ = try EgressTests.longestDelay(simulation, to: ["r@up1.example"], seconds: 2)
+        simulation.setBarrier(.blackHole, from: 0, to: "up1")
+        #expect(try EgressTests.longestDelay(simulation, to: ["r@up1.example"], seconds: 5) < .seconds(25))
+        EgressTests.expectCleanEnd(simulation)
+    }
+
+    @Test("a journal resumes delivery if its successor dies during the handover")
+    func successorDies() throws {
+        let simulation = EgressTests.cluster(upstreams: 2)
+        for node in [0, 2] { simulation.setBarrier(.refused, from: node, to: "up2") }
+        simulation.delayDots(by: .seconds(10))
+        let slow = try #require(simulation.send(to: ["r@up1.example"]))
+        let stranded = try #require(simulation.send(to: ["r@up2.example"]))
+        simulation.run(for: .seconds(7))
+        simulation.kill(1)
+        simulation.run(for: .seconds(10))
+        #expect(simulation.isFinished(slow) && simulation.owner(of: stranded) == 0)
+        simulation.start(1)
+        simulation.run(for: .seconds(15))
+        #expect(simulation.deliveries(of: stranded) == 1)
+        EgressTests.expectCleanEnd(simulation)
+    }
+
+    @Test("the liveness invariant catches a node without the handover")
+    func mutant() {
+        #expect(Simulation.scenario(without: "no-egress-handover")?.violation?.hasPrefix("I11") == true)
+    }
+}

@@ -60,7 +60,7 @@ extension Connection {
     /// TCP lets the two be one (simultaneous open, RFC 9293 §3.5). Nobody listens there then.
     package var isConnectedToItself: Bool { isOpen && local == peer }
 
-    private func set(_ option: Int32, level: Int32, to value: Int32) {
+    func set(_ option: Int32, level: Int32, to value: Int32) {
         guard isOpen, case .ip = peer else { return }
         var value = value
         setsockopt(raw, level, option, &value, socklen_t(MemoryLayout<Int32>.size))

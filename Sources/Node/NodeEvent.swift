@@ -84,6 +84,8 @@ package enum NodeEvent: Sendable {
     case transactionEnded(ConnectionID, TransactionResult)
     /// An idle connection was ended by the upstream.
     case connectionClosed(ConnectionID)
+    /// The upstream's host has acknowledged no packet on this connection for the connect timeout. The connection stays open.
+    case connectionSilent(ConnectionID)
 
     /// The disk does not give back what was written to a journal; whose content was wanted, if it was a message's.
     indirect case unreadable(JournalID, MessageID?, reason: String)

@@ -75,6 +75,16 @@ extension Simulation {
         }
     }
 
+    /// A black hole has swallowed a packet of an established connection. Nothing arrives on it any more.
+    func swallow(_ link: Link) {
+        guard link.server.phase != .over else { return }
+        link.server.phase = .over
+        later(upstreams[link.upstream].settings.timeouts.connect, link) { [unowned self] in
+            upstreams[link.upstream].unreachableFrom.insert(link.machine.index)
+            if link.isReady { feed(link.machine, .connectionSilent(link.id)) }
+        }
+    }
+
     // MARK: Invariants
 
     /// With every other fault healed, the barriers stay until all mail that some node can deliver is finished.
@@ -125,7 +135,10 @@ extension Simulation {
         for key in books.open where key.journal == journal && books.attempts[key]?.epoch == epoch {
             let isOnBrokenConnection = links.values.contains { link in
                 link.machine === machine && upstreams[link.upstream].unreachableFrom.contains(machine.index)
-                    && link.transactions.values.contains { $0.message == key.message && $0.attempt == key.number }
+                    && link.transactions.values.contains {
+                        $0.message == key.message && $0.attempt == key.number
+                            && link.contentSent.contains($0.request.id)
+                    }
             }
             if !isOnBrokenConnection {
                 fail("I11: \(machine.name) hands over \(key.message.short) with an open attempt")

@@ -40,7 +40,7 @@ extension Simulation {
         for other in links.values where other.machine === link.machine {
             for running in other.transactions.values where running.message == transaction.message {
                 let both = running.request.recipients.contains { transaction.request.recipients.contains($0) }
-                if both, !isOrphaned(running, other) {
+                if both, !isOrphaned(running, other), !other.interrupted.contains(running.request.id) {
                     fail("\(name) while another is under way for the same recipient")
                 }
             }

@@ -33,6 +33,8 @@ final class Link {
     var epochs: [UInt64: UInt64] = [:]
     var permitted: Set<UInt64> = []
     var contentSent: Set<UInt64> = []
+    /// Those that the node has aborted.
+    var interrupted: Set<UInt64> = []
     /// What is on the way arrives in order.
     var lastToServer = Instant(nanoseconds: 0)
     var lastToClient = Instant(nanoseconds: 0)
@@ -157,6 +159,7 @@ extension Simulation {
 
     func interrupt(_ id: ConnectionID, _ transaction: UInt64, _ machine: Machine) {
         guard let link = links[LinkID(machine: machine.index, connection: id)] else { return }
+        if !link.contentSent.contains(transaction) { link.interrupted.insert(transaction) }
         act(link) { session, actions in session.handle(.refuseFinalDot(transaction), &actions) }
     }
 
@@ -284,6 +287,7 @@ extension Simulation {
         link.lastToClient = arrival
         scheduler.at(arrival) { [unowned self] in
             whenAlive(link) { [unowned self] in
+                if barrier(link) == .blackHole { return swallow(link) }
                 say("\(link.name) ⇐ \(reply)")
                 act(link) { session, actions in session.handle(.reply(reply), &actions) }
             }

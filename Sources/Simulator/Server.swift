@@ -32,7 +32,7 @@ extension Simulation {
     }
 
     func arrive(_ item: ToServer, _ link: Link) {
-        if barrier(link) == .blackHole { link.server.phase = .over }
+        if barrier(link) == .blackHole { swallow(link) }
         guard link.server.phase != .over, violation == nil else { return }
         switch item {
         case .end:

@@ -26,6 +26,7 @@ extension NodeEvent {
         case .connected(let connection, _, let remote, _, _): "connection \(connection.number) ready: \(remote)"
         case .connectionFailed(let connection, let failure): "connection \(connection.number) failed: \(failure)"
         case .domainFailed(let connection, let failure): "connection \(connection.number) failed: \(failure.reply)"
+        case .connectionSilent(let id): "connection \(id.number) is silent"
         case .dotSent(let connection): "connection \(connection.number): dot written"
         case .transactionEnded(let connection, let result):
             "connection \(connection.number): transaction \(result.id) ended: "

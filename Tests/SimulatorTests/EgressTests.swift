@@ -137,13 +137,25 @@ struct EgressTests {
         EgressTests.expectCleanEnd(simulation)
     }
 
-    @Test("connections that hang in a black hole do not hold up the handover")
-    func hangingConnections() throws {
-        let simulation = EgressTests.cluster()
-        _ = try EgressTests.longestDelay(simulation, to: ["r@up1.example"], seconds: 2)
+    @Test("connections that hang in a black hole do not hold up the handover", arguments: [1, 20])
+    func hangingConnections(limit: Int) throws {
+        let simulation = EgressTests.cluster { $0.upstreams[0].maximumConnections = limit }
+        _ = try EgressTests.longestDelay(simulation, to: ["r@up1.example"], seconds: 5)
         simulation.setBarrier(.blackHole, from: 0, to: "up1")
         #expect(try EgressTests.longestDelay(simulation, to: ["r@up1.example"], seconds: 5) < .seconds(25))
         EgressTests.expectCleanEnd(simulation)
+    }
+
+    @Test("a transaction pipelined behind an unanswered final dot is handed over, and is not uncertain")
+    func behindLostReply() throws {
+        let simulation = EgressTests.cluster { $0.upstreams[0].maximumConnections = 1 }
+        simulation.delayDots(by: .seconds(2))
+        let ids = try (0..<3).map { _ in try #require(simulation.send(to: ["r@up1.example"])) }
+        for _ in 0..<100 where simulation.deliveries(of: ids[0]) == 0 { simulation.run(for: .milliseconds(100)) }
+        simulation.setBarrier(.blackHole, from: 0, to: "up1")
+        simulation.run(for: .seconds(35))
+        #expect(ids.map { simulation.deliveries(of: $0) } == [1, 1, 1])
+        #expect(simulation.violation == nil)
     }
 
     @Test("a journal resumes delivery if its successor dies during the handover")

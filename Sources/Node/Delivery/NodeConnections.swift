@@ -50,6 +50,7 @@ extension Node {
     /// What waited for this upstream goes its way.
     mutating func cameBack(_ lane: Int, _ now: Now, _ effects: inout [NodeEffect]) {
         effects.append(.note(.upstreamUp(outbound.lanes[lane].upstream.name)))
+        reportConnections(lane)
         waits.stalled.look(returned: 1 << Router.Mask(lane))
         attendStalled(now, &effects)
     }
@@ -84,6 +85,30 @@ extension Node {
         }
     }
 
+    /// If every permitted connection hangs in a black hole, no new connection can fail and reveal the outage. The upstream is
+    /// marked down, unless it responds on other connections or the silent host is only one recipient domain's.
+    mutating func connectionSilent(_ id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]) {
+        guard let connection = outbound.connection(id), connection.domain == nil else { return }
+        let lane = connection.lane
+        guard router.health[lane].condition == .up, !hasRecentContact(lane) else { return }
+        takeDown(
+            lane, "\(connection.source.remote): packets are not acknowledged", stage: .connect, isAccess: false, now,
+            &effects)
+    }
+
+    private func hasRecentContact(_ lane: Int) -> Bool {
+        guard let contact = router.health[lane].lastContact else { return false }
+        return present.instant - contact < outbound.lanes[lane].upstream.timeouts.connect / 2
+    }
+
+    /// Counts this node's connections against the cluster's limit. Those that hang in a black hole do not count: they would
+    /// keep the nodes that reach the upstream from connecting.
+    mutating func reportConnections(_ lane: Int) {
+        let areHanging = router.health[lane].failingStage == .connect && !hasRecentContact(lane)
+        router.limits.connectionsChanged(
+            upstream: lane, open: areHanging ? 0 : outbound.lanes[lane].open, at: present.instant)
+    }
+
     /// - Parameter isAccess: Our login was refused.
     mutating func takeDown(
         _ lane: Int, _ reason: String, stage: Stage, isAccess: Bool, _ now: Now, _ effects: inout [NodeEffect]
@@ -96,7 +121,8 @@ extension Node {
         if wasUp {
             effects.append(.note(.upstreamDown(outbound.lanes[lane].upstream.name, reason: reason, next: wait)))
         }
-        // They would stand in the way of the probe.
+        reportConnections(lane)
+        // Idle connections would leave no room for the probe.
         for key in outbound.lanes[lane].idle { close(key, now, &effects) }
         for key in outbound.lanes[lane].drain() {
             leaveLine(key, lane)
@@ -144,7 +170,7 @@ extension Node {
         guard let connection = outbound.connection(id) else { return }
         let lane = connection.lane
         outbound.lanes[lane].open -= 1
-        router.limits.connectionsChanged(upstream: lane, open: outbound.lanes[lane].open, at: present.instant)
+        reportConnections(lane)
         if !connection.isReady { outbound.lanes[lane].connecting -= 1 }
         outbound.lanes[lane].idle.removeAll { $0 == id }
         outbound.lanes[lane].pipelinable.removeAll { $0 == id }

@@ -71,7 +71,7 @@ extension Node {
         let line = domain.flatMap { outbound.lanes[lane].domains?.opened(to: $0) }
         let key = outbound.connections.insert(LaneConnection(lane: lane, for: line, at: now.instant))
         outbound.lanes[lane].open += 1
-        router.limits.connectionsChanged(upstream: lane, open: outbound.lanes[lane].open, at: now.instant)
+        reportConnections(lane)
         outbound.lanes[lane].connecting += 1
         let source = outbound.lanes[lane].sourceAddress(at: job.flatMap { requiredSource(of: $0, lane) })
         if source != nil { outbound.connections[key].openedFor = job }

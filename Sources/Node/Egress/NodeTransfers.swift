@@ -129,16 +129,31 @@ extension Node {
     ) -> Bool {
         let isOverdue = now.instant - pausedSince >= Node.deadConnectionTimeout
         var isBusy = outbound.settling.values.contains { queue[$0.message].journal == id }
+        var hanging: [(ConnectionID, transaction: UInt64)] = []
         outbound.transactions.forEach { key, transaction in
             guard transaction.journal == id, transaction.orphan == nil else { return }
             let lane = outbound.connection(transaction.connection)?.lane
             let isDead = isOverdue && lane.map { router.health[$0].failingStage == .connect } == true
             if isDead, outbound.isDotSent(transaction, key) { return }
-            if isDead { effects.append(.interrupt(transaction.connection, transaction: key.number)) }
+            if isDead { hanging.append((transaction.connection, key.number)) }
             isBusy = true
         }
+        for (connection, transaction) in hanging { abort(transaction, on: connection, now, &effects) }
         guard !isBusy, isActive(id), let held = journals[id] else { return false }
         return held.pending.isEmpty && held.openStreams == 0
+    }
+
+    private mutating func abort(_ transaction: UInt64, on id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]) {
+        effects.append(.interrupt(id, transaction: transaction))
+        // Behind another transaction's final dot, the session would end it only after the reply to that dot. It can end here
+        // instead, because a transaction that the node has ended is never permitted its own dot.
+        guard let connection = outbound.connection(id), connection.present?.isDotSent == true,
+            var next = connection.next, next.id == transaction
+        else { return }
+        outbound.update(id) { ($0.next, $0.messageLimit) = (nil, 0) }
+        next.isAhead = true
+        endStale(
+            next, connection.source, "the connection stopped responding before this transaction started", now, &effects)
     }
 
     private mutating func release(_ id: JournalID, to successor: ReplicaID, _ now: Now, _ effects: inout [NodeEffect]) {

@@ -267,10 +267,17 @@ final class UpstreamConnection {
         connection.whenReadable = { [unowned self] in receive(connection) }
         defer { connection.whenReadable = nil }
         receive(connection)
+        // With direct delivery, one silent host says nothing about the upstream.
+        var watchesSilence = domain == nil
+        if watchesSilence { connection.probeWhileIdle() }
         while !isOver {
             await connection.untilClosed(orAt: min(deadline, Clock.instant() + UpstreamConnection.look))
             if !connection.isOpen { receive(connection) }
             if !isOver, Clock.instant() >= deadline { endWait() }
+            if watchesSilence, !handed.isEmpty, connection.isSilent(for: route.upstream.timeouts.connect) {
+                watchesSilence = false
+                deliveries.host.feed(.connectionSilent(id))
+            }
         }
     }
 

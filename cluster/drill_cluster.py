@@ -30,7 +30,7 @@ class Cluster:
     def __init__(self, given):
         self.given, self.directory = given, given.directory
         self.names = "abcdefg"[:given.nodes]
-        self.network = "namespaces" if given.how == "partition" else "loopback"
+        self.network = "namespaces" if given.how in ("partition", "egress") else "loopback"
         self.server = f"{'127.0.0.1' if self.network == 'loopback' else '10.77.0.250'}:{given.base_port}"
 
     def make(self):

@@ -7,12 +7,14 @@ CUTS = {
     "full": "cut off from everything", "peers": "cut off from the other nodes, but not from clients and upstreams",
     "partial": "cut off from one other node", "one-way": "its packets to the other nodes are dropped",
     "delay": "200 ms more each way between all nodes", "loss": "10 % of all frames between nodes are lost"}
-DEFAULT_LENGTH = {"pause": 10, "partition": 6}
+DEFAULT_LENGTH = {"pause": 10, "partition": 6, "egress": 30}
 LEASE = 2.0
 # An upstream's answer, a claim and the work of a busy machine on top of what the protocol needs.
 MARGIN = 0.5
 GAP_GOAL = 1.0
 HEAL_GOAL = 10.0
+CONNECT_TIMEOUT = 10.0  # until an attempt into a black hole fails
+HANDOVER_GOAL = 15.0
 QUIET_CUTS = ("partial", "delay", "loss")  # after which nobody has to take over
 
 
@@ -34,6 +36,8 @@ class Report:
         for index, fault in enumerate(faults):
             end = faults[index + 1].at if index + 1 < len(faults) else float("inf")
             reclaimed = books.reclaimed(fault, end)
+            if self.given.how == "egress":
+                reclaimed = sorted((came, key) for _, came, key in books.stranded(fault) if came < fault.back)
             if reclaimed:
                 self.first.append(reclaimed[0][0] - fault.at)
                 self.last.append(reclaimed[-1][0] - fault.at)
@@ -77,13 +81,15 @@ class Report:
                  bool(books.altered))
         self.row("never accepted, came", "0", len(books.invented), "", bool(books.invented))
         moved = sum(len(fault.reclaimed) for fault in self.drill.faults)
-        if many and not given.all and given.how in ("kill", "wipe", "pause"):
+        if many and not given.all and given.how in ("kill", "wipe", "pause", "egress"):
             self.row("moved", ">= 1", moved, "of the lost node's messages, delivered by another", not moved)
         if given.how == "pause":
             self.row("late final dots", "0", len(self.dots), "sent by the paused node for its old mail after it resumed",
                      bool(self.dots))
         self.time_row("first reclaimed", self.first_goal(many), self.first, "after the fault, by another node")
         self.time_row("last reclaimed", None, self.last)
+        if given.how == "egress":
+            self.judge_stranded()
         if given.how == "stop":
             self.time_row("longest delivery gap", 0.5 if many else None, self.delivery_gaps, "time without any arrival")
         self.time_row("longest accept gap", GAP_GOAL if many and not given.all else None, self.accept_gaps,
@@ -100,8 +106,16 @@ class Report:
         self.row("refused for a while", "-", sum(int(line["tries"]) - 1 for line in books.sent),
                  "4xx or cut off; the client sent them again")
 
+    def judge_stranded(self):
+        """Mail that the faulty node keeps accepting must not wait for the repair."""
+        waits = [max((came - max(accepted, fault.at + CONNECT_TIMEOUT) for accepted, came, _ in self.books.stranded(fault)),
+                     default=0) for fault in self.drill.faults]
+        self.time_row("longest stranded", HANDOVER_GOAL, waits, "from acceptance or the first failed attempt, whichever is later")
+
     def first_goal(self, many):
         given = self.given
+        if given.how == "egress":
+            return CONNECT_TIMEOUT + HANDOVER_GOAL
         if not many or given.all or given.how in ("stop", "replace"):
             return None
         if given.how in ("kill", "wipe"):
@@ -141,7 +155,7 @@ class Report:
             print(f" MISSED  {', '.join(self.missed)}")
         print(f" LEDGER  {given.directory}/: ledger.csv (one line per message), events.jsonl, status.json, *.log")
         print(f" AGAIN   cluster/drill --seed {given.seed}{self.arguments()}")
-        if given.kills < 100 and given.how != "partition":
+        if given.kills < 100 and given.how not in ("partition", "egress"):
             print(f" HARDER  cluster/drill --kills 100{'' if given.how == 'kill' else ' --how ' + given.how}")
 
     def arguments(self):
@@ -157,7 +171,7 @@ class Report:
             words += f" --cut {given.cut}"
         if given.kills > 1:
             words += f" --kills {given.kills}"
-        if given.how in ("pause", "partition") and given.length != DEFAULT_LENGTH[given.how]:
+        if given.how in DEFAULT_LENGTH and given.length != DEFAULT_LENGTH[given.how]:
             words += f" --for {given.length:g}"
         if given.node:
             words += f" --node {given.node}"
@@ -191,7 +205,7 @@ class Report:
             events.append((fault.reclaimed[0][0], f"first reclaimed delivery ({fault.reclaimed[0][1]})"))
             events.append((fault.reclaimed[-1][0], "last reclaimed delivery"))
         if fault.back:
-            word = {"pause": "woken", "partition": "healed"}.get(self.given.how, "started again")
+            word = {"pause": "woken", "partition": "healed", "egress": "healed"}.get(self.given.how, "started again")
             events.append((fault.back, f"{', '.join(fault.nodes)} {word}"))
         end = (fault.back or fault.at) + 5
         for at, node, event, fields in self.books.logs.events:

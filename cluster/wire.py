@@ -10,6 +10,8 @@ It listens on that socket: a line of JSON is a list of rules that replaces those
 it answers with a line that says how many frames passed and were lost.
 
   [{"from": "a", "to": "b", "loss": 1}, {"from": "b", "to": "c", "loss": 0.1, "delay": 0.2}]
+
+A rule with "ports" applies only to TCP segments from or to one of these ports.
 """
 
 import heapq
@@ -32,6 +34,15 @@ QUEUE_LIMIT = 10_000
 def address(index):
     """The hardware address of the end in a node's namespace."""
     return bytes([2, 0, 0, 0, 0, index + 1])
+
+
+def tcp_ports(frame):
+    """The source and destination ports of a TCP segment over IPv4; none for other frames."""
+    packet = frame[HEADER + 14:HEADER + 78]
+    if frame[HEADER + 12:HEADER + 14] != b"\x08\x00" or packet[9] != socket.IPPROTO_TCP:
+        return set()
+    start = 4 * (packet[0] & 15)
+    return {int.from_bytes(packet[at:at + 2], "big") for at in (start, start + 2)}
 
 
 class Wire:
@@ -85,6 +96,8 @@ class Wire:
 
     def forward(self, name, other, frame):
         rule = self.rules.get((name, other))
+        if rule and "ports" in rule and tcp_ports(frame).isdisjoint(rule["ports"]):
+            rule = None
         if rule and rule.get("loss") and self.chance.random() < rule["loss"] or len(self.late) > QUEUE_LIMIT:
             self.lost += 1
         elif rule and rule.get("delay"):

@@ -1,5 +1,6 @@
 import Node
 import Primitives
+import SMTP
 import Simulator
 import Testing
 
@@ -113,6 +114,16 @@ struct EgressTests {
         simulation.run(for: .minutes(5))
         #expect(simulation.totals.takeovers == 2)
         EgressTests.expectCleanEnd(simulation)
+    }
+
+    @Test("peers with denied mail of their own still take mail from a node that cannot connect")
+    func deniedPeers() throws {
+        let simulation = EgressTests.cluster()
+        simulation.setBarrier(.refused, from: 0, to: "up1")
+        simulation.block("up1", at: "denied.example", with: Reply(530, 5, 7, 0, "Authentication required"))
+        for node in [1, 2] { simulation.send(to: ["r@denied.example"], at: node) }
+        simulation.run(for: .seconds(5))
+        #expect(try EgressTests.longestDelay(simulation, to: ["r@up1.example"], seconds: 1) < .seconds(15))
     }
 
     @Test("mail that has another working upstream stays where it is")

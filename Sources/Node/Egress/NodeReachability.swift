@@ -124,13 +124,17 @@ extension Node {
 
     // MARK: What peers can do
 
-    /// Whether the peer has used the upstream since it became faulty here, and has reported no fault of its own.
+    /// Whether the peer has used the upstream since it became faulty here.
     func canUse(_ peer: ReplicaID, _ lane: Int, _ now: Now) -> Bool {
-        guard isCandidate(peer, now), request(of: peer, for: lane) == nil, let since = faultySince(lane),
+        guard isCandidate(peer, now), let since = faultySince(lane),
             let contact = router.health[lane].lastContact(of: peer.node)
         else { return false }
-        return contact > since + Node.contactMargin
+        // A peer's denial may concern only some messages, so that peer is still better than a node that cannot connect.
+        return contact > since + Node.contactMargin && (router.health[lane].condition != .up || !isDenied(peer, lane))
     }
+
+    /// For a peer that can connect to the upstream: whether it has stranded mail for it nevertheless.
+    func isDenied(_ peer: ReplicaID, _ lane: Int) -> Bool { request(of: peer, for: lane) != nil }
 
     private func hasJustUsed(_ peer: ReplicaID, _ lane: Int, _ now: Now) -> Bool {
         guard let contact = router.health[lane].lastContact(of: peer.node) else { return false }

@@ -75,8 +75,8 @@ extension Node {
         return now.instant - wonAt >= tenure
     }
 
-    /// Among the capable peers, prefers one that has not had a fruitless turn, then one that can pass the journal on, then a
-    /// replica. The rendezvous hash spreads the journals over equal candidates.
+    /// Among the capable peers, prefers one that has not had a fruitless turn, then one without stranded mail of its own,
+    /// then one that can pass the journal on, then a replica. The rendezvous hash spreads journals over equal candidates.
     private func successor(for id: JournalID, _ upstreams: Router.Mask, _ now: Now) -> ReplicaID? {
         // A journal with a single replica never gains more.
         guard let replicas = cluster.journals[id]?.replicas, replicas.count > 1 else { return nil }
@@ -87,11 +87,10 @@ extension Node {
                     isProvenCapable(peer, lane, now) && mayHaveTurn(at: lane, after: turns[peer.node], now)
                 }
         }
-        func rank(_ peer: ReplicaID) -> (Int64, Int, Int) {
-            (
-                turns[peer.node]?.nanoseconds ?? .min, egress.reports[peer] == nil ? 1 : 0,
-                replicas.contains(peer) ? 0 : 1
-            )
+        func rank(_ peer: ReplicaID) -> (Int64, Int, Int, Int) {
+            let lastTurn = turns[peer.node]?.nanoseconds ?? .min
+            let faults = lanes(in: upstreams).count { isDenied(peer, $0) }
+            return (lastTurn, faults, egress.reports[peer] == nil ? 1 : 0, replicas.contains(peer) ? 0 : 1)
         }
         return WhoClaims.order(capable, for: id).min { rank($0) < rank($1) }
     }

@@ -1,0 +1,99 @@
+#!/usr/bin/env python3
+"""Mail is delivered when the node that accepted it cannot use the upstream, but another node can."""
+
+import runpy
+
+from support import BATON, ROOT, Stage, Upstream, check, equal, free_port, main, submit, until, write_file
+
+MESSAGE = b"Subject: test\r\n\r\nHello\r\n"
+# Far later than any test waits.
+NO_RETRY = {"retry": ["1h"]}
+
+
+def configure(node, index=0, **settings):
+    node.configuration["upstreams"][index].update(settings)
+    node.write()
+
+
+def cut_off(node, index=0):
+    """Points the node at a port on which nobody listens."""
+    configure(node, index, address=[f"127.0.0.1:{free_port()}"])
+
+
+def expect(nodes, upstream, recipients):
+    """These recipients, and no others, get one message each within 15 s."""
+    until(lambda: len(upstream.mail) >= len(recipients), f"mail for {recipients} arrives", 15)
+    equal(sorted(mail.recipients[0] for mail in upstream.mail), sorted(recipients), "delivered recipients")
+    check(not any("status=uncertain" in node.log() for node in nodes), "a handover made a message uncertain")
+
+
+def five_nodes():
+    """Node a reaches only one upstream, and of five idle nodes only one without a replica reaches the other"""
+    with Stage() as stage:
+        x, y = Upstream(stage), Upstream(stage)
+        routes = [{"recipientDomain": ["y.example"], "upstreams": ["up2"]}, {"upstreams": ["up1"]}]
+        cluster = stage.cluster([x.port, y.port], count=5, routes=routes, delivery=NO_RETRY)
+        a, *others, e = cluster.nodes
+        for node in a, *others:
+            cut_off(node, 1)
+        cut_off(e, 0)
+        # Node a opens its journal before it has met node e.
+        for node in a, *others:
+            node.launch()
+        a.await_ready()
+        e.start()
+        submit(a, MESSAGE, to=["ann@x.example", "bob@y.example"])
+        expect(cluster.nodes, x, ["ann@x.example"])
+        expect(cluster.nodes, y, ["bob@y.example"])
+        check("copy-made" in a.log(), "node e was not made a replica")
+        check("upstream-unreachable-here" in a.problems(), "status does not name the fault")
+
+
+def rejected_nodes():
+    """The upstream rejects one node's password and another node's address"""
+
+    def reject(session, step, _):
+        if step == "AUTH" and not session.login.endswith("right"):
+            return "535 5.7.8 Authentication failed"
+        if step == "RCPT" and session.source == "127.0.0.2":
+            return "554 5.7.1 <unknown[127.0.0.2]>: Client host rejected: Access denied"
+        return None
+
+    with Stage() as stage:
+        upstream = Upstream(stage, reject, offers=["AUTH PLAIN"])
+        cluster = stage.cluster([upstream.port], delivery=NO_RETRY)
+        a, b, _ = cluster.nodes
+        for node in cluster.nodes:
+            password = write_file(stage, f"{node.name}.password", "wrong" if node is a else "right")
+            configure(node, user="app", passwordFile=password, authenticationWithoutTls=True)
+        configure(b, sourceAddresses=["127.0.0.2"])
+        cluster.start()
+        submit(a, MESSAGE, to=["ann@example.net"])
+        submit(b, MESSAGE, to=["bob@example.net"])
+        expect(cluster.nodes, upstream, ["ann@example.net", "bob@example.net"])
+
+
+def released_nodes():
+    """A released node takes over stranded mail if its own traffic shows that it reaches the upstream"""
+    with Stage() as stage:
+        _, released = next(runpy.run_path(f"{ROOT}/Tests/Integration/upgrade")["programs"](stage))
+        upstream = Upstream(stage)
+        nodes = a, b, c = stage.cluster([upstream.port], delivery=NO_RETRY).nodes
+        cut_off(a)
+        cut_off(c)
+        for node, program in zip(nodes, [BATON, released, released], strict=True):
+            node.process = stage.spawn([program, "serve", "--config", node.path], node.log_path)
+        for node in nodes:
+            node.await_ready()
+        submit(a, MESSAGE, to=["ann@example.net"])
+
+        def has_arrived():
+            submit(b, MESSAGE, to=["bob@example.net"])
+            return any(mail.recipients == ["ann@example.net"] for mail in upstream.mail)
+
+        until(has_arrived, "the stranded message arrives", 15)
+        check(" takeover " not in c.log(), "the node that cannot deliver claimed the journal")
+
+
+if __name__ == "__main__":
+    main(five_nodes, rejected_nodes, released_nodes)

@@ -163,10 +163,12 @@ class Books:
         return sorted(times)
 
     def stranded(self, fault):
-        """For each message that the faulty node accepted during the fault, in order: when it was accepted, when it arrived, its id."""
-        return sorted((float(line["ended"]), min(self.came[line["number"]])[0], line["id"]) for line in self.sent
-                      if line["status"] == "accepted" and fault.at < float(line["ended"]) < fault.back
-                      and self.logs.accepted_by.get(line["id"]) in fault.nodes and line["number"] in self.came)
+        """(accepted, arrived, id) of each message that the faulty node accepted before the repair and did not deliver before the fault."""
+        found = [(float(line["ended"]), min(self.came[line["number"]])[0], line["id"]) for line in self.sent
+                 if line["status"] == "accepted" and line["number"] in self.came
+                 and self.logs.accepted_by.get(line["id"]) in fault.nodes]
+        # A final dot that left just before the fault arrives just after it.
+        return [(accepted, came, key) for accepted, came, key in found if accepted < fault.back and came > fault.at + 1]
 
     def dots_after_waking(self, fault, end):
         """Old mail of a node that slept through its lease, which came after it woke and which no other node sent."""

@@ -107,10 +107,17 @@ class Report:
                  "4xx or cut off; the client sent them again")
 
     def judge_stranded(self):
-        """Mail that the faulty node keeps accepting must not wait for the repair."""
-        waits = [max((came - max(accepted, fault.at + CONNECT_TIMEOUT) for accepted, came, _ in self.books.stranded(fault)),
-                     default=0) for fault in self.drill.faults]
-        self.time_row("longest stranded", HANDOVER_GOAL, waits, "from acceptance or the first failed attempt, whichever is later")
+        """Mail that the faulty node keeps accepting must not wait for the repair, unless its final dot was already sent."""
+        longest, in_flight = [], 0
+        for fault in self.drill.faults:
+            dots = sum(int(fields["uncertain"]) for at, _, event, fields in self.books.logs.events
+                       if event == "takeover" and fault.at < at < fault.back)
+            waits = sorted((came - max(accepted, fault.at + CONNECT_TIMEOUT)
+                            for accepted, came, _ in self.books.stranded(fault)), reverse=True)
+            longest.append(max(waits[dots:], default=0))
+            in_flight += dots
+        self.time_row("longest stranded", HANDOVER_GOAL, longest, "from acceptance or the first failed attempt, whichever is later")
+        self.row("final dots in flight", "-", in_flight, "sent into the black hole; they wait for the reply and are not counted above")
 
     def first_goal(self, many):
         given = self.given

@@ -112,6 +112,8 @@ struct UpstreamProbes: Hashable, Sendable {
             let distance = (before - its + count) % count
             next = max(next, probe + step * distance + (distance > 1 ? UpstreamProbes.grace : .zero))
         }
+        // After a rejected login this node's gap is long. Peers that probe at short gaps must not postpone its turn forever.
+        if gap > UpstreamProbes.longGap { next = min(next, (last ?? began) + step * (count + 1)) }
         next = max(next, earliest ?? next)
         return min(next, invited ?? next)
     }

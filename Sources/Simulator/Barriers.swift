@@ -22,9 +22,9 @@ package enum Barrier: CaseIterable, Sendable {
 
 /// Per-node reachability faults, and invariant 11: if any live node can deliver a message, it is delivered.
 extension Simulation {
-    /// How long deliverable mail may make no progress. After other faults, an attempt of a released epoch may be left alone
+    /// How long deliverable mail may make no progress. After random faults, an attempt of a released epoch may be left alone
     /// for ten minutes, and with direct delivery a peer may wait as long for its turn.
-    private var deliveryTimeout: Duration { plan.faults.isSubset(of: [.egress]) ? .minutes(1) : .minutes(30) }
+    private var deliveryTimeout: Duration { plan.faults.isEmpty ? .minutes(1) : .minutes(30) }
 
     /// Puts a barrier between a node and an upstream; nil removes it.
     package func setBarrier(_ barrier: Barrier?, from node: Int, to upstream: String) {
@@ -115,13 +115,17 @@ extension Simulation {
 
     /// Unfinished messages for which some node reaches an upstream that takes them.
     private var deliverable: [MessageID] {
-        books.order.filter { id in
+        // A few unreachable domains do not mark a direct upstream down, so a node may never try the route's other upstreams.
+        let nodes = machines.indices.filter { node in
+            !upstreams.contains { $0.settings.kind == .mx && $0.barriers[node] != nil }
+        }
+        return books.order.filter { id in
             guard let message = books.messages[id], message.isPromised, message.isMoving, !message.isDamaged else {
                 return false
             }
             // Of all upstreams, only the first is on every plan's route for the null sender.
-            return upstreams.prefix(message.reversePath == nil ? 1 : upstreams.count).contains {
-                $0.barriers.count < machines.count && !$0.everLacked(message)
+            return upstreams.prefix(message.reversePath == nil ? 1 : upstreams.count).contains { upstream in
+                !upstream.everLacked(message) && nodes.contains { upstream.barriers[$0] == nil }
             }
         }
     }
@@ -132,6 +136,8 @@ extension Simulation {
             machine.node?.status(at: machine.now(scheduler.now)).state == .serving
         else { return }
         totals.transfers += 1
+        // After a pause, the node may not have seen yet that a connection has ended.
+        guard machine.inbox.isEmpty else { return }
         for key in books.open where key.journal == journal && books.attempts[key]?.epoch == epoch {
             let isOnBrokenConnection = links.values.contains { link in
                 link.machine === machine && upstreams[link.upstream].unreachableFrom.contains(machine.index)

@@ -126,6 +126,17 @@ struct EgressTests {
         #expect(try EgressTests.longestDelay(simulation, to: ["r@up1.example"], seconds: 1) < .seconds(15))
     }
 
+    @Test("a node whose login was fixed tries again although its peers keep failing to connect")
+    func fixedLogin() throws {
+        let simulation = EgressTests.cluster()
+        for node in 0..<3 { simulation.setBarrier(node == 1 ? .badCredentials : .refused, from: node, to: "up1") }
+        let id = try #require(simulation.send(to: ["r@up1.example"]))
+        simulation.run(for: .seconds(10))
+        simulation.setBarrier(nil, from: 1, to: "up1")
+        simulation.run(for: .seconds(270))
+        #expect(simulation.deliveries(of: id) == 1)
+    }
+
     @Test("mail that has another working upstream stays where it is")
     func otherUpstream() throws {
         let simulation = EgressTests.cluster(upstreams: 2)

@@ -82,7 +82,7 @@ extension Node {
         if settlement.verdicts.contains(where: { $0.verdict.isDeferred }) {
             let tries = settlement.verdicts.map { queue[key].recipients[Int($0.recipient)].tries }.max() ?? 1
             wait = retryWait(tries: tries, route: settlement.job.map { queue.jobs[$0].route })
-            if egress.faulty != 0, let job = settlement.job { noteDeferred(job: job, at: settlement.upstream) }
+            if egress.faulty != 0, let job = settlement.job { noteDeferred(job, at: settlement.upstream) }
         }
         while !rest.isEmpty {
             let chunk = rest.prefix(Settlement.recipientsPerOutcome)

@@ -73,33 +73,31 @@ extension Node {
 
     // MARK: Stranded mail
 
-    /// The message waits for a later try, and one of these upstreams might have taken it from another node.
-    private mutating func noteDeferred(_ key: MessageKey, awaiting upstreams: Router.Mask) {
+    /// The message waits for a later try, although another node might send it now through one of this route's upstreams.
+    mutating func noteWaiting(_ key: MessageKey, onRoute route: Int) {
+        let upstreams = router.mask(route: route, isNullSender: queue[key].reversePath == nil) & egress.faulty
         let journal = queue[key].journal
-        for lane in outbound.lanes.indices where (upstreams & egress.faulty).has(upstream: lane) {
+        for lane in outbound.lanes.indices where upstreams.has(upstream: lane) {
             egress.deferred[journal, default: [:]][lane] = key
         }
     }
 
-    /// A job was deferred. If upstreams refused it, any upstream of its route would do; otherwise only the one it used counts.
-    mutating func noteDeferred(job: JobKey, at upstream: String) {
-        let key = queue.jobs[job].message
-        if queue.jobs[job].tried != 0 {
-            let route = router.mask(route: queue.jobs[job].route, isNullSender: queue[key].reversePath == nil)
-            noteDeferred(key, awaiting: route)
-        } else if let lane = outbound.lanes.index(of: upstream) {
-            noteDeferred(key, awaiting: Router.Mask(upstream: lane))
-        }
+    /// A deferral strands mail only if upstreams refused it or the one it used is faulty. A full mailbox is full for every node.
+    mutating func noteDeferred(_ job: JobKey, at upstream: String) {
+        let isFaulty = outbound.lanes.index(of: upstream).map { egress.faulty.has(upstream: $0) } ?? false
+        guard isFaulty || queue.jobs[job].tried != 0 else { return }
+        noteWaiting(queue.jobs[job].message, onRoute: queue.jobs[job].route)
     }
 
     /// With direct delivery, a domain may be backed off only because this node cannot reach it.
     mutating func noteParked(_ key: MessageKey, for recipient: Address) {
-        let sender = queue[key].reversePath
-        let route = router.route(sender: sender, recipient: recipient, marks: queue[key].marks)
-        let upstreams = router.mask(route: route, isNullSender: sender == nil)
-        for lane in outbound.lanes.indices where upstreams.has(upstream: lane) && outbound.lanes[lane].domains != nil {
-            noteDeferred(key, awaiting: Router.Mask(upstream: lane))
-        }
+        guard
+            outbound.lanes.indices.contains(where: {
+                egress.faulty.has(upstream: $0) && outbound.lanes[$0].domains != nil
+            })
+        else { return }
+        noteWaiting(
+            key, onRoute: router.route(sender: queue[key].reversePath, recipient: recipient, marks: queue[key].marks))
     }
 
     /// For each journal with stranded mail, the faulty upstreams that it waits for.

@@ -231,6 +231,7 @@ extension Node {
         let ways = router.mask(route: queue.jobs[key].route, isNullSender: isNullSender)
         // Without any, whichever comes.
         awaitUpstreams(message, ways == 0 ? .max : ways, isAccess: false, now)
+        if egress.faulty != 0 { noteWaiting(message, onRoute: queue.jobs[key].route) }
         let again = max(time, now.instant) + .seconds(1) + .minutes(1) * random.fraction()
         for recipient in recipients {
             queue[message].recipients[Int(recipient)].tries -= 1

@@ -16,6 +16,8 @@ struct Claim: Sendable {
         case fetching(from: ReplicaID, offer: ClaimAnswers.Offer)
         /// All is written; the disk has to say so.
         case completing
+        /// Slow disks made the grants outlast their lease, so the claim waits for renewals.
+        case renewing
     }
 
     let epoch: UInt64

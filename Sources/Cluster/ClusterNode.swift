@@ -89,6 +89,8 @@ package struct ClusterNode: Sendable {
     /// Something that this node says of itself to all others.
     package mutating func describe(_ key: String, _ value: [UInt8]) { gossip.set(key, to: value) }
 
+    package mutating func adapt(to disks: DiskConditions) { settings.disks = disks }
+
     /// Whether this node was met before, and by another process.
     package func isRestart(_ peer: ReplicaID, _ incarnation: UInt64) -> Bool {
         incarnations[peer].map { $0 < incarnation } ?? false
@@ -138,6 +140,8 @@ package struct ClusterNode: Sendable {
             act(on: verdict, about: peer, &turn)
         case .received(let message, let sender, let incarnation):
             guard sender != me, incarnation >= incarnations[sender] ?? 0 else { break }
+            // Treated as lost, which bounds the memory that waits for a stalled disk.
+            if !settings.disks.stalled.isEmpty, settings.disks.stalled.contains(me), message.needsDisk { break }
             received(message, from: sender, incarnation: incarnation, &turn)
         case .stored(let journal, let mark): stored(journal, through: mark, &turn)
         case .read(let request, let bytes):

@@ -46,7 +46,7 @@ extension ClusterNode {
                 // Whoever has a tombstone, or owns it without this copy, says so. Nobody promised epoch 0: nothing is renewed.
                 for peer in acquainted { renewals[peer, default: []].append(JournalEpoch(journal, 0)) }
             }
-            guard let epoch = replica.renewable else { continue }
+            guard let epoch = replica.renewable, !settings.disks.isWithdrawn else { continue }
             let joining = replica.owner?.joining.map { [$0.replica] } ?? []
             for peer in replica.replicas + joining where peer != me {
                 renewals[peer, default: []].append(JournalEpoch(journal, epoch))
@@ -83,6 +83,7 @@ extension ClusterNode {
         gossip.merge(reply.deltas, at: turn.now)
         for item in reply.renewed {
             journals[item.journal]?.renewed(item.epoch, by: sender, sentAt: reply.sentAt, turn)
+            journals[item.journal]?.completeIfRenewed(&turn)
         }
         for lost in reply.lost { journals[lost.journal]?.fenced(lost.epoch, by: lost.promised, &turn) }
         for journal in reply.unwanted {
@@ -103,7 +104,9 @@ extension ClusterNode {
         replica.presentNodes = otherNodes
         // Without those who have to grant it, a claim would only keep the journal from the next one.
         guard isWithinReach(replica) else { return nil }
-        let polite = replica.spokeForOtherAt.map { $0 + ClusterSettings.courtesyDelay } ?? ended
+        // If this disk is slow, the other claimant's may be too; interrupting it would start a duel that neither wins.
+        let courtesy = ClusterSettings.courtesyDelay + settings.disks.ownWait * 4
+        let polite = replica.spokeForOtherAt.map { $0 + courtesy } ?? ended
         return max(max(ended + rankDelay(replica, now), polite), replica.notBefore)
     }
 

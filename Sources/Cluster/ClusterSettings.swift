@@ -15,6 +15,7 @@ package struct ClusterSettings: Sendable {
     package var chunk: UInt64 = 256 << 10
     /// Bytes a second that an owner sends to who joins a journal's replicas.
     package var healRate: UInt64 = 50 << 20
+    package var disks = DiskConditions()
     /// Empty in the product, always.
     package var mutations: Set<Mutation> = []
 
@@ -34,6 +35,8 @@ package struct ClusterSettings: Sendable {
     package var pulseInterval: Duration { shortestLease / 8 }
     /// A claim that is not granted in this time is released.
     package var claimTimeout: Duration { lease / 4 }
+    /// The same for the steps of a claim that wait for another node's disk.
+    var grantTimeout: Duration { claimTimeout + disks.allowance }
     /// A replica that has not acknowledged for so long is sent the bytes again.
     package var resendInterval: Duration { lease / 4 }
 

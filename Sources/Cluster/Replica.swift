@@ -151,6 +151,8 @@ package struct Replica: Sendable {
         turn.ask(disk: .storePromise(journal, promise, promiseMark))
     }
 
+    mutating func isWaitingForDisk() -> Bool { durable < asked }
+
     var isPromiseDurable: Bool { durable >= promiseMark }
 
     mutating func write(_ bytes: [UInt8], at offset: UInt64, _ turn: inout ClusterTurn) {

@@ -58,7 +58,7 @@ extension Replica {
     mutating func ownPromiseStored(_ epoch: UInt64, _ turn: inout ClusterTurn) {
         guard case .claiming(var claim) = role, claim.epoch == epoch, case .promising = claim.stage else { return }
         claim.stage = .asking
-        claim.deadline = turn.now + turn.settings.claimTimeout
+        claim.deadline = turn.now + turn.settings.grantTimeout
         claim.grants[me] = offer(epoch, turn)
         role = .claiming(claim)
         ask(claim.replicas, &turn)
@@ -130,7 +130,7 @@ extension Replica {
             return hold(.copyComplete(epoch: claim.epoch), &turn)
         }
         claim.stage = .fetching(from: best, offer: offer)
-        claim.deadline = turn.now + turn.settings.claimTimeout
+        claim.deadline = turn.now + turn.settings.grantTimeout
         role = .claiming(claim)
         fetch(from: best, at: min(copy.end, offer.end), claim.epoch, &turn)
     }
@@ -191,7 +191,7 @@ extension Replica {
         let takesLess = turn.settings.has(.fetchUnchecked) || turn.settings.has(.fetchUnfenced)
         if reached < offer.end, !(takesLess && fetched.bytes.isEmpty) {
             guard !fetched.bytes.isEmpty else { return giveUp(&turn) }
-            claim.deadline = turn.now + turn.settings.claimTimeout
+            claim.deadline = turn.now + turn.settings.grantTimeout
             role = .claiming(claim)
             return fetch(from: source, at: reached, claim.epoch, &turn)
         }
@@ -214,7 +214,7 @@ extension Replica {
         guard isGranted(claim, by: set, turn) else {
             claim.replicas = set
             claim.stage = .asking
-            claim.deadline = turn.now + turn.settings.claimTimeout
+            claim.deadline = turn.now + turn.settings.grantTimeout
             claim.grants[me] = offer(epoch, turn)
             role = .claiming(claim)
             ask(set, &turn)
@@ -228,12 +228,30 @@ extension Replica {
             granted: journal, replicas: set, me: me, epoch: claim.epoch, lease: claim.lease, end: copy.end,
             bound: claim.bound)
         guard owner.holdsLease(for: .zero, at: turn.now) || turn.settings.has(.minorityClaim) else {
-            return giveUp(&turn)
+            return awaitRenewals(claim, &turn)
         }
         becomeWhole(&turn)
         backOff.reset()
         role = .owning(Ownership(owner: owner, lastEpoch: copy.lastEpoch, at: turn.now))
         turn.effects.append(.won(journal, epoch: claim.epoch, isEmpty: copy.isEmpty, from: predecessor))
+    }
+
+    /// The grants no longer give a lease. With slow disks a new claim would fare no better, so this one is kept.
+    private mutating func awaitRenewals(_ claim: Claim, _ turn: inout ClusterTurn) {
+        guard turn.settings.disks.longestWait > .zero else { return giveUp(&turn) }
+        var claim = claim
+        claim.stage = .renewing
+        claim.deadline = turn.now + claim.lease
+        role = .claiming(claim)
+    }
+
+    mutating func completeIfRenewed(_ turn: inout ClusterTurn) {
+        guard case .claiming(var claim) = role, case .renewing = claim.stage else { return }
+        let (set, now) = (members, turn.now)
+        guard set.count(where: { $0 == me || claim.bound[$0] ?? now > now }) > set.count / 2 else { return }
+        claim.stage = .completing
+        role = .claiming(claim)
+        copyCompleted(claim.epoch, &turn)
     }
 
     /// Whose frames are the last in this copy, and how that owner ended. A claimant that released what it never came to own

@@ -93,12 +93,11 @@ extension Replica {
         guard promise.epoch == epoch, promise.owner == sender else {
             return promise.epoch > epoch ? .lost(promised: promise.epoch) : .nothing
         }
-        // The owner counts on what it hears: a power cut would take a promise that is still on its way to the disk. It asks
-        // again with its next pulse.
-        guard isPromiseDurable || turn.settings.has(.renewUnsynced) else { return .nothing }
         heard = incarnation
+        // Extended even before the promise is synced; on a slow disk it would otherwise expire before the grant is sent.
         standing = .binding(until: turn.now + promise.lease)
-        return .renewed
+        // A power loss would undo an unsynced promise, so the owner must not count it yet. It asks again with its next heartbeat.
+        return isPromiseDurable || turn.settings.has(.renewUnsynced) ? .renewed : .nothing
     }
 
     // MARK: Ends before their time

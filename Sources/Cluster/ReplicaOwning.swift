@@ -241,7 +241,7 @@ extension Replica {
         case .claiming(let claim):
             switch claim.stage {
             case .probing, .promising: return nil
-            case .asking, .fetching, .completing: return claim.epoch
+            case .asking, .fetching, .completing, .renewing: return claim.epoch
             }
         }
     }
@@ -268,6 +268,8 @@ extension Replica {
         for (replica, progress) in ownership.peers.sorted(by: { $0.key < $1.key }) {
             guard turn.now - progress.movedAt >= turn.settings.resendInterval else { continue }
             ownership.peers[replica]?.movedAt = turn.now
+            // A resend needs both disks; with a stalled one, the reads or the messages would only pile up.
+            guard turn.settings.disks.stalled.isDisjoint(with: [me, replica]) else { continue }
             if progress.base < ownership.unsentOffset {
                 ownership.peers[replica]?.next = progress.base
                 ownership.peers[replica]?.isReading = false

@@ -17,7 +17,8 @@ extension Note {
             .bounceDropped,
             .diskLow:
             .warning
-        case .damage: .error
+        case .damage, .diskStalled: .error
+        case .diskResumed: .info
         }
     }
 
@@ -111,6 +112,8 @@ extension Note {
         case .ruleEnded(let rule): ("rule-ended", rule.fields)
         case .diskLow(let free): ("disk-low", [.init("free", free.description)])
         case .diskOK: ("disk-ok", [])
+        case .diskStalled: ("disk-stalled", [])
+        case .diskResumed: ("disk-resumed", [])
         }
     }
 }

@@ -102,6 +102,7 @@ package struct Node: ~Copyable, Sendable {
             shared.routing.next = now.instant
             run(.greeted(peer, incarnation: incarnation), now, &effects)
         case .cluster(let event):
+            if case .stored = event { storage.watch.hasProgressed = true }
             run(event, now, &effects)
             if case .received(.pulse, _, _) = event { lookForRoom() }
         case .scanned(let journal, let scan, let frames, let isLast):
@@ -145,7 +146,7 @@ package struct Node: ~Copyable, Sendable {
         if !waits.destinations.isEmpty || !waits.destinations.failedProbes.isEmpty { attendDestinations(now, &effects) }
         if !inbound.repeats.waiting.isEmpty, now.instant >= inbound.repeats.nextReview { reviewRepeats(now, &effects) }
         switch state {
-        case .draining, .drained: handOver(now, &effects)
+        case .draining, .drained, .stalled: handOver(now, &effects)
         case .serving where journals.current == nil && journals.upcoming == nil: moveOn(now, &effects)
         case .starting, .serving: break
         }
@@ -190,6 +191,8 @@ package struct Node: ~Copyable, Sendable {
         run(.tick, now, &effects)
         lookForRoom()
         watchPeers(now, &effects)
+        watchDisks(now, &effects)
+        watchProgress(now)
         exchangeRecords(now, &effects)
         shareRouting(now, &effects)
         reviewEgress(now, &effects)

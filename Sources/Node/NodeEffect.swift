@@ -152,6 +152,8 @@ package enum Note: Sendable {
     indirect case ruleEnded(MailRule)
     case diskLow(free: ByteCount)
     case diskOK
+    case diskStalled
+    case diskResumed
 
     package final class Accepted: Sendable {
         package let id: MessageID

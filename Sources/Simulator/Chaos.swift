@@ -23,6 +23,7 @@ extension Simulation {
         if plan.faults.contains(.reconfigure) { occasionally(plan.duration / 2) { $0.reconfigure() } }
         if plan.nodes > 1 { scheduleClusterFaults() }
         if plan.faults.contains(.egress) { scheduleBarriers() }
+        if plan.faults.contains(.diskStall) { occasionally(plan.duration / 4) { $0.delaySomeDisks() } }
         let possible = SimulatedUpstream.moodFaults + [.reducedCapabilities]
         if !plan.faults.isDisjoint(with: possible) {
             for index in upstreams.indices { occasionally(plan.moodEvery) { $0.changeMood(index) } }
@@ -205,6 +206,7 @@ extension Simulation {
         }
         for machine in machines {
             machine.slowestSync = .milliseconds(10)
+            machine.syncDelay = .zero
             if machine.isPaused { resume(machine) }
             for disk in [machine.disk, machine.shelved].compactMap({ $0 }) { emptyDisk(machine, disk) }
             // Dead recipients would be tried for their whole lifetime, which a wall clock that went back makes years.

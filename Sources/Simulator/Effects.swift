@@ -83,6 +83,7 @@ extension Simulation {
         case .handedOver(let journal, let epoch): checkHandover(journal, epoch, machine)
         case .lateOutcome: totals.lateOutcomes += 1
         case .retired: totals.retired += 1
+        case .diskStalled: checkStalled(machine)
         default: break
         }
     }

@@ -22,6 +22,7 @@ package enum Fault: String, Hashable, Sendable, CaseIterable {
     case repeatingNetwork = "repeated messages"
     case disorder = "messages out of order"
     case resetConnections = "reset connections"
+    case diskStall = "stalled disk"
     case wipedDisk = "wiped disk"
     case formerDisk = "the former disk back"
     case drainByRecord = "drained by a record"
@@ -71,6 +72,7 @@ package enum Fault: String, Hashable, Sendable, CaseIterable {
         .pause, .isolation, .oneWayCut, .partialCut, .slowNetwork, .lossyNetwork, .repeatingNetwork, .disorder,
         .resetConnections, .wipedDisk, .formerDisk, .drainByRecord, .rollingRestart, .wholeOutage, .forgedDeath,
         .egress,
+        .diskStall,
     ]
 }
 

@@ -62,6 +62,10 @@ final class Machine {
     var ticksNow = 0
     /// How long a sync takes at most.
     var slowestSync = Duration.milliseconds(10)
+    /// Added to every sync.
+    var syncDelay = Duration.zero
+    /// No sync ends before this time.
+    var stalledUntil: Instant?
     var submissions: [Ticket: Client.Attempt] = [:]
     var commands: [Ticket: Command] = [:]
     var recordTickets: [Ticket: String] = [:]

@@ -176,6 +176,8 @@ extension Note {
         case .ruleEnded(let rule): "rule ended: mail \(rule.subject.words), \(rule.action.word)"
         case .diskLow(let free): "disk low, \(free) free"
         case .diskOK: "disk ok"
+        case .diskStalled: "disk stalled"
+        case .diskResumed: "disk resumed"
         }
     }
 }

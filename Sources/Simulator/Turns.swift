@@ -102,7 +102,8 @@ extension Simulation {
             guard machine.process == owner else { return }
             machine.isDiskScheduled = false
             guard disk.beginRound() else { return }
-            scheduler.after(syncTime(machine)) { [unowned self] in
+            let start = max(scheduler.now, machine.stalledUntil ?? scheduler.now)
+            scheduler.at(start + syncTime(machine) + machine.syncDelay) { [unowned self] in
                 guard machine.process == owner else { return }
                 endRound(machine)
             }

@@ -21,6 +21,9 @@ extension ProblemAnswer.Action {
             self.init(
                 label: "Mark as fixed and use \(upstream) again", path: "upstreams/\(upstream)/reset\(provider)",
                 body: [:])
+        case .diskSlow, .diskStalled, .deliveryStalled, .noneMayFail, .databaseFailed, .descriptorsExhausted,
+            .logBlocked:
+            return nil
         case .diskLow, .foreignFrom, .reloadRefused, .restartNeeded, .certificateExpiry, .diskBroken, .queueFull,
             .destinationDeferred, .providerOutage,
             .journalDamaged, .journalNewer, .nodeDown, .noMajority, .tooFewNodes, .journalOwnerless, .noAnswer,

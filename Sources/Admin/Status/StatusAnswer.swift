@@ -117,6 +117,7 @@ extension StatusAnswer.Verdict {
         case .starting: self = .starting
         case .draining, .drained: self = .draining
         case .serving: self = .healthy
+        case .stalled: self = .degraded
         }
     }
 }

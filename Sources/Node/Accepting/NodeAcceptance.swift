@@ -23,6 +23,9 @@ extension Node {
             return Reply(451, 4, 3, 5, "No upstream is configured: set upstreams in baton.json5, then reload it")
         }
         if storage.disk.isLow { return Reply(452, 4, 3, 1, "Disk space is low, try again later") }
+        if storage.watch.isStalled || state == .stalled {
+            return Reply(451, 4, 3, 2, "The disk is not responding, try again later or another server")
+        }
         guard let current = journals.current, isActive(current) else {
             return Reply(451, 4, 3, 2, "Too few cluster nodes are reachable, try again later")
         }

@@ -104,7 +104,8 @@ extension Node {
                 if result.isHeld {
                     queue[key].recipients[position].state = .held
                 } else if !queue[key].recipients[position].isFinished {
-                    queue[key].recipients[position].state = .waiting(until: dueInstant(result.due))
+                    queue[key].recipients[position].state = .waiting(
+                        until: dueInstant(result.due, decidedAt: outcome.time))
                 }
             }
         }
@@ -114,12 +115,12 @@ extension Node {
         if queue[key].unfinished == 0 { forget(key) }
     }
 
-    /// When a due time of the wall clock comes by this process's clock: never later than the longest wait, whatever the wall
-    /// clock did meanwhile.
-    func dueInstant(_ due: WallTime?) -> Instant {
+    /// Converts a retry time to this process's clock. The writer's wall clock may differ from this one, so the wait is limited to
+    /// the one that the writer chose, and to the longest retry interval.
+    func dueInstant(_ due: WallTime?, decidedAt: WallTime? = nil) -> Instant {
         guard let due else { return present.instant }
         let longest = (configuration.retry.max() ?? .hours(1)) * 1.1
-        return present.instant + max(.zero, min(due - present.wall, longest))
+        return present.instant + max(.zero, min(due - max(present.wall, decidedAt ?? present.wall), longest))
     }
 
     private mutating func fold(

@@ -18,14 +18,19 @@ struct Draining: Sendable {
 /// (`protocol.md`, 'Drain and stop').
 extension Node {
     mutating func drain(_ now: Now, _ effects: inout [NodeEffect]) {
-        guard state == .serving || state == .starting else { return }
+        guard state == .serving || state == .starting || state == .stalled else { return }
         state = .draining
+        stopTakingWork(now, &effects)
+        effects.append(.drainSessions)
+        handOver(now, &effects)
+    }
+
+    /// Announces the new state, claims no more journals, and frees the connections that are not in use.
+    mutating func stopTakingWork(_ now: Now, _ effects: inout [NodeEffect]) {
         describeSelf()
         run(.mayClaim(false), now, &effects)
         for key in outbound.lanes.indices.flatMap({ outbound.lanes[$0].idle }) { close(key, now, &effects) }
         for lane in outbound.lanes.indices { outbound.takeBackAhead(lane, &effects) }
-        effects.append(.drainSessions)
-        handOver(now, &effects)
     }
 
     /// No client is in the middle of a message any more: the journal for new mail may go too.
@@ -41,22 +46,30 @@ extension Node {
         guard state == .draining else { return }
         draining.isOverdue = true
         draining.haveSessionsEnded = true
+        interruptBeforeDot(&effects)
+        handOver(now, &effects)
+    }
+
+    func interruptBeforeDot(_ effects: inout [NodeEffect]) {
         outbound.connections.forEach { key, connection in
             for handed in [connection.present, connection.next].compactMap({ $0 }) where !handed.isDotSent {
                 effects.append(.interrupt(ConnectionID(key), transaction: handed.id))
             }
         }
-        handOver(now, &effects)
     }
 
     mutating func resume(_ now: Now, _ effects: inout [NodeEffect]) {
         guard state == .draining || state == .drained else { return }
-        state = .serving
         draining.haveSessionsEnded = false
         draining.isOverdue = false
+        effects.append(.admitSessions)
+        serveAgain(now, &effects)
+    }
+
+    mutating func serveAgain(_ now: Now, _ effects: inout [NodeEffect]) {
+        state = .serving
         describeSelf()
         run(.mayClaim(true), now, &effects)
-        effects.append(.admitSessions)
         for id in journals.all where isActive(id) {
             for key in unfinished(in: id) { queue.schedule(key) }
         }
@@ -67,7 +80,7 @@ extension Node {
     /// Releases every journal in which nothing is under way; once none is left the node is drained. A claim that was under
     /// way may be won after that: such a journal goes on to others too.
     mutating func handOver(_ now: Now, _ effects: inout [NodeEffect]) {
-        guard state == .draining || state == .drained else { return }
+        guard state == .draining || state == .drained || state == .stalled else { return }
         var busy: Set<JournalID> = []
         outbound.transactions.forEach { key, transaction in
             if transaction.orphan == nil, !(draining.isOverdue && outbound.isDotSent(transaction, key)) {
@@ -79,7 +92,7 @@ extension Node {
             guard let held = journals[id], held.isOwned else { continue }
             let isQuiet =
                 isActive(held.id) && held.pending.isEmpty && held.openStreams == 0 && !busy.contains(id)
-                && (id != journals.current || draining.haveSessionsEnded)
+                && (id != journals.current || draining.haveSessionsEnded || state == .stalled)
             guard isQuiet else { continue }
             draining.released += held.unfinished
             run(.release(id), now, &effects)

@@ -94,8 +94,12 @@ extension Node {
         return others.first { isLost($0, now) } ?? others.first { !isPresent($0, now) } ?? others.last
     }
 
-    /// Whether a copy is gone: its node has another disk now or was forgotten, or is silent for longer than a restart takes.
+    /// Whether a copy is gone: its node has another disk now or was forgotten, or has been silent or stalled for
+    /// `cluster.healAfter`.
     private func isLost(_ member: ReplicaID, _ now: Now) -> Bool {
+        if member != configuration.replica, let since = storage.stalledSince[member] {
+            return now.instant - since >= configuration.healAfter
+        }
         guard !isPresent(member, now) else { return false }
         if member.node == configuration.replica.node { return true }
         if cluster.otherNodes.contains(where: { $0.node == member.node && $0 != member && isLive($0, now) }) {

@@ -17,7 +17,7 @@ extension Node {
             moveDamaged(now, &effects)
         }
         if let next = journals.upcoming, !journals.isOwned(next),
-            now.instant - journals.openedAt > Node.openingTimeout
+            now.instant - journals.openedAt > Node.openingTimeout + cluster.settings.disks.allowance * 2
         {
             // Those that it was to have are not there: it opens without hurry and is retired. Others may be.
             journals.dropUpcoming()
@@ -68,8 +68,9 @@ extension Node {
     }
 
     func isLeaving(_ peer: ReplicaID) -> Bool {
+        if storage.stalledSince[peer] != nil { return true }
         guard let state = text("state", of: peer) else { return false }
-        return state == NodeStatus.State.draining.rawValue || state == NodeStatus.State.drained.rawValue
+        return [.draining, .drained, .stalled].contains(NodeStatus.State(rawValue: state))
     }
 
     func text(_ key: String, of peer: ReplicaID) -> String? {

@@ -18,6 +18,7 @@ extension Node {
         }
         problems += reputationProblems(at: now) + outageProblems(at: now)
         if let problem = waits.destinations.problem(at: now) { problems.append(problem) }
+        problems += [diskProblem, progressProblem(at: now)].compactMap { $0 }
         if storage.disk.isLow {
             problems.append(
                 Problem(

@@ -4,8 +4,8 @@ internal import Routing
 
 /// A node at a glance: what `baton status`, `/api/v1/status`, `/metrics` and `/readyz` are made of.
 package struct NodeStatus: Sendable {
-    /// `drained`: it takes part no more, but for the copies that it keeps.
-    package enum State: String, Sendable { case starting, serving, draining, drained }
+    /// A `drained` node only stores copies. A `stalled` one has withdrawn because its disk completes no writes.
+    package enum State: String, Sendable { case starting, serving, draining, drained, stalled }
 
     package struct PairTrust: Hashable, Sendable {
         package var upstream: String

@@ -30,6 +30,12 @@ struct RecentCounts: Sendable {
         return total
     }
 
+    /// Recipients that were delivered or bounced within this time, or up to one slot longer.
+    func finished(within time: Duration, at now: Instant) -> Int {
+        let slots = Int(time.milliseconds / 1000 / RecentCounts.slotSeconds) + 1
+        return total(.sent, slots: slots, at: now) + total(.bounced, slots: slots, at: now)
+    }
+
     /// Over the last whole ten seconds or so.
     func perSecond(_ kind: Kind, at now: Instant) -> Double {
         let stamp = now.nanoseconds / 1_000_000_000 / RecentCounts.slotSeconds

@@ -8,6 +8,8 @@ struct Statistics: Sendable {
     var counters = NodeCounters()
     /// Of the last minutes.
     var recent = RecentCounts()
+    /// Since when every tick has found mail that is due.
+    var dueSince: Instant?
     private(set) var results: [ResultKind: UInt64] = [:]
     private(set) var takeovers: [NodeStatus.Takeover] = []
 

@@ -1,0 +1,37 @@
+package import Primitives
+
+/// What a node knows about slow and stalled disks (`protocol.md`, 'Slow and stalled disks'). It affects timing only, never
+/// safety.
+package struct DiskConditions: Hashable, Sendable {
+    /// Disks that complete no writes, possibly including this node's.
+    package var stalled: Set<ReplicaID> = []
+    /// How long a write takes on this node's disk, and on the slowest disk that still works. Zero for disks that are not slow.
+    package var ownWait = Duration.zero
+    package var longestWait = Duration.zero
+    /// This node renews no leases, so that other nodes take over its journals.
+    package var isWithdrawn = false
+
+    package init() {}
+
+    /// The extra time that a slow replica needs to answer: a promise takes two syncs, and may wait behind a new journal's
+    /// five.
+    package var allowance: Duration { longestWait * 8 }
+}
+
+extension ClusterNode {
+    /// Whether the disk has not yet confirmed a journal's frames or promise. `mutating` avoids copying the replicas.
+    package mutating func isWaitingForDisk() -> Bool {
+        for journal in journals.keys where journals[journal]?.isWaitingForDisk() == true { return true }
+        return false
+    }
+}
+
+extension Message {
+    /// Whether the receiver would have to queue work for its disk, or offer to.
+    var needsDisk: Bool {
+        switch self {
+        case .append, .probe, .claim, .fetch: true
+        default: false
+        }
+    }
+}

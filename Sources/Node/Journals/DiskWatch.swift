@@ -1,0 +1,49 @@
+internal import Primitives
+
+/// Measures how long writes wait for this node's disk (`protocol.md`, 'Slow and stalled disks').
+///
+/// It samples at each tick, so a write costs no more than setting a flag.
+struct DiskWatch: Sendable {
+    /// A disk is slow while `slowCount` waits of at least `longWait` ended within `slowWindow`.
+    private static let longWait = Duration.milliseconds(500)
+    private static let slowCount = 3
+    private static let slowWindow = Duration.seconds(30)
+
+    /// The disk confirmed a write since the last sample.
+    var hasProgressed = false
+    /// How long writes have been pending without any of them completing.
+    private(set) var waited = Duration.zero
+    /// The last sample that found the disk stalled.
+    private(set) var lastStalled: Instant?
+    private(set) var isStalled = false
+    /// The last sample, if it found writes pending.
+    private var pendingAt: Instant?
+    /// The latest `slowCount` long waits, oldest first.
+    private var longWaits: [(length: Duration, end: Instant)] = []
+
+    /// A busy disk can take seconds for a sync, and one step of the disk thread may need five of them.
+    static func stallLimit(lease: Duration) -> Duration { max(.seconds(8), lease * 4) }
+
+    /// The median recent wait of a slow disk; nil if the disk is not slow.
+    var slowWait: Duration? {
+        longWaits.count == DiskWatch.slowCount ? longWaits.map(\.length).sorted()[DiskWatch.slowCount / 2] : nil
+    }
+
+    /// - Parameter interval: The longest time between two ticks. Beyond it the whole process was paused or starved of CPU,
+    ///   which says nothing about the disk.
+    mutating func sample(isPending: Bool, interval: Duration, limit: Duration, at now: Instant) {
+        if let pendingAt, isPending, !hasProgressed {
+            waited += min(now - pendingAt, interval)
+        } else {
+            if waited >= DiskWatch.longWait {
+                longWaits = longWaits.suffix(DiskWatch.slowCount - 1) + [(min(waited, limit), now)]
+            }
+            waited = .zero
+        }
+        if let oldest = longWaits.first, now - oldest.end > DiskWatch.slowWindow { longWaits.removeFirst() }
+        pendingAt = isPending ? now : nil
+        hasProgressed = false
+        isStalled = waited >= limit
+        if isStalled { lastStalled = now }
+    }
+}

@@ -19,10 +19,10 @@ package struct DiskConditions: Hashable, Sendable {
 }
 
 extension ClusterNode {
-    /// Whether the disk has not yet confirmed a journal's frames or promise. `mutating` avoids copying the replicas.
+    /// Whether the disk has not yet confirmed a journal's frames, promise or tombstone. `mutating` avoids copying the replicas.
     package mutating func isWaitingForDisk() -> Bool {
         for journal in journals.keys where journals[journal]?.isWaitingForDisk() == true { return true }
-        return false
+        return !burials.isEmpty
     }
 }
 

@@ -109,7 +109,9 @@ package struct Node: ~Copyable, Sendable {
             scanned(journal, scan, frames, isLast: isLast, now, &effects)
         case .recordsStored(let version): recordsStored(version, now, &effects)
         case .diskMarked(let version): diskMarked(version, now, &effects)
-        case .diskFull: setDiskLow(true, &effects)
+        case .diskFull:
+            storage.watch.lastFull = now.instant
+            setDiskLow(true, &effects)
         case .diskSpace(let free, let total): diskSpace(free: free, total: total, now, &effects)
         case .unreadable(let journal, let message, let reason):
             unreadable(journal, message, reason, now, &effects)

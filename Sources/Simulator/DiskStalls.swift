@@ -42,7 +42,7 @@ extension Simulation {
     func checkStalled(_ machine: Machine) {
         // A round of reads confirms no write, so a stall can be declared a few rounds after the disk has recovered.
         let wasHanging = machine.stalledUntil.map { scheduler.now - $0 < .seconds(8) } ?? false
-        // On a full disk without a reserve, writes do wait.
+        // Unlike the disk thread, a full simulated disk does not repeat its report while writes wait.
         if !wasHanging, machine.syncDelay == .zero, !plan.faults.contains(.diskFull) {
             fail("\(machine.name) declares a working disk stalled")
         }

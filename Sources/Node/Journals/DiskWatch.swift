@@ -8,9 +8,13 @@ struct DiskWatch: Sendable {
     private static let longWait = Duration.milliseconds(500)
     private static let slowCount = 3
     private static let slowWindow = Duration.seconds(30)
+    /// A full disk that still responds is reported again every second.
+    private static let fullMemory = Duration.seconds(3)
 
     /// The disk confirmed a write since the last sample.
     var hasProgressed = false
+    /// When the disk was last reported full. Writes that wait for space do not make it slow or stalled.
+    var lastFull: Instant?
     /// How long writes have been pending without any of them completing.
     private(set) var waited = Duration.zero
     /// The last sample that found the disk stalled.
@@ -32,6 +36,7 @@ struct DiskWatch: Sendable {
     /// - Parameter interval: The longest time between two ticks. Beyond it the whole process was paused or starved of CPU,
     ///   which says nothing about the disk.
     mutating func sample(isPending: Bool, interval: Duration, limit: Duration, at now: Instant) {
+        let isPending = isPending && lastFull.map { now - $0 > DiskWatch.fullMemory } ?? true
         if let pendingAt, isPending, !hasProgressed {
             waited += min(now - pendingAt, interval)
         } else {

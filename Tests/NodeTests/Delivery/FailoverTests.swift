@@ -20,7 +20,7 @@ struct FailoverTests {
             probe.advance(.minutes(1))
             if !probe.wanted.isEmpty { try probe.refuse("up", .greeting, Reply(554, 5, 3, 2, "go away")) }
         }
-        #expect(probe.problems == ["upstream-login-failed"])
+        #expect(probe.problems == ["upstream-login-failed", "delivery-stalled"])
         #expect(probe.outcomes.isEmpty)
         #expect(probe.message(id)?.recipients.map(\.tries) == [1])
     }

@@ -11,6 +11,8 @@ import subprocess
 import sys
 import time
 
+import drill_disk
+
 HERE = os.path.dirname(os.path.abspath(__file__))
 BUILDS = [f"{os.path.dirname(HERE)}/{folder}/release/baton" for folder in (".build", ".build-tryout")]
 BATON = os.environ.get("BATON_BINARY") or next(filter(os.path.exists, BUILDS), BUILDS[0])
@@ -41,6 +43,8 @@ class Cluster:
             self.down()
             shutil.rmtree(self.directory)
         os.makedirs(self.directory)
+        if self.given.how == "disk-stall":
+            drill_disk.preload(self.directory)
         # Upstreams that take their time, so that a fault finds mail in flight.
         try:
             run(f"{HERE}/up", "--directory", self.directory, "--nodes", str(len(self.names)), "--network", self.network,

@@ -6,8 +6,9 @@ import math
 CUTS = {
     "full": "cut off from everything", "peers": "cut off from the other nodes, but not from clients and upstreams",
     "partial": "cut off from one other node", "one-way": "its packets to the other nodes are dropped",
-    "delay": "200 ms more each way between all nodes", "loss": "10 % of all frames between nodes are lost"}
-DEFAULT_LENGTH = {"pause": 10, "partition": 6, "egress": 30}
+    "delay": "200 ms more each way between all nodes", "loss": "10 % of all frames between nodes are lost",
+    "lossy-link": "20 % of its frames to and from one other node are lost"}
+DEFAULT_LENGTH = {"disk-stall": 15, "pause": 10, "partition": 6, "egress": 30}
 LEASE = 2.0
 # An upstream's answer, a claim and the work of a busy machine on top of what the protocol needs.
 MARGIN = 0.5
@@ -15,7 +16,8 @@ GAP_GOAL = 1.0
 HEAL_GOAL = 10.0
 CONNECT_TIMEOUT = 10.0  # until an attempt into a black hole fails
 HANDOVER_GOAL = 15.0
-QUIET_CUTS = ("partial", "delay", "loss")  # after which nobody has to take over
+STALL_LIMIT = 4 * LEASE
+QUIET_CUTS = ("partial", "delay", "loss", "lossy-link")  # after which nobody has to take over
 
 
 class Report:
@@ -86,6 +88,8 @@ class Report:
         if given.how == "pause":
             self.row("late final dots", "0", len(self.dots), "sent by the paused node for its old mail after it resumed",
                      bool(self.dots))
+        if given.how == "disk-stall":
+            self.judge_disk_stall(many)
         self.time_row("first reclaimed", self.first_goal(many), self.first, "after the fault, by another node")
         self.time_row("last reclaimed", None, self.last)
         if given.how == "egress":
@@ -106,6 +110,22 @@ class Report:
         self.row("refused for a while", "-", sum(int(line["tries"]) - 1 for line in books.sent),
                  "4xx or cut off; the client sent them again")
 
+    def judge_disk_stall(self, many):
+        """The node keeps delivering from memory until it withdraws, so the times count from the start of the stall."""
+        faults, logs = self.drill.faults, self.books.logs
+        detected = [fault.not_ready for fault in faults if fault.not_ready is not None]
+        moved = [min(times) - fault.at for fault in faults if (times := [
+            at for at, _, event, fields in logs.events
+            if event == "takeover" and fields.get("from") in fault.nodes and fault.at < at < fault.back])]
+        if self.given.length >= STALL_LIMIT + 3 * LEASE:
+            self.row("stalls detected", str(len(faults)), len(detected), "", len(detected) < len(faults))
+            if len(self.drill.cluster.names) > 2:
+                self.row("stalls failed over", str(len(faults)), len(moved), "", len(moved) < len(faults))
+        self.time_row("not ready", STALL_LIMIT + 2 * MARGIN, detected, "after the disk stalled")
+        if many:
+            self.time_row("mail moved", STALL_LIMIT + 2 * LEASE + 2 * MARGIN, moved, "until another node owned its journal")
+        self.time_row("rejoined", None, [fault.rejoined for fault in faults], "after the disk resumed")
+
     def judge_stranded(self):
         """Mail that the faulty node keeps accepting must not wait for the repair, unless its final dot was already sent."""
         longest, in_flight = [], 0
@@ -123,6 +143,8 @@ class Report:
         given = self.given
         if given.how == "egress":
             return CONNECT_TIMEOUT + HANDOVER_GOAL
+        if given.how == "disk-stall":
+            return None
         if not many or given.all or given.how in ("stop", "replace"):
             return None
         if given.how in ("kill", "wipe"):
@@ -212,7 +234,7 @@ class Report:
             events.append((fault.reclaimed[0][0], f"first reclaimed delivery ({fault.reclaimed[0][1]})"))
             events.append((fault.reclaimed[-1][0], "last reclaimed delivery"))
         if fault.back:
-            word = {"pause": "woken", "partition": "healed", "egress": "healed"}.get(self.given.how, "started again")
+            word = {"disk-stall": "has a working disk again", "pause": "woken", "partition": "healed", "egress": "healed"}.get(self.given.how, "started again")
             events.append((fault.back, f"{', '.join(fault.nodes)} {word}"))
         end = (fault.back or fault.at) + 5
         for at, node, event, fields in self.books.logs.events:

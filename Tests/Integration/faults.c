@@ -1,7 +1,8 @@
-// faults.c: makes file operations of a program fail as a bad disk does. Built and preloaded by Tests/Integration/disks.
+// faults.c: makes file operations of a program fail as a bad disk does. Built and preloaded by tests and cluster/drill.
 //
 // Each line of the file that FAULTS names is a rule: OPERATION PATH-PART FROM TO ERRNO. An operation on a file whose path has that
-// part fails with that error; reads and writes only where they touch the bytes from FROM to TO.
+// part fails with that error; reads and writes only where they touch the bytes from FROM to TO. The operation `delay` instead
+// makes each sync wait for as many milliseconds as its last field says, or until the rule is removed.
 
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -59,8 +60,23 @@ ssize_t pwrite64(int descriptor, const void *bytes, size_t count, off64_t offset
     return pwrite(descriptor, bytes, count, offset);
 }
 
-int fsync(int descriptor) { return fails("sync", descriptor, 0, 1) ? -1 : REAL(fsync)(descriptor); }
-int fdatasync(int descriptor) { return fails("sync", descriptor, 0, 1) ? -1 : REAL(fdatasync)(descriptor); }
+static void delay(int descriptor) {
+    char path[512];
+    for (int waited = 0; waited < failure("delay", path_of(descriptor, path, sizeof path), 0, 1); waited += 20) usleep(20000);
+}
+
+int fsync(int descriptor) {
+    delay(descriptor);
+    return fails("sync", descriptor, 0, 1) ? -1 : REAL(fsync)(descriptor);
+}
+int fdatasync(int descriptor) {
+    delay(descriptor);
+    return fails("sync", descriptor, 0, 1) ? -1 : REAL(fdatasync)(descriptor);
+}
+ssize_t pwritev2(int descriptor, const struct iovec *vectors, int count, off_t offset, int flags) {
+    delay(descriptor);
+    return REAL(pwritev2)(descriptor, vectors, count, offset, flags);
+}
 
 int unlink(const char *path) {
     int code = failure("remove", path, 0, 1);

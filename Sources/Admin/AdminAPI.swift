@@ -40,6 +40,10 @@ package struct AdminAPI: HTTPService {
         }
     }
 
+    package func immediateAnswer(to request: HTTPRequest) -> HTTPResponse? {
+        HealthAPI(services).immediateAnswer(to: request)
+    }
+
     package func answer(_ request: HTTPRequest) async -> HTTPResponse {
         if let response = await HealthAPI(services).response(at: request.path) ?? Dashboard.answer(request.path) {
             return response

@@ -1,9 +1,12 @@
 package import HTTP
 internal import Node
+internal import Primitives
 
 /// Health checks and metrics, which need no token. On `health.listen` every other request gets an empty 404.
 package struct HealthAPI: HTTPService {
     private static let paths: Set<String> = ["/healthz", "/readyz", "/metrics"]
+    /// A turn of the event loop normally takes milliseconds.
+    private static let loopTimeout = Duration.seconds(5)
 
     private let services: NodeServices
 
@@ -13,6 +16,17 @@ package struct HealthAPI: HTTPService {
         head.method == "GET" && HealthAPI.paths.contains(head.path) ? nil : .text("", status: 404)
     }
 
+    /// `/healthz` needs neither the event loop nor a task, so other requests cannot delay it. The other paths would wait for a
+    /// blocked loop, and get the same 503.
+    package func immediateAnswer(to request: HTTPRequest) -> HTTPResponse? {
+        guard HealthAPI.paths.contains(request.path) else { return nil }
+        let delay = services.loopDelay()
+        if delay >= HealthAPI.loopTimeout {
+            return .text("the event loop has not run for \(delay.short)\n", status: 503)
+        }
+        return request.path == "/healthz" ? .text("ok\n") : nil
+    }
+
     package func answer(_ request: HTTPRequest) async -> HTTPResponse {
         if let refusal = refusal(of: request) { return refusal }
         return await response(at: request.path) ?? .text("", status: 404)
@@ -20,8 +34,8 @@ package struct HealthAPI: HTTPService {
 
     /// Nil for other paths.
     func response(at path: String) async -> HTTPResponse? {
-        switch path {
-        case "/healthz": .text("ok\n")
+        if let response = immediateAnswer(to: HTTPRequest(method: "GET", path: path)) { return response }
+        return switch path {
         case "/readyz": await readiness()
         case "/metrics": await metrics()
         default: nil
@@ -31,7 +45,7 @@ package struct HealthAPI: HTTPService {
     /// 200 while the node accepts mail, 404 while it drains (HAProxy then sends no new sessions), otherwise 503. Balancers
     /// call it twice a second, so it contacts no other node.
     private func readiness() async -> HTTPResponse {
-        let status = await services.state.status()
+        let status = await services.status()
         let isDraining = status.state == .draining || status.state == .drained
         var text = isDraining ? "draining\n" : status.isReady ? "ready\n" : "not ready\n"
         for problem in await AdminAPI.ownView(status, services.state.facts()).problems {
@@ -44,9 +58,9 @@ package struct HealthAPI: HTTPService {
     }
 
     private func metrics() async -> HTTPResponse {
-        let (status, facts) = await (services.state.status(), services.state.facts())
-        let text = await Metrics.render(
-            status, facts, AdminAPI.ownView(status, facts), clocks: services.clockOffsets(status, facts))
+        let (status, facts) = await (services.status(), services.state.facts())
+        let clocks = await services.clockOffsets(status, facts)
+        let text = Metrics.render(status, facts, AdminAPI.ownView(status, facts, clocks: clocks), clocks: clocks)
         return HTTPResponse(contentType: "text/plain; version=0.0.4; charset=utf-8", body: Array(text.utf8))
     }
 }

@@ -17,6 +17,8 @@ package struct NodeServices: Sendable {
     package let idempotencyLog: IdempotencyLog
     var feedback: FeedbackDesk?
     var follower: HistoryFollower?
+    /// How late the event loop is. Never blocks.
+    var loopDelay: @Sendable () -> Duration = { .zero }
 
     /// Nil while `history.retention` is "off".
     var history: HistoryFollower? { follower?.isKept == true ? follower : nil }

@@ -200,6 +200,7 @@ private func handle(
     if let error = exchange.finishBody() {
         return send(server.service.response(for: error, to: exchange.request), on: connection)
     }
+    if let response = server.service.immediateAnswer(to: exchange.request) { return send(response, on: connection) }
     return server.begin(exchange, on: connection) ? .YES : .NO
 }
 

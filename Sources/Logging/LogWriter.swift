@@ -40,29 +40,39 @@ package final class LogWriter: Sendable {
 
     private let settings: LogSettings
     private let inbox = Mailbox<Entry>(limit: LogWriter.limit)
+    private let writing = WriteInProgress()
     private let thread: SystemThread
 
     package init(level: Level, format: LogText.Format, node: String, descriptor: CInt = STDOUT_FILENO) {
         let settings = LogSettings(level, format)
         self.settings = settings
-        let inbox = inbox
+        let (inbox, writing) = (inbox, writing)
         thread = SystemThread("log") {
             var batch: [Entry] = []
             var text = LogText(format)
             while inbox.receive(into: &batch) {
+                let dropped = inbox.takeDroppedCount()
+                if dropped > 0 {
+                    batch.append(.event("log-dropped", .error, [.init("lines", String(dropped))], Clock.wall()))
+                }
                 let (level, format) = settings.now
                 if format != text.format { text = LogText(format) }
                 let formatter = LogFormatter(node: node, level: level)
                 for index in batch.indices {
                     formatter.append(batch[index], to: &text)
                     guard text.size >= LogWriter.written || index == batch.count - 1 else { continue }
+                    writing.since.withLock { $0 = Clock.instant() }
                     text.withBytes { writeAll($0, to: descriptor) }
+                    writing.since.withLock { $0 = nil }
                     text.clear()
                 }
                 usleep(LogWriter.pause)
             }
         }
     }
+
+    /// How long the current write has been waiting for the log's reader; zero if none is in progress.
+    package var blockedFor: Duration { writing.since.withLock { $0 }.map { Clock.instant() - $0 } ?? .zero }
 
     /// From the next lines on.
     package func reload(_ log: Configuration.Log) { settings.set(Level(log.level), log.format) }
@@ -81,6 +91,10 @@ package final class LogWriter: Sendable {
         inbox.close()
         thread.join(within: .seconds(2))
     }
+}
+
+private final class WriteInProgress: Sendable {
+    let since = Mutex<Instant?>(nil)
 }
 
 /// What of the log may change while the node runs.

@@ -10,6 +10,7 @@ package final class Mailbox<Element: Sendable>: @unchecked Sendable {
     private var elements: [Element] = []
     private var isClosed = false
     private var isWaiting = false
+    private var dropped = 0
     private let limit: Int
 
     package init(limit: Int = .max) {
@@ -30,7 +31,7 @@ package final class Mailbox<Element: Sendable>: @unchecked Sendable {
     }
 
     package func put(_ element: Element) {
-        locked { if elements.count < limit { elements.append(element) } }
+        locked { if elements.count < limit { elements.append(element) } else { dropped += 1 } }
     }
 
     /// Leaves all of them and empties `batch`, whose memory may be exchanged for that of an earlier one.
@@ -40,10 +41,19 @@ package final class Mailbox<Element: Sendable>: @unchecked Sendable {
             if elements.isEmpty {
                 swap(&elements, &batch)
             } else {
-                elements.append(contentsOf: batch.prefix(max(0, limit - elements.count)))
+                let kept = batch.prefix(max(0, limit - elements.count))
+                elements.append(contentsOf: kept)
+                dropped += batch.count - kept.count
             }
         }
         batch.removeAll(keepingCapacity: true)
+    }
+
+    /// How many elements were dropped since the last call.
+    package func takeDroppedCount() -> Int {
+        var count = 0
+        locked { swap(&count, &dropped) }
+        return count
     }
 
     /// What was left before is still taken; after that `take` says false.

@@ -14,6 +14,7 @@ package struct FileError: Error, Hashable, Sendable, CustomStringConvertible {
     }
 
     package var isDiskFull: Bool { code == ENOSPC || code == EDQUOT }
+    var isOutOfDescriptors: Bool { code == EMFILE || code == ENFILE }
     package var description: String { "\(operation) \(path): \(String(cString: strerror(code)))" }
 }
 
@@ -39,6 +40,20 @@ package final class OpenFile: Sendable {
     }
 
     deinit { close(descriptor) }
+
+    /// Opens a file, waiting up to a minute while file descriptors are exhausted. For threads that may block, and whose failure
+    /// would end the process. After that minute, ending it is the way to free its descriptors.
+    package static func waitingForDescriptor(_ path: String, _ mode: Mode) throws(FileError) -> OpenFile {
+        for _ in 0..<6000 {
+            do throws(FileError) {
+                return try OpenFile(path, mode)
+            } catch {
+                guard error.isOutOfDescriptors else { throw error }
+                usleep(10_000)
+            }
+        }
+        return try OpenFile(path, mode)
+    }
 
     package var size: UInt64 {
         get throws(FileError) {

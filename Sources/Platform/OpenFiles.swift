@@ -8,6 +8,16 @@ package enum OpenFiles {
         return Int(clamping: limit.rlim_cur)
     }
 
+    /// Whether the process or the system has no file descriptor left.
+    package static var areExhausted: Bool {
+        do throws(FileError) {
+            _ = try OpenFile("/dev/null", .read)
+            return false
+        } catch {
+            return error.isOutOfDescriptors
+        }
+    }
+
     /// Shells and containers give 1,024, for programs of long ago, and allow far more.
     package static func raiseLimit() {
         var limit = rlimit()

@@ -6,7 +6,7 @@ internal import Primitives
 package func writeFile(_ name: String, in directory: String, _ bytes: [UInt8]) throws(FileError) {
     let path = directory + "/" + name
     let temporary = path + ".new"
-    let file = try OpenFile(temporary, .create)
+    let file = try OpenFile.waitingForDescriptor(temporary, .create)
     try file.truncate(to: 0)
     try file.write(bytes[...], at: 0)
     try file.synchronize()
@@ -44,7 +44,7 @@ private func parent(of path: String) -> String {
 
 /// Puts creations, renames and removals in it on the disk.
 package func synchronizeDirectory(_ path: String) throws(FileError) {
-    try OpenFile(path, .directory).synchronize()
+    try OpenFile.waitingForDescriptor(path, .directory).synchronize()
 }
 
 package func directoryEntries(_ path: String) throws(FileError) -> [String] {

@@ -1,4 +1,5 @@
 internal import EventLoop
+internal import Glibc
 package import Logging
 package import MailHistory
 internal import Platform
@@ -10,6 +11,7 @@ package import Primitives
 package final class IdempotencyLog: Sendable {
     private static let maximumListed = 50_000
 
+    package let health = DatabaseHealth()
     private let thread = WorkThread("requests")
     private let database: RequestLog
     private let log: LogWriter
@@ -17,6 +19,11 @@ package final class IdempotencyLog: Sendable {
     package init(path: String, log: LogWriter) {
         database = RequestLog(path: path)
         self.log = log
+        // Reveals a damaged file at start-up, before a request needs it.
+        thread.begin { [database, health] in
+            guard access(path, F_OK) == 0 else { return }
+            _ = health.observe { () throws(DatabaseError) in try database.find("", now: Clock.wall()) }
+        }
     }
 
     deinit { thread.stop() }
@@ -39,9 +46,9 @@ package final class IdempotencyLog: Sendable {
     private func run<Value: Sendable>(
         _ work: @escaping @Sendable (RequestLog) throws(DatabaseError) -> Value
     ) async -> Value? {
-        await thread.run { [database, log] in
+        await thread.run { [database, health, log] in
             do throws(DatabaseError) {
-                return try work(database)
+                return try health.observe { () throws(DatabaseError) in try work(database) }.get()
             } catch {
                 log.log("requests-failed", .error, [.init("reason", error.description)])
                 return nil

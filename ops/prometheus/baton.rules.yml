@@ -17,6 +17,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is not accepting mail"
           description: "baton status shows the cause and the remedy."
+      - alert: BatonDegraded
+        expr: max(baton_degraded) == 1
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "the cluster is degraded"
+          description: "baton status shows the cause and the remedy."
       - alert: BatonProblem
         expr: baton_problem == 1
         for: 5m
@@ -39,7 +46,7 @@ groups:
           summary: "only some nodes can reach {{ $labels.peer }}"
           description: "The network between the nodes has a partial or one-way failure. Check: baton nodes; baton doctor"
       - alert: BatonNoneMayFail
-        expr: min by (instance) (baton_nodes_may_fail) == 0 and max by (instance) (baton_copies_wanted) > 2
+        expr: min by (instance) (baton_nodes_may_fail) == 0 and count by (instance) (baton_peer_up) > 1
         for: 5m
         labels: { severity: ticket }
         annotations:
@@ -100,11 +107,11 @@ groups:
           summary: "{{ $labels.instance }}: the data directory will be full within four hours"
           description: "Below node.minimumFree, no mail is accepted (452). Check: df -h; baton queue summary"
       - alert: BatonSlowDisk
-        expr: histogram_quantile(0.99, sum by (instance, le) (rate(baton_sync_seconds_bucket[5m]))) > 0.25
+        expr: baton_problem{name="disk-slow"} == 1
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }}: the 99th percentile of disk sync time exceeds 0.25 s"
+          summary: "{{ $labels.instance }}: disk writes take more than half a second"
           description: "Every 250 reply waits for a disk sync. Check: iostat -x 5"
       - alert: BatonCertificateExpires
         expr: baton_certificate_expiry_timestamp_seconds - time() < 14 * 86400

@@ -139,7 +139,9 @@ extension DrainCheckAnswer {
     init(_ found: StatusAnswer.NodeAnswer, _ status: StatusAnswer) {
         let name = found.name
         let owned = status.journals.filter { $0.owner == name }
-        let liveAfter = status.nodes.count { $0.alive && $0.name != name }
+        // A node with a stalled disk counts as failed.
+        let live = Set(status.nodes.filter { $0.alive && $0.state != "stalled" && $0.name != name }.map(\.name))
+        let liveAfter = live.count
         let serving = status.nodes.count { $0.state == "serving" && $0.name != name }
         var reasons: [String] = []
         if serving == 0 { reasons.append("no other node is serving, so no node would accept mail") }
@@ -147,7 +149,6 @@ extension DrainCheckAnswer {
             reasons.append(
                 "\(liveAfter) of \(status.copies.nodes) nodes would be left, but \(status.copies.needed) are needed")
         }
-        let live = Set(status.nodes.filter { $0.alive && $0.name != name }.map(\.name))
         let short = status.journals.filter { journal in
             let left = journal.copies.count { !$0.lost && live.contains($0.node) }
             return journal.copies.contains { $0.node == name } && journal.unfinished > 0

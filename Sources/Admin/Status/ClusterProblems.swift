@@ -20,7 +20,7 @@ struct ClusterProblems {
     var problems: [ProblemAnswer] {
         let availability = [tooFew, noMajority].compactMap { $0 } + down.map(nodeDown) + [ownerless].compactMap { $0 }
         let connectivity = [silent, partition, clock].compactMap { $0 }
-        let copies = [lacking, singleCopies].compactMap { $0 }
+        let copies = [lacking, singleCopies, noneMayFail].compactMap { $0 }
         let people =
             status.drainedNodes.filter { name in status.nodes.contains { $0.name == name } }.map(drained)
             + status.disabledUpstreams.map(upstreamOff)
@@ -132,9 +132,9 @@ struct ClusterProblems {
     private var partition: ProblemAnswer? {
         let answered = Set(status.nodes.filter { $0.upSeconds != nil }.map(\.name))
         var cuts: [String] = []
-        for node in live where answered.contains(node.name) {
+        for node in live {
             let blind = answered.subtracting(node.seenBy).subtracting([node.name]).sorted()
-            if !blind.isEmpty, answered.count > 1 { cuts.append("\(list(blind, "and")) cannot reach \(node.name)") }
+            if !blind.isEmpty { cuts.append("\(list(blind, "and")) cannot reach \(node.name)") }
         }
         guard !cuts.isEmpty else { return nil }
         return problem(
@@ -154,7 +154,7 @@ struct ClusterProblems {
         }
         return problem(
             .clock, .warning, words.joined(separator: ", "),
-            effect: "timestamps in mail, logs and traces are wrong, and retries run early or late after a takeover",
+            effect: "timestamps in mail, logs and traces are wrong, and retries may run early after a takeover",
             baton: "does not use the wall clock for leases, so no mail is lost or sent twice",
             you: "find the wrong clock: timedatectl (on each node)", nodes: off.map(\.name))
     }
@@ -193,6 +193,25 @@ struct ClusterProblems {
             effect: "\(count(messages, "message")) would be lost with that disk",
             baton: "fully replicates new mail, and retires the old journals as their messages leave the queue",
             you: "list them: baton journals --lacking", nodes: Set(journals.compactMap(\.owner)).sorted())
+    }
+
+    /// Every node is alive, yet some journal depends on all of its remaining copies. `node-down` covers the other case.
+    private var noneMayFail: ProblemAnswer? {
+        let copies = status.copies
+        guard copies.nodes >= max(3, copies.wanted), copies.mayFail == 0, down.isEmpty else { return nil }
+        let isConfigured = copies.wanted < 3
+        return problem(
+            .noneMayFail, .degraded,
+            isConfigured
+                ? "cluster.replicas is \(copies.wanted), so no node may fail"
+                : "only \(copies.fewest) of \(copies.wanted) copies of some journals are up to date",
+            effect: "mail stops if a node with one of the remaining copies fails",
+            baton: isConfigured
+                ? "keeps the configured number of copies" : "updates the other copies as soon as it can",
+            you: isConfigured
+                ? "set cluster.replicas to 3 on every node"
+                : "find the copies that lag: baton journals  ·  before stopping a node: baton wait --for can-lose-one",
+            nodes: [])
     }
 
     // MARK: What people did

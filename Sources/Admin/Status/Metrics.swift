@@ -185,7 +185,7 @@ struct Metrics {
         }
         header("baton_peer_up", "gauge", "Whether this node receives heartbeats from a peer.")
         for node in view.nodes where node.name != facts.name {
-            sample("baton_peer_up", [("peer", node.name)], node.alive ? 1 : 0)
+            sample("baton_peer_up", [("peer", node.name)], node.alive && node.seenBy.contains(facts.name) ? 1 : 0)
         }
         header("baton_clock_offset_seconds", "gauge", "Seconds by which a peer's wall clock is ahead of this node's.")
         for (node, offset) in clocks.sorted(by: { $0.key < $1.key }) {
@@ -204,6 +204,8 @@ struct Metrics {
     private mutating func machine(_ status: NodeStatus, _ facts: NodeFacts, _ view: StatusAnswer) {
         header("baton_ready", "gauge", "Whether the node can accept mail.")
         sample("baton_ready", [], status.isReady ? 1 : 0)
+        header("baton_degraded", "gauge", "Whether the verdict of baton status is degraded, as seen by this node.")
+        sample("baton_degraded", [], view.verdict == .degraded ? 1 : 0)
         header("baton_smtp_connections", "gauge", "Open SMTP client connections.")
         sample("baton_smtp_connections", [], Double(facts.clientConnections))
         header("baton_disk_free_bytes", "gauge", "Free space of the data directory's file system.")

@@ -5,7 +5,7 @@ extension StatusAnswer {
     /// A node; one that did not answer has only what others know of it.
     package struct NodeAnswer: Codable, Hashable, Sendable {
         package var name: String
-        /// `starting`, `serving`, `draining`, `drained`, `down`, or `no answer` from one that is alive.
+        /// `starting`, `serving`, `draining`, `drained`, `stalled`, `down`, or `no answer` from one that is alive.
         package var state: String
         package var alive: Bool
         package var version: String?
@@ -20,7 +20,7 @@ extension StatusAnswer {
         package var diskFreeBytes: UInt64?
         package var diskTotalBytes: UInt64?
         package var clientConnections: Int?
-        /// The other nodes to whom it is alive.
+        /// The other nodes that are connected to it and consider it alive.
         package var seenBy: [String]
         package var silentSeconds: Double?
         /// Its port refuses connections: the process is gone.

@@ -66,13 +66,14 @@ struct StatusMerge {
         }
         for report in reports {
             guard var node = report.nodes.first(where: { $0.name == report.from }) else { continue }
-            node.clockOffsetSeconds = clockOffsets[report.from]
             node.configuration = byName[report.from]?.configuration ?? ""
             byName[report.from] = node
         }
         for name in byName.keys {
+            byName[name]?.clockOffsetSeconds = clockOffsets[name]
+            // Gossip is relayed, so a node can be alive to a peer that has no connection to it.
             byName[name]?.seenBy = reports.filter { report in
-                report.from != name && report.peers?.contains { $0.name == name && $0.alive } ?? false
+                report.from != name && report.peers?.contains { $0.name == name && $0.alive && $0.connected } ?? false
             }.map(\.from).sorted()
         }
         return byName.values.sorted { $0.name < $1.name }
@@ -98,8 +99,9 @@ struct StatusMerge {
         copies.liveNodes = live.count
         copies.needed = copies.wanted / 2 + 1
         copies.majority = live.count >= copies.needed
-        copies.fewest = min(copies.wanted, live.count)
-        copies.mayFail = copies.wanted == 1 ? 0 : min(live.count, copies.wanted) - copies.needed
+        let storing = live.subtracting(stalledNodes)
+        copies.fewest = min(copies.wanted, storing.count)
+        copies.mayFail = copies.wanted == 1 ? 0 : copies.fewest - copies.needed
         // Each node knows best whether its copy is whole.
         var damaged: [String: Set<String>] = [:]
         for report in reports {
@@ -107,9 +109,10 @@ struct StatusMerge {
         }
         for journal in all.journals where journal.unfinished > 0 || journal.state == "open" {
             let good = journal.copies.count { copy in
-                guard !copy.lost, live.contains(copy.node), damaged[journal.id]?.contains(copy.node) != true else {
+                guard !copy.lost, storing.contains(copy.node), damaged[journal.id]?.contains(copy.node) != true else {
                     return false
                 }
+                if let owner = journal.owner, live.contains(owner), isCut(owner, copy.node) { return false }
                 guard let acknowledged = copy.acknowledged, journal.committed > 0 else { return true }
                 return acknowledged > 0 && acknowledged + StatusMerge.onItsWay >= journal.committed
             }
@@ -119,6 +122,23 @@ struct StatusMerge {
         copies.mayFail = max(0, copies.mayFail)
         copies.lackingJournals = all.journals.count { $0.isLackingCopy }
         return copies
+    }
+
+    /// Whether either node reports that it has no connection to the other.
+    private func isCut(_ one: String, _ other: String) -> Bool {
+        func lacks(_ name: String, at node: String) -> Bool {
+            reports.first { $0.from == node }?.peers?.contains { $0.name == name && $0.connected } == false
+        }
+        return one != other && (lacks(one, at: other) || lacks(other, at: one))
+    }
+
+    /// Nodes whose disks complete no writes, by their own reports or their gossip. They count as failed.
+    private var stalledNodes: [String] {
+        let announced = reports.flatMap { $0.peers ?? [] }.filter {
+            $0.says[Node.diskWaitKey] == Node.diskStalled || $0.says["state"] == NodeStatus.State.stalled.rawValue
+        }
+        let reported = reports.filter { $0.problems.contains { $0.name == Problem.Kind.diskStalled.rawValue } }
+        return announced.map(\.name) + reported.map(\.from)
     }
 
     // MARK: Mail
@@ -212,8 +232,10 @@ struct StatusSummary {
     }
 
     private var doing: String {
+        let isIdle = status.nodes.allSatisfy { $0.sentPerSecond ?? 0 == 0 }
         let delivers =
             status.copies.majority && status.upstreams.contains { [.up, .ramping, .partial].contains($0.state) }
+            && !(isIdle && status.problems.contains { $0.name == Problem.Kind.deliveryStalled.rawValue })
         return switch (status.ready, delivers) {
         case (true, true): "accepting and delivering"
         case (true, false): "accepting, not delivering"

@@ -6,7 +6,7 @@ internal import Primitives
 extension AdminAPI {
     /// Of all nodes, within a second (`commands.md`, 'baton status'). To another node: this one's own report, to be put together there.
     func status(_ request: HTTPRequest) async -> StatusAnswer {
-        let (status, facts) = await (services.state.status(), services.state.facts())
+        let (status, facts) = await (services.status(), services.state.facts())
         let own = StatusAnswer(status, facts)
         if case .peer = scope { return own }
         guard !isLocal(request) else { return StatusMerge(own).answer }
@@ -30,8 +30,8 @@ extension AdminAPI {
     }
 
     /// This node's own view, for the balancer and for metrics: nobody is asked.
-    static func ownView(_ status: NodeStatus, _ facts: NodeFacts) -> StatusAnswer {
-        StatusMerge(StatusAnswer(status, facts)).answer
+    static func ownView(_ status: NodeStatus, _ facts: NodeFacts, clocks: [String: Double] = [:]) -> StatusAnswer {
+        StatusMerge(StatusAnswer(status, facts), clockOffsets: clocks).answer
     }
 
     func upstreams(_ request: HTTPRequest) async -> UpstreamsAnswer {

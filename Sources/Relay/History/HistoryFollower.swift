@@ -43,6 +43,9 @@ package final class HistoryFollower: Sendable {
         case run(@Sendable (HistoryWriter?) -> Void)
     }
 
+    /// Separate, so that a successful search does not hide a failing writer.
+    private let searchHealth = DatabaseHealth()
+    private let writerHealth = DatabaseHealth()
     private let directory: DataDirectory
     private let history: MailHistory
     private let classifier: ReplyClassifier
@@ -100,24 +103,28 @@ package final class HistoryFollower: Sendable {
 
     package var isKept: Bool { limits.withLock { $0.retention != nil } }
 
+    package var failure: DatabaseError? { writerHealth.failure ?? searchHealth.failure }
+
     package func find(_ query: MailQuery) async -> Result<MailFindings, DatabaseError> {
         await catchUp()
-        return await searches.run { [history] in
-            Result { () throws(DatabaseError) in try history.find(query) }
+        return await searches.run { [history, searchHealth] in
+            searchHealth.observe { () throws(DatabaseError) in try history.find(query) }
         }
     }
 
     package func report(_ query: ReportQuery) async -> Result<ReportSums, DatabaseError> {
         await catchUp()
-        return await searches.run { [history] in
-            Result { () throws(DatabaseError) in try history.report(query) }
+        return await searches.run { [history, searchHealth] in
+            searchHealth.observe { () throws(DatabaseError) in try history.report(query) }
         }
     }
 
     /// All recipients of these messages.
     package func find(_ ids: [ULID]) async -> Result<[MailRow], DatabaseError> {
         await catchUp()
-        return await searches.run { [history] in Result { () throws(DatabaseError) in try history.find(ids) } }
+        return await searches.run { [history, searchHealth] in
+            searchHealth.observe { () throws(DatabaseError) in try history.find(ids) }
+        }
     }
 
     /// How far each journal was read here.
@@ -125,8 +132,8 @@ package final class HistoryFollower: Sendable {
         since: WallTime, until: WallTime
     ) async -> Result<[String: MailHistory.Position], DatabaseError> {
         await catchUp()
-        return await searches.run { [history] in
-            Result { () throws(DatabaseError) in try history.positions(since: since, until: until) }
+        return await searches.run { [history, searchHealth] in
+            searchHealth.observe { () throws(DatabaseError) in try history.positions(since: since, until: until) }
         }
     }
 
@@ -193,8 +200,10 @@ package final class HistoryFollower: Sendable {
                 if limits.retention == nil {
                     (writer, positions) = (nil, [:])
                 } else if now - failedAt > .minutes(1), !isTight {
-                    if writer == nil { writer = try makeWriter() }
-                    if let writer { try readOn(marks(), writer, &positions) }
+                    try writerHealth.observe { () throws(DatabaseError) in
+                        if writer == nil { writer = try makeWriter() }
+                        if let writer { try readOn(marks(), writer, &positions) }
+                    }.get()
                 }
             } catch {
                 // What was not written is read again.
@@ -202,6 +211,8 @@ package final class HistoryFollower: Sendable {
                 log.log("history-failed", .warning, [.init("reason", error.description)])
                 if error.isDamaged {
                     history.discard()
+                    searchHealth.reset()
+                    writerHealth.reset()
                     failedAt = Instant(nanoseconds: .min)
                 }
             }

@@ -103,6 +103,7 @@ package final class NodeRunner: Sendable {
                 history: history,
                 configuration: configuration, directory: directory))
         try loop.start()
+        loop.post { [health = handle.health] loop in health.sample(on: loop) }
         if let failure = directory.writeFailure {
             log.log("disk-broken", .error, [.init("reason", failure.description)])
             return
@@ -236,7 +237,9 @@ private final class Deferred<Value>: @unchecked Sendable {
 /// One line, and the end: no destructor runs, nothing more is written.
 func endProcess(_ line: String) -> Never {
     let bytes = Array((line.terminalEscaped + "\n").utf8)
-    _ = bytes.withUnsafeBytes { write(STDERR_FILENO, $0.baseAddress, $0.count) }
+    // A log reader that has stopped reading must not keep the process alive.
+    var output = pollfd(fd: STDERR_FILENO, events: Int16(POLLOUT), revents: 0)
+    if poll(&output, 1, 1000) != 0 { _ = bytes.withUnsafeBytes { write(STDERR_FILENO, $0.baseAddress, $0.count) } }
     _exit(1)
 }
 

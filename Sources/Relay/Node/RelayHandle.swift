@@ -16,6 +16,7 @@ package import Synchronization
 package final class RelayHandle: @unchecked Sendable {
     package let loop: Loop
     package let log: LogWriter
+    package let health: ProcessHealth
     package let began = Clock.now()
     package let configuration: Configuration
     package let directory: DataDirectory
@@ -61,6 +62,7 @@ package final class RelayHandle: @unchecked Sendable {
         self.host = host
         loop = host.loop
         log = host.log
+        health = ProcessHealth(log: host.log)
         events = host.events
         feedback = parts.feedback
         mail = host.mail
@@ -107,6 +109,7 @@ package final class RelayHandle: @unchecked Sendable {
         }
         status.problems += await certificateProblems() + secretFileProblems()
         status.problems += await onLoop { [pipeline] in pipeline.problems }
+        status.problems += health.problems
         if let reason = refusedReload.withLock({ $0 }) { status.problems.append(.reloadRefused(reason)) }
         let pending = pendingChanges.withLock { $0 }
         if !pending.isEmpty { status.problems.append(.restartNeeded(pending)) }

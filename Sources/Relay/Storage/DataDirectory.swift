@@ -236,7 +236,7 @@ package final class DataDirectory: Sendable {
     /// They bring checksums of their own. At 0 they are the whole file.
     func storeRecords(_ records: [UInt8], at offset: UInt64) throws(FileError) {
         guard offset > 0 else { return try writeFile(DataDirectory.recordsName, in: path, records) }
-        let file = try OpenFile(path + "/" + DataDirectory.recordsName, .readWrite)
+        let file = try OpenFile.waitingForDescriptor(path + "/" + DataDirectory.recordsName, .readWrite)
         try file.write(records[...], at: offset)
         try file.synchronize()
     }

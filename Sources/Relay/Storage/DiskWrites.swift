@@ -178,10 +178,10 @@ extension DiskThread {
             guard link(directory.sparePath, path) == 0 else { throw FileError("link", path) }
             guard unlink(directory.sparePath) == 0 else { throw FileError("remove", directory.sparePath) }
             // Opened anew, so that what goes wrong names the journal.
-            made = JournalFile(try OpenFile(path, .readWrite), length: chunk)
+            made = JournalFile(try OpenFile.waitingForDescriptor(path, .readWrite), length: chunk)
             spare = .none
         } else {
-            made = JournalFile(try OpenFile(path, .createNew), length: 0)
+            made = JournalFile(try OpenFile.waitingForDescriptor(path, .createNew), length: 0)
             do throws(FileError) {
                 try withReserve { () throws(FileError) in _ = try made.grow(upTo: 1, chunk: chunk) }
             } catch {

@@ -26,7 +26,7 @@ struct Checks {
     }
 
     static let names = [
-        "process", "ready", "quorum", "copies", "queue-age", "upstreams", "disk", "clock", "certificates",
+        "process", "ready", "quorum", "copies", "queue-age", "upstreams", "disk", "clock", "certificates", "problems",
     ]
 
     let status: StatusAnswer
@@ -43,12 +43,24 @@ struct Checks {
             case "upstreams": upstreams
             case "disk": disk
             case "clock": clock
+            case "problems": problems
             default: certificates
             }
         return CheckResult(name: name, state: state, text: text, value: value)
     }
 
     private typealias Finding = (CheckResult.State, String, Double?)
+
+    /// Keeps `baton check` from passing while `baton status` shows a problem. Lost redundancy is only a warning, as in the
+    /// `quorum` check, because mail still flows.
+    private var problems: Finding {
+        guard !status.problems.isEmpty else { return (.ok, "none", 0) }
+        let isCritical = status.problems.contains {
+            $0.severity == "degraded" && !["node-down", "none-may-fail"].contains($0.name)
+        }
+        let names = Set(status.problems.map(\.name)).sorted()
+        return (isCritical ? .critical : .warning, "\(listed(names)); see baton status", Double(status.problems.count))
+    }
 
     private var process: Finding {
         let own = status.nodes.first { $0.name == status.from }
@@ -105,9 +117,12 @@ struct Checks {
         let known = status.nodes.compactMap { node in NodesText.free(node).map { (node: node, free: $0) } }
         let fullest = known.min { $0.free < $1.free }
         guard let fullest else { return (.warning, "no node reports its disk space", nil) }
-        let low = status.problems.filter { $0.name == "disk-low" || $0.name == "disk-broken" }.flatMap(\.nodes)
+        let low = status.problems.filter { ["disk-low", "disk-broken", "disk-stalled"].contains($0.name) }.flatMap(
+            \.nodes)
+        let slow = status.problems.filter { $0.name == "disk-slow" }.flatMap(\.nodes)
         let words = "the fullest disk, on \(fullest.node.name), has \(percentage(fullest.free)) free"
         guard low.isEmpty else { return (.critical, "mail is refused on \(listed(low)); \(words)", fullest.free) }
+        guard slow.isEmpty else { return (.warning, "the disk is slow on \(listed(slow)); \(words)", fullest.free) }
         return (fullest.free < 0.15 ? .warning : .ok, words, fullest.free)
     }
 

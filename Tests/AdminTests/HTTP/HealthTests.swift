@@ -18,6 +18,16 @@ struct HealthTests {
         #expect(metrics.status == 200 && metrics.contentType.hasPrefix("text/plain; version=0.0.4"))
     }
 
+    @Test("a blocked event loop is a 503 that needs no task", arguments: ["/healthz", "/readyz", "/metrics"])
+    func blockedLoop(path: String) {
+        var services = FixedSource().services
+        let request = HTTPRequest(method: "GET", path: path)
+        #expect(HealthAPI(services).immediateAnswer(to: request)?.status == (path == "/healthz" ? 200 : nil))
+        services.loopDelay = { .seconds(6) }
+        #expect(HealthAPI(services).immediateAnswer(to: request)?.status == 503)
+        #expect(AdminAPI(services, scope: .local).immediateAnswer(to: request)?.status == 503)
+    }
+
     @Test("readiness is 404 while the node drains, and 503 with the problem's name while it cannot take mail")
     func readiness() async {
         let source = FixedSource()

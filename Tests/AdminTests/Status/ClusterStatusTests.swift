@@ -121,6 +121,35 @@ struct ClusterStatusTests {
         #expect(status.summary.hasPrefix("healthy, 1 warning: accepting and delivering · all on 3 disks"))
     }
 
+    @Test("two nodes without a connection are a partition, and no node may fail, although gossip still reaches both")
+    func partialPartition() async throws {
+        let cluster = FixedCluster()
+        for (name, other) in [("a", "b"), ("b", "a")] {
+            cluster[name].state.withLock { state in
+                for index in state.status.peers.indices where state.status.peers[index].replica.node == other {
+                    state.status.peers[index].isConnected = false
+                }
+            }
+        }
+        let status = try await status(cluster)
+        #expect(status.verdict == .degraded && status.copies.mayFail == 0)
+        #expect(status.problems.map(\.name) == ["none-may-fail", "partition"])
+    }
+
+    @Test("a node with a stalled disk counts as failed")
+    func stalledDisk() async throws {
+        let cluster = FixedCluster()
+        cluster["c"].state.withLock {
+            $0.status.state = .stalled
+            $0.status.problems = [
+                Problem(.diskStalled, severity: .degraded, summary: "s", effect: "e", baton: "b", you: "y")
+            ]
+        }
+        let status = try await status(cluster)
+        #expect(status.summary == "degraded: accepting and delivering · every message on 2 disks · 0 nodes may fail")
+        #expect(DrainCheckAnswer(status.nodes[0], status).liveNodesAfter == 1)
+    }
+
     @Test("rubbish from a node is as good as no answer")
     func rubbish() async throws {
         let peers = PeerQuestion.decode(response: Array("{\"status\":200}".utf8))
@@ -147,7 +176,7 @@ struct ClusterStatusTests {
             }
         }
         let status = try await status(cluster)
-        #expect(Set(status.problems.map(\.name)) == ["clock", "partition", "configuration-skew"])
+        #expect(Set(status.problems.map(\.name)) == ["clock", "partition", "none-may-fail", "configuration-skew"])
         #expect(status.problems.contains { $0.summary.hasPrefix("b is 10m 00s ahead of a") })
         #expect(status.problems.contains { $0.summary == "b cannot reach c" })
         #expect(status.nodes[2].seenBy == ["a"])
@@ -184,9 +213,9 @@ struct ClusterStatusTests {
         }
         let status = try await status(cluster)
         #expect(status.nodes.map(\.name) == ["a", "b", "c"] && status.nodes.allSatisfy(\.alive))
-        #expect(status.summary == "healthy, 1 warning: accepting and delivering · all on 2 disks · 0 nodes may fail")
-        let problem = try #require(status.problems.first)
-        #expect(problem.name == "copy-lacking")
+        #expect(status.summary == "degraded: accepting and delivering · every message on 2 disks · 0 nodes may fail")
+        #expect(status.problems.map(\.name) == ["none-may-fail", "copy-lacking"])
+        let problem = try #require(status.problems.last)
         #expect(
             problem.summary == "healing: 2 of 2 journals, 100 MiB to go; they lost a copy with the former disk of c")
         #expect(status.copies.lackingJournals == 2)
@@ -202,8 +231,8 @@ struct ClusterStatusTests {
             $0.status.journals.append(FixedSource.journal(9, .owner, owner: me, on: [me], unfinished: 12))
         }
         let status = try await status(cluster, "b")
-        #expect(status.problems.map(\.name) == ["single-copy"])
-        #expect(status.problems[0].effect == "12 messages would be lost with that disk")
+        #expect(status.problems.map(\.name) == ["none-may-fail", "single-copy"])
+        #expect(status.problems[1].effect == "12 messages would be lost with that disk")
         #expect(status.copies.fewest == 1 && status.copies.mayFail == 0)
     }
 

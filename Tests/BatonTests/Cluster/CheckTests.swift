@@ -22,10 +22,11 @@ struct CheckTests {
         }
     }
 
-    @Test("a dead node is a warning of three checks, and nothing is critical: Baton handles it")
+    @Test("a dead node is a warning of several checks, and nothing is critical: Baton handles it")
     func killed() throws {
         let results = results(try Answers.decode(Answers.killed))
-        #expect(results.filter { $0.state == .warning }.map(\.name) == ["process", "ready", "quorum", "copies"])
+        #expect(
+            results.filter { $0.state == .warning }.map(\.name) == ["process", "ready", "quorum", "copies", "problems"])
         #expect(results.allSatisfy { $0.state < .critical })
         #expect(results[2].text == "2 of 3 nodes alive, 2 needed, 0 may fail")
         #expect(
@@ -50,7 +51,7 @@ struct CheckTests {
         let results = results(status)
         #expect(
             results.filter { $0.state == .critical }.map(\.name) == [
-                "ready", "quorum", "copies", "queue-age", "upstreams", "disk", "clock", "certificates",
+                "ready", "quorum", "copies", "queue-age", "upstreams", "disk", "clock", "certificates", "problems",
             ])
         #expect(results[6].text == "mail is refused on c; the fullest disk, on c, has 1.0 % free")
         #expect(results[7].text == "b is 10m 00s behind b")

@@ -1,0 +1,200 @@
+#!/usr/bin/env python3
+"""Nodes that are alive but impaired: they keep mail moving, and every health signal reports the problem.
+
+Tests that take long run only when BATON_SLOW_TESTS is set.
+"""
+
+import functools
+import json
+import os
+import resource
+import signal
+import smtplib
+import subprocess
+import time
+from pathlib import Path
+from unittest import mock
+
+from stage import send
+from support import BATON, ROOT, Skipped, Stage, Upstream, check, command, equal, main, submit, until
+
+FOREVER_MS = 2_000_000_000
+
+
+def slow(test):
+    @functools.wraps(test)
+    def run():
+        if not os.environ.get("BATON_SLOW_TESTS"):
+            raise Skipped("set BATON_SLOW_TESTS to run it")
+        return test()
+
+    return run
+
+
+def preloading(stage, name, **variables):
+    """A context in which nodes start with faults.c or clock.c."""
+    library = f"{stage.directory}/{name}.so"
+    subprocess.run(["clang", "-shared", "-fPIC", "-o", library, f"{ROOT}/Tests/Integration/{name}.c", "-ldl"], check=True)
+    return mock.patch.dict(os.environ, LD_PRELOAD=library, FAULTS=f"{stage.directory}/faults", **variables)
+
+
+def delay_syncs(stage, nodes, milliseconds):
+    Path(stage.directory, "faults").write_text("".join(f"delay {node.data} 0 1 {milliseconds}\n" for node in nodes))
+
+
+def message(text, size=0):
+    return f"Subject: {text}\r\n\r\n".encode() + (b"x" * 70 + b"\r\n") * (size // 72)
+
+
+def await_healthy(node):
+    until(lambda: node.status()["verdict"] == "healthy", f"{node.name} reports a healthy cluster")
+
+
+def check_signals(node, name, verdict, state):
+    """Checks that status, the metrics and `baton check` all report this problem."""
+    until(lambda: name in node.problems(), f"status names {name}")
+    equal(node.status()["verdict"], verdict, "the verdict")
+    metrics = node.get("/metrics")[1].decode()
+    check(f'baton_problem{{name="{name}"}} 1' in metrics, f"the metrics lack {name}")
+    check(f"baton_degraded {int(verdict == 'degraded')}" in metrics, "baton_degraded differs from the verdict")
+    result = json.loads(command(node, "check", "problems", "--json").stdout)
+    check(result["state"] == state and name in result["checks"][0]["text"], f"baton check says {result}")
+
+
+def stalled_disk():
+    """a node with a stalled disk hands over its mail, reports it, and rejoins"""
+    with Stage() as stage:
+        upstream = Upstream(stage)
+        with preloading(stage, "faults"):
+            a, b, _ = stage.cluster([upstream.port]).start().nodes
+        await_healthy(b)
+        delay_syncs(stage, [a], FOREVER_MS)
+        began = time.monotonic()
+        # Delivery reads a large message from the disk, so only another node can send it.
+        submit(a, message("large", 400_000))
+        upstream.find(b"Subject: large")
+        moved = time.monotonic() - began
+        equal((a.get("/readyz")[0], a.get("/healthz")[0]), (503, 200), "/readyz and /healthz")
+        check_signals(a, "disk-stalled", "degraded", "critical")
+        check_signals(b, "none-may-fail", "degraded", "critical")
+        try:
+            submit(a, message("refused"))
+            check(False, "the stalled node accepted mail")
+        except smtplib.SMTPResponseException as refusal:
+            equal(refusal.smtp_code, 451, "the stalled node's reply")
+        submit(b, message("meanwhile"))
+        upstream.find(b"Subject: meanwhile")
+
+        delay_syncs(stage, [], 0)
+        a.await_ready()
+        await_healthy(b)
+        submit(a, message("rejoined"))
+        upstream.find(b"Subject: rejoined")
+        equal(len(upstream.mail), 3, "deliveries")
+        return f"delivered after {moved:.1f} s"
+
+
+def rejected_reload():
+    """status, metrics and baton check agree after a rejected reload"""
+    with Stage() as stage:
+        node = stage.node([Upstream(stage).port]).start()
+        Path(node.path).write_text("{ broken")
+        node.process.send_signal(signal.SIGHUP)
+        until(lambda: "reload-refused" in node.problems(), "the reload is rejected")
+        node.write()
+        check_signals(node, "reload-refused", "healthy", "warning")
+
+
+def damaged_databases():
+    """damaged database files are reported, and mail flows"""
+    with Stage() as stage:
+        upstream = Upstream(stage)
+        node = stage.node([upstream.port]).start()
+        node.stop()
+        for name in ("audit.db", "requests.db"):
+            Path(node.data, name).write_bytes(b"not a database" * 1000)
+        node.start()
+        until(lambda: len(node.status()["problems"]) == 2, "both files are reported")
+        check_signals(node, "database-failed", "healthy", "warning")
+        submit(node, message("flows"))
+        upstream.find(b"Subject: flows")
+
+
+def wrong_clock():
+    """a node whose wall clock is an hour ahead is reported, and its deferred mail is retried on time after a takeover"""
+    with Stage() as stage:
+        is_deferring = True
+        upstream = Upstream(stage, lambda _, step, __: "451 4.3.0 later" if is_deferring and step == "RCPT" else None)
+        a, b, c = stage.cluster([upstream.port], delivery={"retry": ["2s", "2h"]}).nodes
+        with preloading(stage, "clock", CLOCK_START=str(int(time.time()) + 3600)):
+            a.launch()
+        for node in (b.launch(), c.launch(), a):
+            node.await_ready()
+        await_healthy(b)
+        check_signals(b, "clock", "healthy", "warning")
+        submit(a, message("deferred"))
+        until(lambda: "status=deferred" in a.log(), "the message is deferred")
+        a.kill()
+        is_deferring = False
+        upstream.find(b"Subject: deferred")
+
+
+@slow
+def slow_disks():
+    """a cluster whose disks all take 1 s per sync reports them, and survives the death of a node"""
+    with Stage() as stage:
+        sink = stage.sink()
+        with preloading(stage, "faults"):
+            cluster = stage.cluster([sink.port]).start()
+        a, b, _ = cluster.nodes
+        delay_syncs(stage, cluster.nodes, 1000)
+        equal(send(cluster.ports, "--count", 12, "--sessions", 3)["accepted"], 12, "accepted messages")
+        check_signals(b, "disk-slow", "healthy", "warning")
+        submit(a, message("last"))
+        a.kill()
+        began = time.monotonic()
+        until(lambda: len(sink.rows()) >= 13 and b.queued() == 0, "all mail is delivered", 90)
+        return f"taken over and delivered after {time.monotonic() - began:.1f} s"
+
+
+@slow
+def exhausted_descriptors():
+    """a node without free file descriptors is reported, stays up when it must create a file, and recovers"""
+    with Stage() as stage:
+        upstream = Upstream(stage)
+        a, b, c = stage.cluster([upstream.port]).start().nodes
+        await_healthy(b)
+        limits = resource.prlimit(a.process.pid, resource.RLIMIT_NOFILE)
+        resource.prlimit(a.process.pid, resource.RLIMIT_NOFILE, (3, limits[1]))
+        until(lambda: "descriptors-exhausted" in b.problems(), "status names descriptors-exhausted")
+        equal(b.status()["verdict"], "degraded", "the verdict")
+        # The handover makes a store a promise, which needs a new file.
+        command(b, "drain", "c", "--yes", "--no-wait")
+        until(lambda: "takeover" in b.log(), "b takes over the journal of c")
+        submit(b, message("meanwhile"))
+        upstream.find(b"Subject: meanwhile")
+        resource.prlimit(a.process.pid, resource.RLIMIT_NOFILE, limits)
+        a.await_ready()
+        submit(a, message("recovered"))
+        upstream.find(b"Subject: recovered")
+        until(lambda: "descriptors-exhausted" not in c.problems(), "the problem ends")
+
+
+@slow
+def blocked_log():
+    """a log reader that stops reading is reported and delays no mail"""
+    with Stage() as stage:
+        sink = stage.sink()
+        node = stage.node([sink.port])
+        node.process = subprocess.Popen([BATON, "serve", "--config", node.path], stdout=subprocess.PIPE)
+        stage.cleanups += [node.process.wait, node.process.kill]
+        until(lambda: node.get("/readyz")[0] == 200, "the node is ready")
+        send(node.port, "--count", 500)
+        until(lambda: len(sink.rows()) == 500, "all mail is delivered")
+        check_signals(node, "log-blocked", "healthy", "warning")
+        os.set_blocking(node.process.stdout.fileno(), False)
+        until(lambda: not node.process.stdout.read() and not node.problems(), "the problem ends")
+
+
+if __name__ == "__main__":
+    main(stalled_disk, rejected_reload, damaged_databases, wrong_clock, slow_disks, exhausted_descriptors, blocked_log)

@@ -8,7 +8,7 @@ extension Simulation {
     func scheduleFaults() {
         // Runs that last for days need few of these.
         repeatedly(every: min(.minutes(10), plan.duration / 2 + .seconds(5))) { simulation in
-            for machine in simulation.live { simulation.tellSpace(machine) }
+            for machine in simulation.live where !simulation.isInDelayedSync(machine) { simulation.tellSpace(machine) }
         }
         if plan.faults.contains(.kill) || plan.faults.contains(.powerLoss) {
             occasionally(plan.crashEvery) { $0.withSomeone { $0.crashSomehow($1) } }

@@ -35,6 +35,12 @@ extension Simulation {
         machines[node].syncDelay = delay
     }
 
+    /// The disk thread reports nothing meanwhile, not even the free space.
+    func isInDelayedSync(_ machine: Machine) -> Bool {
+        machine.disk.round != nil
+            && (machine.syncDelay > .zero || machine.stalledUntil ?? scheduler.now > scheduler.now)
+    }
+
     /// The operations that wait for a node's disk, and so occupy its memory.
     package func diskBacklog(_ node: Int) -> Int { machines[node].disk.queue.count }
 

@@ -121,7 +121,7 @@ def damaged_databases():
 
 
 def wrong_clock():
-    """a node whose wall clock is an hour ahead is reported, and its deferred mail is retried on time after a takeover"""
+    """a wall clock that is an hour ahead is reported, and the node's deferred mail is retried on time elsewhere"""
     with Stage() as stage:
         is_deferring = True
         upstream = Upstream(stage, lambda _, step, __: "451 4.3.0 later" if is_deferring and step == "RCPT" else None)
@@ -166,18 +166,19 @@ def exhausted_descriptors():
         await_healthy(b)
         limits = resource.prlimit(a.process.pid, resource.RLIMIT_NOFILE)
         resource.prlimit(a.process.pid, resource.RLIMIT_NOFILE, (3, limits[1]))
-        until(lambda: "descriptors-exhausted" in b.problems(), "status names descriptors-exhausted")
-        equal(b.status()["verdict"], "degraded", "the verdict")
-        # The handover makes a store a promise, which needs a new file.
-        command(b, "drain", "c", "--yes", "--no-wait")
-        until(lambda: "takeover" in b.log(), "b takes over the journal of c")
+        # Status is not polled: libdispatch aborts if it cannot open /proc while tasks wait for a thread.
+        until(lambda: "descriptors-exhausted" in a.log(), "the log names descriptors-exhausted")
+        equal(b.problems().get("descriptors-exhausted", {}).get("severity"), "degraded", "the problem's severity")
         submit(b, message("meanwhile"))
         upstream.find(b"Subject: meanwhile")
+        # The takeover makes a store a promise, which needs a new file.
+        c.kill()
+        until(lambda: "disk-stalled" in a.log(), "the promise waits for a descriptor")
         resource.prlimit(a.process.pid, resource.RLIMIT_NOFILE, limits)
         a.await_ready()
         submit(a, message("recovered"))
         upstream.find(b"Subject: recovered")
-        until(lambda: "descriptors-exhausted" not in c.problems(), "the problem ends")
+        until(lambda: "descriptors-exhausted" not in b.problems(), "the problem ends")
 
 
 @slow

@@ -13,10 +13,14 @@ struct DiskWatch: Sendable {
 
     /// The disk confirmed a write since the last sample.
     var hasProgressed = false
+    /// The disk thread reported anything else since the last sample, as it does between the syncs of a slow step.
+    var hasResponded = false
     /// When the disk was last reported full. Writes that wait for space do not make it slow or stalled.
     var lastFull: Instant?
     /// How long writes have been pending without any of them completing.
     private(set) var waited = Duration.zero
+    /// The part of that time since the disk thread last responded.
+    private(set) var silent = Duration.zero
     /// The last sample that found the disk stalled.
     private(set) var lastStalled: Instant?
     private(set) var isStalled = false
@@ -25,7 +29,7 @@ struct DiskWatch: Sendable {
     /// The latest `slowCount` long waits, oldest first.
     private var longWaits: [(length: Duration, end: Instant)] = []
 
-    /// A busy disk can take seconds for a sync, and one step of the disk thread may need five of them.
+    /// A busy disk can take seconds for a sync, and replacing a file needs two.
     static func stallLimit(lease: Duration) -> Duration { max(.seconds(8), lease * 4) }
 
     /// The median recent wait of a slow disk; nil if the disk is not slow.
@@ -33,22 +37,29 @@ struct DiskWatch: Sendable {
         longWaits.count == DiskWatch.slowCount ? longWaits.map(\.length).sorted()[DiskWatch.slowCount / 2] : nil
     }
 
+    /// The wait that claims should expect. One very long wait is enough, so that a node can start on a slow disk.
+    var expectedWait: Duration? {
+        slowWait ?? longWaits.map(\.length).last { $0 >= DiskWatch.longWait * DiskWatch.slowCount }
+    }
+
     /// - Parameter interval: The longest time between two ticks. Beyond it the whole process was paused or starved of CPU,
     ///   which says nothing about the disk.
     mutating func sample(isPending: Bool, interval: Duration, limit: Duration, at now: Instant) {
         let isPending = isPending && lastFull.map { now - $0 > DiskWatch.fullMemory } ?? true
         if let pendingAt, isPending, !hasProgressed {
-            waited += min(now - pendingAt, interval)
+            let elapsed = min(now - pendingAt, interval)
+            waited += elapsed
+            silent = hasResponded ? .zero : silent + elapsed
         } else {
-            if waited >= DiskWatch.longWait {
+            if waited >= DiskWatch.longWait, !isStalled {
                 longWaits = longWaits.suffix(DiskWatch.slowCount - 1) + [(min(waited, limit), now)]
             }
-            waited = .zero
+            (waited, silent) = (.zero, .zero)
         }
         if let oldest = longWaits.first, now - oldest.end > DiskWatch.slowWindow { longWaits.removeFirst() }
         pendingAt = isPending ? now : nil
-        hasProgressed = false
-        isStalled = waited >= limit
+        (hasProgressed, hasResponded) = (false, false)
+        isStalled = silent >= limit
         if isStalled { lastStalled = now }
     }
 }

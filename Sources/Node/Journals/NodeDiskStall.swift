@@ -36,7 +36,7 @@ extension Node {
 
     private mutating func announceDiskWait() {
         let text =
-            storage.watch.isStalled ? Node.diskStalled : storage.watch.slowWait.map { "\($0.milliseconds)" } ?? ""
+            storage.watch.isStalled ? Node.diskStalled : storage.watch.expectedWait.map { "\($0.milliseconds)" } ?? ""
         guard text != storage.announcedWait else { return }
         storage.announcedWait = text
         cluster.describe(Node.diskWaitKey, Array(text.utf8))
@@ -45,7 +45,7 @@ extension Node {
     private func diskConditions(limit: Duration, _ now: Now) -> DiskConditions {
         var disks = DiskConditions()
         if storage.watch.isStalled { disks.stalled.insert(configuration.replica) }
-        disks.ownWait = storage.watch.slowWait ?? .zero
+        disks.ownWait = storage.watch.expectedWait ?? .zero
         disks.longestWait = disks.ownWait
         for peer in peers.alive {
             guard let text = text(Node.diskWaitKey, of: peer) else { continue }
@@ -63,7 +63,7 @@ extension Node {
         if cluster.settings.disks.isWithdrawn {
             // Replication resumes first and tests the disk, so a disk that stalls on every write never rejoins.
             if now.instant - lastStalled >= configuration.lease, storage.watch.waited == .zero { return false }
-        } else if storage.watch.waited < limit + configuration.lease {
+        } else if storage.watch.silent < limit + configuration.lease {
             // If shared storage has stalled, the other nodes announce it within this lease, and nobody withdraws.
             return false
         }
@@ -78,7 +78,7 @@ extension Node {
             return Problem(
                 .diskStalled, severity: .degraded,
                 summary: storage.watch.isStalled
-                    ? "the disk has completed no write for \(storage.watch.waited.short)"
+                    ? "the disk has completed no write for \(storage.watch.silent.short)"
                     : "the disk was stalled and has not yet proved that it works",
                 effect: "the node accepts no mail (451) and stores no copies",
                 baton: state == .stalled

@@ -195,6 +195,7 @@ extension Node {
     // MARK: The disk's space
 
     mutating func diskSpace(free: ByteCount, total: ByteCount, _ now: Now, _ effects: inout [NodeEffect]) {
+        storage.watch.hasResponded = true
         storage.disk.measured(free: free, total: total)
         setDiskLow(storage.disk.isBelowMark(configuration), &effects)
         if storage.disk.isLow { removeCancelled(now, &effects) } else { moveOn(now, &effects) }

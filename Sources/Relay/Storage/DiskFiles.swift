@@ -109,6 +109,7 @@ extension DiskThread {
             }
             do throws(FileError) {
                 try perform(job)
+                reportIfSlow()
             } catch {
                 guard error.isDiskFull else { throw error }
                 noteFull()

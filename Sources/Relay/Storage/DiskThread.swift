@@ -62,6 +62,8 @@ final class DiskThread: @unchecked Sendable {
     var waiting: [Job] = []
     private var events: [NodeEvent] = []
     private var isFull = false
+    /// When the current batch began, or `reportIfSlow` last reported.
+    private var respondedAt = Clock.instant()
 
     init(
         directory: DataDirectory, ledger: Ledger = Ledger(), made: Set<JournalID> = [], files: JournalFiles,
@@ -156,6 +158,15 @@ final class DiskThread: @unchecked Sendable {
         isFull = true
     }
 
+    /// Call it after a sync. A batch may need many, and the node must not take a slow disk for a stalled one meanwhile.
+    func reportIfSlow() {
+        let now = Clock.instant()
+        guard now - respondedAt > .milliseconds(500) else { return }
+        respondedAt = now
+        noteSpace()
+        reportEvents()
+    }
+
     private func reportEvents() {
         guard !events.isEmpty else { return }
         helpers.report(events)
@@ -165,6 +176,7 @@ final class DiskThread: @unchecked Sendable {
     // MARK: Steps
 
     private func workThroughQueue() {
+        respondedAt = Clock.instant()
         stuck.removeAll(keepingCapacity: true)
         queue.append(contentsOf: waiting)
         waiting.removeAll()
@@ -178,6 +190,7 @@ final class DiskThread: @unchecked Sendable {
             } catch {
                 return helpers.broken(error)
             }
+            reportIfSlow()
             reportEvents()
         }
     }

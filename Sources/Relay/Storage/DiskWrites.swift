@@ -55,6 +55,7 @@ extension DiskThread {
     /// A short one, written and synced by one system call.
     private func writeSynced(_ run: Run) throws(FileError) {
         let file = try file(of: run)
+        defer { reportIfSlow() }
         if run.jobs.count == 1, case .request(.write(_, let offset, let bytes, _)) = step[run.jobs[0]] {
             return try file.writeSynced(bytes, at: offset)
         }
@@ -106,6 +107,7 @@ extension DiskThread {
         var synced: Set<JournalID> = []
         for run in runs where synced.insert(run.journal).inserted {
             try open[run.journal]?.file.synchronizeData()
+            reportIfSlow()
         }
     }
 
@@ -166,6 +168,7 @@ extension DiskThread {
             try synchronizeDirectory(directory.journalsPath)
             try withReserve { () throws(FileError) in try directory.store(made: new) }
             made = new
+            reportIfSlow()
         }
         if !stuck.isEmpty { leaveOutStuck() }
     }

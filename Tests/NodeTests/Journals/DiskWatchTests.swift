@@ -28,6 +28,11 @@ struct DiskWatchTests {
         #expect(!watch.isStalled && watch.slowWait == .milliseconds(750))
     }
 
+    @Test("a batch of many slow syncs is no stall")
+    func longBatch() {
+        #expect(!watch { watch, tick, _ in watch.hasResponded = tick % 8 == 0 }.isStalled)
+    }
+
     @Test("a full disk is stalled only once it stops reporting that it is full", arguments: [20, 80])
     func full(untilTick: Int) {
         let watch = watch { watch, tick, now in if tick % 4 == 0, tick < untilTick { watch.lastFull = now } }

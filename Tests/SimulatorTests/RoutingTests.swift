@@ -63,7 +63,8 @@ struct RoutingTests {
         #expect(tried <= 600 / 20, "\(tried) of 600 were offered to the one that is blocked")
         for node in 0..<3 {
             let problems = try #require(run.simulation.status(of: node)).problems
-            #expect(problems.contains { $0.name == "upstream-blocked" && $0.summary.hasPrefix("google is blocking up1") })
+            #expect(
+                problems.contains { $0.name == "upstream-blocked" && $0.summary.hasPrefix("google is blocking up1") })
         }
         run.forget()
         run.traffic(to: ["yahoo.com", "example.net"], every: .milliseconds(100), for: .seconds(30))

@@ -150,7 +150,7 @@ let package = Package(
         // What `ops/fuzz` feeds with hostile bytes, and the tests with what it found.
         .target(
             name: "Fuzzing",
-            dependencies: ["MailAPI", "Configuration", "Relay", "Cluster", "Journal", "SMTP", "Primitives"],
+            dependencies: ["MailAPI", "Configuration", "Relay", "Node", "Cluster", "Journal", "SMTP", "Primitives"],
             path: "Tests/Fuzzing", exclude: ["Corpora", "words.txt"], swiftSettings: strict),
         tests("FuzzingTests", ["Fuzzing", "Primitives"]),
 

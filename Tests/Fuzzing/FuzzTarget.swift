@@ -15,6 +15,8 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
     case proxy
     /// What another node of the cluster says.
     case frames
+    /// The gossip record for egress failover.
+    case egress
     /// The scan of a journal after a crash, and what is saved of a damaged one.
     case journal
     case configuration
@@ -35,6 +37,7 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
         case .report: try fuzzReport(bytes)
         case .proxy: try fuzzProxyHeader(bytes)
         case .frames: try fuzzFrames(bytes)
+        case .egress: try fuzzEgressReport(bytes)
         case .journal: try fuzzJournal(bytes)
         case .configuration: try fuzzConfiguration(bytes)
         case .json: try fuzzJSON(bytes)

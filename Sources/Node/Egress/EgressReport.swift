@@ -2,7 +2,7 @@ internal import Primitives
 
 /// The gossip record in which a node asks its peers for help with upstreams that it cannot use. Publishing the record, even
 /// empty, announces that the node understands it.
-struct EgressReport: Hashable, Sendable {
+package struct EgressReport: Hashable, Sendable {
     static let key = "egress"
 
     /// Mail waits on this node for an upstream that it cannot use. Peers that have no recent contact with it probe it.
@@ -24,7 +24,7 @@ struct EgressReport: Hashable, Sendable {
     var requests: [Request] = []
     var nominations: [Nomination] = []
 
-    var encoded: [UInt8] {
+    package var encoded: [UInt8] {
         var writer = ByteWriter()
         writer.writeVariable(UInt64(requests.count))
         for request in requests {
@@ -45,7 +45,7 @@ struct EgressReport: Hashable, Sendable {
 
 extension EgressReport {
     /// Nil if the record is malformed. Trailing bytes are ignored, so that later versions can append fields.
-    init?(_ value: [UInt8]) {
+    package init?(_ value: [UInt8]) {
         var reader = ByteReader(value)
         do {
             // Every item consumes input, so the record's length bounds these loops.

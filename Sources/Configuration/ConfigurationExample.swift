@@ -9,7 +9,7 @@ extension Configuration {
             name: "a",                          // short and permanent; appears in logs and in the data directory
             dataDirectory: "/var/lib/baton",    // the queue; must survive a reboot
             // zone: "eu-1a",                   // failure domain; shown to peers and in baton status
-            // minimumFree: "2GiB",             // no mail is accepted with less free space (default: 2GiB or 10 %)
+            // minimumFree: "2GiB",             // no mail is accepted with less free space (default: 10 % of the disk)
             // publicAddresses: ["198.51.100.7"],  // public source addresses behind NAT, for baton domain check
           },
 

@@ -103,7 +103,7 @@ private func action(_ verb: String, _ summary: String, example: String? = nil) -
             message are not affected. Exit 1: nothing matched, or a message could not be
             \(verb == "retry" ? "retried" : "changed").
             JSON: verb (the action), dryRun, matched (a count), samples[], outcomes{} (a count per outcome),
-            messages[{id, outcome}], remaining (matches left over; run the command again).
+            messages[{id, outcome}], remaining (matches beyond the limit of one run; run the command again).
             """,
         run: { try await act(verb, $0) })
 }

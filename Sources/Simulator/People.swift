@@ -4,12 +4,13 @@ import Primitives
 /// What people do: commands about messages, records for the whole cluster, nodes that are drained.
 extension Simulation {
     /// To the owner of the message's journal; now and then to another node.
-    func give(_ command: Command) {
+    /// - Parameter mayStray: Whether the command sometimes reaches a node that does not own the message.
+    func give(_ command: Command, mayStray: Bool = true) {
         let journals = books.messages[command.message]?.journals ?? []
         let owner = journals.reversed().compactMap { self.owner(of: $0) }.first
         let candidates = machines.filter(\.isLive)
         guard !candidates.isEmpty else { return }
-        let isAside = machines.count > 1 && !isHealed && random.chance(0.1)
+        let isAside = machines.count > 1 && !isHealed && random.chance(0.1) && mayStray
         give(command, to: isAside ? random.pick(candidates) : owner ?? random.pick(candidates))
     }
 

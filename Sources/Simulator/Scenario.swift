@@ -71,7 +71,7 @@ extension Simulation {
         var command = Command(verb, id, by: "test")
         command.keptFor = keptFor
         command.recipients = recipients
-        give(command)
+        give(command, mayStray: false)
         for machine in machines { step(machine) }
     }
 

@@ -59,8 +59,12 @@ struct FailoverTests {
     func sentAgain(_ fate: Fate) throws {
         let simulation = FailoverTests.simulation()
         simulation.set("up1", [.refuseConnect: 1])
+        // The replicas then have the message, but it is not committed and the client has no reply.
+        if [.killedAtOnce, .givenUp].contains(fate) {
+            for node in 0..<3 { simulation.stallDisk(node, for: .milliseconds(60)) }
+        }
         let id = try #require(simulation.send(to: ["r@example.net"]))
-        simulation.run(for: .milliseconds([.killedAtOnce, .givenUp].contains(fate) ? 2 : 50))
+        simulation.run(for: .milliseconds(50))
         switch fate {
         case .killed, .killedAtOnce: simulation.kill(0)
         case .paused:
@@ -73,7 +77,8 @@ struct FailoverTests {
             simulation.run(for: .seconds(3))
         case .givenUp: simulation.hangUp(id, at: 0)
         }
-        simulation.run(for: .milliseconds(5))
+        // Peers notice a closed connection within 20 ms.
+        simulation.run(for: .milliseconds(25))
         simulation.sendAgain(id, at: 1)
         simulation.set("up1", [:])
         simulation.run(for: .seconds(30))

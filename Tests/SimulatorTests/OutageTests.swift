@@ -60,7 +60,7 @@ struct OutageTests {
         #expect(simulation.violation == nil)
     }
 
-    @Test("an upstream that greets with 554 bounces nothing and is one problem in the status")
+    @Test("an upstream that greets with 554 bounces nothing and is reported in the status")
     func blocked() throws {
         let simulation = Simulation(scenario: OutageTests.configuration(upstreams: 1))
         simulation.set("up1", [.greetPermanent: 1])
@@ -69,8 +69,7 @@ struct OutageTests {
             simulation.run(for: .minutes(1))
         }
         let status = try #require(simulation.status())
-        #expect(status.problems.count == 1)
-        #expect(status.problems.first?.name.contains("upstream") == true)
+        #expect(status.problems.map(\.name).sorted() == ["delivery-stalled", "upstream-login-failed"])
         #expect(status.queue.messages == 50 && status.queue.waitingForUpstream == 50)
         #expect(simulation.totals.bounces == 0)
         simulation.settle()

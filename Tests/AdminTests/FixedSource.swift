@@ -35,7 +35,7 @@ final class FixedSource: NodeState, QueueService, RoutingService, RecordService,
 
     let name: String
     let state: Mutex<State>
-    let audit = AuditStore(path: ":memory:", log: FixedSource.log)
+    private let audit: AuditStore
     private let idempotencyLog = IdempotencyLog(path: ":memory:", log: FixedSource.log)
     private static let log = LogWriter(level: .error, format: .text, node: "test")
 
@@ -45,8 +45,10 @@ final class FixedSource: NodeState, QueueService, RoutingService, RecordService,
             idempotencyLog: idempotencyLog)
     }
 
-    init(_ name: String = "a", messages: [MessageStatus] = []) {
+    /// - Parameter auditFile: By default, entries are discarded.
+    init(_ name: String = "a", messages: [MessageStatus] = [], auditFile: String = ":memory:") {
         self.name = name
+        audit = AuditStore(path: auditFile, log: FixedSource.log)
         var facts = NodeFacts(name: name, cluster: "mail", upFor: .hours(219))
         facts.syncTime.record(.milliseconds(2))
         facts.refusals[.init(code: 550, reason: "relaying \"denied\"")] = 3

@@ -85,7 +85,10 @@ extension Simulation {
         let settings = machine.configuration
         let lifetime = message.reversePath == nil ? settings.nullSenderLifetime : settings.lifetime
         guard let accepted = message.accepted else { return }
-        if let lastStep = machine.lastStep, scheduler.now - lastStep < .minutes(10) {
+        // The node times the pause with its own clock, which may run fast.
+        if let lastStep = machine.lastStep,
+            machine.now(scheduler.now).instant - machine.now(lastStep).instant < .minutes(10)
+        {
             // A report quotes the header: when it had to be read, the decision may be older than the step.
             if !machine.isAnsweringRead {
                 fail("\(name) expired \(scheduler.now - lastStep) after a step of the wall clock")

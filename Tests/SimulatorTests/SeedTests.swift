@@ -60,6 +60,9 @@ struct SeedTests {
         #expect(totals.accepted > 0 && totals.starts > 1)
     }
 
+    @Test("the pause in expiry after a step of the wall clock is timed by the node's own clock")
+    func expiryPauseOnFastClock() { #expect(SeedTests.check(1200, nodes: 3).expired > 0) }
+
     /// While lost copies were made again: a new replica lost at once left two of four; all copies of a shrunk set were not all; a
     /// change ended the lease; a set of one was left; a silent replica went while the other one was lost; a copy that nobody
     /// counts on was kept for ever, and asked about itself in a way that renewed its old promise; two former disks came back

@@ -18,6 +18,8 @@ final class Letter {
     var isNamed = false
     /// It has a key of its client's, by which it is always recognised.
     var hasKey = false
+    /// Whether it sometimes arrives in pieces, like a large message.
+    var mayStream = true
     /// What it was called each time it was handed in.
     var ids: [MessageID] = []
 
@@ -152,7 +154,7 @@ extension Simulation {
                 id: id, reversePath: letter.sender, recipients: letter.recipients, content: prefix + content,
                 isEightBit: letter.isEightBit, isInternationalized: envelope.smtputf8, options: letter.options,
                 submitted: scheduler.now))
-        if content.count > Node.inlineLimit || random.chance(0.2) {
+        if content.count > Node.inlineLimit || random.chance(0.2) && letter.mayStream {
             stream(Arriving(submission: submission, content: content, letter: letter, machine: machine))
         } else {
             handIn(submission, letter, machine)

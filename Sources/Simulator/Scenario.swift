@@ -36,10 +36,11 @@ extension Simulation {
 
     package var clock: Instant { scheduler.now }
 
-    /// A client hands in one message, small and inline; nil when it is not admitted.
+    /// A client submits one small message; nil when it is not admitted.
     @discardableResult
     package func send(
-        from sender: String? = "s@example.com", to recipients: [String], at node: Int = 0, hasKey: Bool = false
+        from sender: String? = "s@example.com", to recipients: [String], at node: Int = 0, hasKey: Bool = false,
+        mayStream: Bool = true
     ) -> MessageID? {
         nextToken += 1
         let letter = Letter(
@@ -47,6 +48,7 @@ extension Simulation {
             size: 200, isEightBit: random.chance(0.2), tries: 0)
         letter.isNamed = true
         letter.hasKey = hasKey
+        letter.mayStream = mayStream
         namedLetters.append(letter)
         let id = submit(letter, to: machines[node])
         if let id { letters[id] = letter }

@@ -63,7 +63,7 @@ struct FailoverTests {
         if [.killedAtOnce, .givenUp].contains(fate) {
             for node in 0..<3 { simulation.stallDisk(node, for: .milliseconds(60)) }
         }
-        let id = try #require(simulation.send(to: ["r@example.net"]))
+        let id = try #require(simulation.send(to: ["r@example.net"], mayStream: false))
         simulation.run(for: .milliseconds(50))
         switch fate {
         case .killed, .killedAtOnce: simulation.kill(0)

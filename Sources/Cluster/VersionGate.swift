@@ -8,8 +8,8 @@
 /// 2. When all live nodes have done so it is *active*: it is written, and nobody speaks with a node where a lower one is. A
 ///    greeting says which is active. So who was away learns of it, marks its disk, and greets again.
 package struct VersionGate: Hashable, Sendable {
-    /// What this build reads, and writes when it is asked to.
-    package static let readable: ClosedRange<UInt32> = 1...1
+    /// The cluster versions that this build supports.
+    package static let readable: ClosedRange<UInt32> = 1...2
 
     package let readable: ClosedRange<UInt32>
     package private(set) var marked: UInt32

@@ -22,6 +22,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import traceback
 
 ROOT = os.path.abspath(f"{__file__}/../../..")
 BATON = os.environ.get("BATON_BINARY") or f"{ROOT}/.build/release/baton"
@@ -62,9 +63,11 @@ def main(*tests):
             print(f"ok    {title}{': ' + note if note else ''}", flush=True)
         except Skipped as reason:
             print(f"skip  {title}: {reason}", flush=True)
-        except (Failed, OSError, ValueError, subprocess.SubprocessError) as failure:
+        except Exception as failure:
             failures += 1
             print(f"FAIL  {title}: {failure}\n      again: {sys.argv[0]} {test.__name__}", flush=True)
+            if not isinstance(failure, Failed):
+                print(traceback.format_exc(), end="", flush=True)
             print(getattr(failure, "logs", ""), end="", flush=True)
     sys.exit(1 if failures else 0)
 

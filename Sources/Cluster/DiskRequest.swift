@@ -25,7 +25,8 @@ package enum DiskRequest: Sendable {
     case setAside(JournalID)
     /// Replace the records' file (at 0), or append to it there; answered by `.recordsStored`. One at a time.
     case storeRecords([UInt8], at: UInt64, version: UInt64)
-    /// No build may start on this disk any more that can't read this version (`VersionGate`); answered by `.diskMarked`.
+    /// Keeps builds that cannot read this version from starting on the disk, and clears its `isNewCluster` flag (`VersionGate`).
+    /// Answered by `.diskMarked`.
     case markDisk(version: UInt32)
 
     /// The journal in whose order it stands.

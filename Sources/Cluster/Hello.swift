@@ -145,6 +145,8 @@ package struct Acquaintances: Sendable {
         incarnations[peer] = max(incarnation, incarnations[peer] ?? 0)
     }
 
+    package func knows(_ peer: ReplicaID) -> Bool { incarnations[peer] != nil }
+
     /// Takes a greeting. `live` are the (node, disk id) pairs that gossip holds alive now.
     package mutating func greet(_ hello: Hello, live: some Collection<ReplicaID>) throws(Refusal) {
         guard hello.cluster == cluster else { throw .otherCluster(hello.cluster) }

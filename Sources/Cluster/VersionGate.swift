@@ -1,12 +1,12 @@
-/// Which frames, records and messages may be written now (`protocol.md`, 'Messages').
+/// Decides which frames, records and messages may be written (`protocol.md`, 'Versions side by side').
 ///
-/// One number counts all that older builds can't read. Who adds a kind of frame, record or message raises the upper end of
-/// `readable`, and writes the kind only while `mayWrite` of that number holds. `baton cluster finalize` chooses the number; the
-/// nodes then take it over in two steps, so that nothing new ever reaches a build that can't read it:
+/// The cluster version covers every format that older builds cannot read. To add a format, raise the upper end of `readable` and
+/// write the format only while `mayWrite` of that version holds. After a version is finalized, the nodes adopt it in two steps, so
+/// that no build receives data that it cannot read:
 ///
-/// 1. Each *marks* its disk with it: no older build starts there any more.
-/// 2. When all live nodes have done so it is *active*: it is written, and nobody speaks with a node where a lower one is. A
-///    greeting says which is active. So who was away learns of it, marks its disk, and greets again.
+/// 1. Each node *marks* its disk with the version. Older builds then refuse to start on it.
+/// 2. When all live nodes have done so, the version is *active*: nodes write it, and reject peers with a lower active version.
+///    `Hello` carries the active version, so a returning node marks its disk and connects again.
 package struct VersionGate: Hashable, Sendable {
     /// The cluster versions that this build supports.
     package static let readable: ClosedRange<UInt32> = 1...2
@@ -14,14 +14,19 @@ package struct VersionGate: Hashable, Sendable {
     package let readable: ClosedRange<UInt32>
     package private(set) var marked: UInt32
     package private(set) var active: UInt32
+    /// The disk was created empty, and has only met other such disks. A cluster of them needs no `baton cluster finalize`.
+    package var isNewCluster: Bool
 
-    /// - Parameter marked: What the disk is marked with: everyone may have written it since.
-    package init(readable: ClosedRange<UInt32> = VersionGate.readable, marked: UInt32 = VersionGate.readable.lowerBound)
-    {
+    /// - Parameter marked: The disk's mark. It counts as active, because other nodes may have activated it meanwhile.
+    package init(
+        readable: ClosedRange<UInt32> = VersionGate.readable, marked: UInt32 = VersionGate.readable.lowerBound,
+        isNewCluster: Bool = false
+    ) {
         precondition(readable.contains(marked), "a disk that this build does not start on")
         self.readable = readable
         self.marked = marked
         active = marked
+        self.isNewCluster = isNewCluster
     }
 
     /// Whether what came with this version may be written now.

@@ -43,6 +43,8 @@ package struct Plan: Sendable {
     package var mostTurns: Int?
     /// Nodes run builds of two ages, which change, and a version is finalized at some moment.
     package var isMixed = false
+    /// Empty disks are flagged as `VersionGate.isNewCluster`, as in the product.
+    package var createsNewDisks = false
     /// The negative test: clocks beyond the bound that leases allow for.
     package var clocksBeyondBound = false
     /// For scenarios: how fast each node's clock runs, by its index; by chance when empty.

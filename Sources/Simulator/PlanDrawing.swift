@@ -43,6 +43,7 @@ extension Plan {
         // By another chance: the seeds of before it stay as they were, but for this.
         var mixed = SeededRandom(seed: seed ^ 0x0b50_1e7e)
         isMixed = mixed.chance(0.3)
+        createsNewDisks = !isMixed
         var direct = SeededRandom(seed: seed ^ 0xd1ec7)
         if direct.chance(0.3) {
             let last = self.configuration.upstreams.count - 1

@@ -16,7 +16,8 @@ extension Simulation {
         machine.configuration.seed = random.next()
         machine.configuration.replica = machine.replica
         machine.configuration.incarnation = machine.incarnation
-        machine.configuration.versions = VersionGate(readable: machine.build, marked: machine.disk.version)
+        machine.configuration.versions = VersionGate(
+            readable: machine.build, marked: machine.disk.version, isNewCluster: machine.disk.isNewCluster)
         machine.spoken = machine.configuration.versions.spoken
         let now = machine.now(scheduler.now)
         say("\(machine.name) starts (process \(machine.process)), journals: \(machine.disk.journals.map(\.short))")

@@ -64,6 +64,7 @@ final class SimulatedDisk {
     var records: [UInt8]?
     /// Older builds do not start here.
     var version = VersionGate.readable.lowerBound
+    var isNewCluster = false
     private(set) var setAside: Set<JournalID> = []
     private(set) var queue: [Operation] = []
     private(set) var round: [Operation]?
@@ -244,6 +245,7 @@ extension SimulatedDisk {
             answers.append(.recordsStored(version: version))
         case .markDisk(let version):
             self.version = version
+            isNewCluster = false
             answers.append(.diskMarked(version: version))
         }
     }

@@ -97,6 +97,7 @@ package final class Simulation {
         nextDisk += 1
         let id = DiskID(ULID(high: UInt64(nextDisk), low: random.next()))
         let disk = SimulatedDisk(id: id, number: nextDisk)
+        disk.isNewCluster = plan.createsNewDisks
         disks[ReplicaID(node: name, disk: id)] = disk
         return disk
     }

@@ -137,6 +137,14 @@ extension Simulation {
         return finalizeRefusal
     }
 
+    /// Replaces the node's disk with one that this build has just created.
+    package func replaceWithNewDisk(_ node: Int) {
+        kill(node)
+        machines[node].disk = newDisk(of: machines[node].name)
+        machines[node].disk.isNewCluster = true
+        start(node)
+    }
+
     /// `baton node forget`.
     package func forget(_ name: String, at node: Int) {
         let ticket = ticket()

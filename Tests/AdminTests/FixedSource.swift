@@ -243,7 +243,7 @@ extension FixedSource {
         queue.retrying = 1019
         queue.held = 6
         queue.oldestDueSeconds = 0.4
-        return NodeStatus(
+        var status = NodeStatus(
             state: .serving, isReady: true, time: time, queue: queue, recent: RecentTotals(),
             upstreams: [upstream("ses", .up), upstream("own", .up)], trust: [],
             destinations: [
@@ -253,6 +253,8 @@ extension FixedSource {
             ], destinationsDeferred: 1, parked: 2, journals: [], peers: [], takeovers: [],
             drainedNodes: [], disabledUpstreams: [], replicas: 1, diskFree: .gibibytes(70), diskTotal: .gibibytes(100),
             problems: [], counters: counters)
+        status.versions = VersionGate(readable: 1...1)
+        return status
     }
 
     static func upstream(

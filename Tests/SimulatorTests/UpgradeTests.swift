@@ -4,7 +4,12 @@ import Testing
 
 @Suite("builds of two ages share one queue")
 struct UpgradeTests {
-    private func simulation(seed: UInt64 = 21) -> Simulation { FailoverTests.simulation(seed: seed) }
+    private func simulation(seed: UInt64 = 21) -> Simulation {
+        let simulation = FailoverTests.simulation(seed: seed)
+        for node in 0..<3 { simulation.install(Simulation.older, on: node) }
+        simulation.run(for: .seconds(10))
+        return simulation
+    }
 
     @Test("a version can be finalized once the last node is upgraded; then all write it, and mail goes on")
     func rolling() throws {

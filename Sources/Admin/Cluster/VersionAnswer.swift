@@ -1,14 +1,15 @@
 internal import Cluster
 
-/// Which version of frames, records and messages the nodes write, and what keeps them from a newer one (`VersionGate`).
+/// The cluster version, and what prevents a newer one (`VersionGate`).
 package struct VersionAnswer: Codable, Hashable, Sendable {
-    /// All write it.
+    /// The version that all nodes write.
     package var active: UInt32
-    /// The newest that any node can write.
+    /// The highest version that any node supports.
     package var newest: UInt32
-    /// Nodes that cannot yet, each with what it speaks: `c (1-1)`. Those that are down count until they are forgotten. Empty:
-    /// it can be finalized, or is.
+    /// The nodes that do not support `newest`, with their ranges: `c (1-1)`. Nodes that are down count until they are forgotten.
     package var keptBackBy: [String]
+    /// True in a new cluster that has yet to finalize itself.
+    package var automatic: Bool?
 
     package init(active: UInt32, newest: UInt32, keptBackBy: [String]) {
         self.active = active
@@ -19,6 +20,7 @@ package struct VersionAnswer: Codable, Hashable, Sendable {
     /// One node's own.
     init(_ versions: VersionGate) {
         self.init(active: versions.active, newest: versions.readable.upperBound, keptBackBy: [])
+        if versions.isNewCluster, active < newest { automatic = true }
     }
 
     init(_ reports: [VersionAnswer?], _ nodes: [StatusAnswer.NodeAnswer]) {
@@ -29,6 +31,8 @@ package struct VersionAnswer: Codable, Hashable, Sendable {
         // One that was finalized is active once each live node has changed to it.
         let marked = announced.compactMap { $1?.lowerBound }.max() ?? active
         keptBackBy = []
+        let behind = reports.filter { [newest] in $0?.active ?? 1 < newest }
+        if !behind.isEmpty, behind.allSatisfy({ $0?.automatic == true }) { automatic = true }
         for (node, range) in announced {
             let isBehind = node.alive && marked > active && range?.lowerBound ?? 0 < marked
             guard range?.upperBound ?? 0 < newest || isBehind else { continue }

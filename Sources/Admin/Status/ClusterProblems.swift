@@ -248,12 +248,14 @@ struct ClusterProblems {
     }
 
     private var notFinalized: ProblemAnswer? {
-        guard let version = status.version, version.newest > version.active else { return nil }
+        guard let version = status.version, version.newest > version.active, version.automatic != true else {
+            return nil
+        }
         let kept = version.keptBackBy
         return problem(
             .versionSkew, .warning,
             "version \(version.newest) is not in use yet: the nodes write version \(version.active)",
-            effect: "older builds can still start with this data",
+            effect: "features that need the new data formats are off; older builds can still start with this data",
             baton: "writes nothing that older builds cannot read",
             you: kept.isEmpty
                 ? "once you no longer need to downgrade: baton cluster finalize \(version.newest)"

@@ -1,9 +1,11 @@
 internal import Cluster
 internal import Primitives
 
-/// On the way to another version: the newest that another node greeted with, and the one that the disk is being marked with.
+/// The progress of a change to a newer cluster version.
 struct VersionChange: Sendable {
+    /// The highest version that a peer reported as active.
     var heard: UInt32 = 0
+    /// The version that the disk is being marked with.
     var marking: UInt32 = 0
 }
 
@@ -12,11 +14,12 @@ extension Node {
     /// Whether what came with this version may be written now.
     package func mayWrite(_ version: UInt32) -> Bool { shared.versions.mayWrite(version) }
 
-    /// The newest that may be.
     package var activeVersion: UInt32 { shared.versions.active }
 
-    /// `baton cluster finalize`: from now on all nodes write it. Each has to have said that it reads it, a dead one too until it
-    /// is forgotten; `reason` tells people who asked for it, and why.
+    package var isNewCluster: Bool { shared.versions.isNewCluster }
+
+    /// `baton cluster finalize`: requires every node to have announced support for the version, including nodes that are down but
+    /// not forgotten. `reason` records who asked for it, and why.
     mutating func finalize(
         _ ticket: Ticket, _ version: UInt32, reason: [UInt8], _ now: Now, _ effects: inout [NodeEffect]
     ) {
@@ -26,7 +29,7 @@ extension Node {
                 "\(configuration.replica.node) supports versions \(shared.versions.announced): upgrade it first"
             return effects.append(.recorded(ticket, refused: refused))
         }
-        for (node, announced) in announcements(now).sorted(by: { $0.key < $1.key })
+        for (node, announced) in currentDisks(now).mapValues({ announced(by: $0) }).sorted(by: { $0.key < $1.key })
         where announced?.upperBound ?? 0 < version {
             let speaks =
                 announced.map { "supports versions \($0.lowerBound)-\($0.upperBound)" }
@@ -37,12 +40,12 @@ extension Node {
         record(ticket, [RecordWrite(key: RecordKey.version(version), value: reason)], by: "", now, &effects)
     }
 
-    /// What every other node that was not forgotten says that it reads; of a node's disks the present one counts.
-    private func announcements(_ now: Now) -> [String: ClosedRange<UInt32>?] {
+    /// The current disk of every other node that was not forgotten.
+    private func currentDisks(_ now: Now) -> [String: ReplicaID] {
         let known = cluster.gossip.known.filter { shared.records.value(RecordKey.forgotten($0), at: now.wall) == nil }
         var disks: [String: ReplicaID] = [:]
         for disk in known + cluster.otherNodes where disk.node != configuration.replica.node { disks[disk.node] = disk }
-        return disks.mapValues { announced(by: $0) }
+        return disks
     }
 
     private func announced(by peer: ReplicaID) -> ClosedRange<UInt32>? {
@@ -51,16 +54,45 @@ extension Node {
     }
 
     static let versionsKey = "protocols"
+    private static let newClusterKey = "new-cluster"
 
     mutating func announceVersions() {
+        cluster.describe(Node.newClusterKey, isNewCluster ? [1] : [])
         cluster.describe(Node.versionsKey, Array(shared.versions.announced.utf8))
     }
 
-    // MARK: Taking it over
+    // MARK: New clusters
 
-    /// With each pulse, and when something changed.
+    /// The version that a new cluster chooses without an operator; nil until all its configured nodes have met.
+    private func versionOfNewCluster(_ now: Now) -> UInt32? {
+        guard isNewCluster else { return nil }
+        let others = currentDisks(now).values
+        guard others.count + 1 >= max(configuration.listedNodes, configuration.replicas),
+            others.allSatisfy({ says(Node.newClusterKey, of: $0) == [1] })
+        else { return nil }
+        return others.reduce(shared.versions.readable.upperBound) { min($0, announced(by: $1)?.upperBound ?? 0) }
+    }
+
+    /// A node that meets an existing cluster remembers it on disk, so replacing every machine does not make the cluster new.
+    private mutating func noticeExistingCluster(_ effects: inout [NodeEffect]) {
+        guard isNewCluster else { return }
+        // Every build announces its state, and gossip delivers `newClusterKey` before it.
+        let isExisting = cluster.gossip.known.contains {
+            says("state", of: $0) != nil && says(Node.newClusterKey, of: $0) != [1]
+        }
+        guard isExisting else { return }
+        shared.versions.isNewCluster = false
+        announceVersions()
+        effects.append(.cluster(.disk(.markDisk(version: max(shared.versions.marked, shared.versionChange.marking)))))
+    }
+
+    // MARK: Adopting a version
+
+    /// Runs with each heartbeat, and after every relevant change.
     mutating func followVersion(_ now: Now, _ effects: inout [NodeEffect]) {
-        let finalized = max(finalizedVersion(now), shared.versionChange.heard)
+        guard shared.versions.active < shared.versions.readable.upperBound else { return }
+        noticeExistingCluster(&effects)
+        let finalized = max(finalizedVersion(now), versionOfNewCluster(now) ?? 0, shared.versionChange.heard)
         guard finalized > shared.versions.active else { return }
         let live = cluster.live(at: now.instant).filter { $0.node != configuration.replica.node }
         let isHeard = shared.versionChange.heard >= finalized || has(.versionUnready)
@@ -77,7 +109,7 @@ extension Node {
         }
     }
 
-    /// The newest that people chose.
+    /// The highest version that an operator has finalized.
     private func finalizedVersion(_ now: Now) -> UInt32 {
         recordedNames(prefix: RecordKey.version, at: now).compactMap { UInt32($0) }.max() ?? 0
     }
@@ -88,7 +120,7 @@ extension Node {
         followVersion(now, &effects)
     }
 
-    /// Another node greeted with it.
+    /// A peer's `Hello` reported this version as active.
     mutating func versionHeard(_ version: UInt32, _ now: Now, _ effects: inout [NodeEffect]) {
         shared.versionChange.heard = max(shared.versionChange.heard, version)
         followVersion(now, &effects)

@@ -79,10 +79,10 @@ extension Node {
 
     /// What others want to know when they choose whom to open a journal with.
     mutating func describeSelf() {
+        announceVersions()
         cluster.describe("state", Array(state.rawValue.utf8))
         cluster.describe("disk", Array((storage.disk.isLow ? "low" : "ok").utf8))
         cluster.describe("zone", Array(configuration.zone.utf8))
-        announceVersions()
         // Version 0.1 offers REQUIRETLS and FUTURERELEASE only while all nodes say so.
         cluster.describe("envelope", Array("1".utf8))
         cluster.describe(Node.lastAcceptsKey, Array("1".utf8))

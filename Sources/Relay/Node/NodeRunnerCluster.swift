@@ -21,12 +21,14 @@ func makePeers(
         advertise: cluster.advertise.flatMap { $0.port == 0 ? nil : $0.description }, seeds: cluster.peers,
         lease: cluster.lease)
     settings.protocols = directory.versions.spoken
-    return Peers(
+    let peers = Peers(
         loop: host.loop, settings: settings, secrets: secrets, resolver: resolver, seed: randomBits(),
         report: { [weak host] event, level, fields in host?.log(event, level, fields) },
         feed: { [weak host] event in host?.feed(fromPeers: event) },
         live: { [weak host] in host?.borrow { $0.live(at: Clock.now()) } ?? [] },
         isForgotten: { [weak host] disk in host?.borrow { $0.isForgotten(disk, at: Clock.now()) } ?? false })
+    peers.isNewCluster = { [weak host] in host?.borrow { $0.isNewCluster } ?? false }
+    return peers
 }
 
 /// Nil for a cluster of one.
@@ -42,15 +44,9 @@ func clusterSecrets(_ configuration: Configuration) throws -> ClusterSecrets? {
 extension Configuration {
     /// What the node on this directory is told.
     func nodeConfiguration(in directory: DataDirectory) -> NodeConfiguration {
-        var result = nodeConfiguration(replica: directory.replica, seed: randomBits())
-        result.incarnation = directory.incarnation
+        var result = nodeConfiguration(
+            replica: directory.replica, incarnation: directory.incarnation, seed: randomBits())
         result.versions = directory.versions
-        result.replicas = cluster.replicas
-        result.lease = cluster.lease
-        result.isFastFailover = cluster.fastFailover
-        result.healAfter = cluster.healAfter
-        result.healRate = cluster.healRate
-        result.zone = node.zone ?? ""
         return result
     }
 

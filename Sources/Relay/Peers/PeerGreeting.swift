@@ -194,10 +194,19 @@ extension Peers {
             && hello.protocols.lowerBound != spoken.lowerBound
     }
 
-    /// What is active at another node was finalized for all.
+    /// Adopts a peer's higher active version. A member of an existing cluster does not adopt it from an unknown disk: that node may
+    /// have run on its own, where it finalized itself.
     func learnVersion(_ hello: Hello) {
         guard hello.cluster == settings.cluster, hello.protocols.lowerBound > acquaintances.protocols.lowerBound
         else { return }
+        guard acquaintances.knows(hello.from) || isNewCluster() else {
+            let reason =
+                "node \(hello.from.node) uses cluster version \(hello.protocols.lowerBound), "
+                + "which node \(settings.me.node) has not finalized"
+            return complain(
+                "peer-refused", about: hello.from.node, reason,
+                remedy: "start \(hello.from.node) with an empty data directory, or run baton cluster finalize")
+        }
         feed(.versionActive(hello.protocols.lowerBound))
     }
 

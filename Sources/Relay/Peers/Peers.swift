@@ -26,6 +26,8 @@ package final class Peers {
     private let isForgotten: (ReplicaID) -> Bool
     /// Called when the listener fails while it should listen: a node that cannot be knocked at must end.
     package var listenerFailed: ((String) -> Void)?
+    /// `VersionGate.isNewCluster`.
+    package var isNewCluster: () -> Bool = { true }
 
     private(set) var acquaintances: Acquaintances
     private(set) var peers: [ReplicaID: Peer] = [:]

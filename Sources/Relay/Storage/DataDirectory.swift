@@ -88,7 +88,9 @@ package final class DataDirectory: Sendable {
                 "data directory \(path) has format \(identity.format), but this version "
                     + "supports only up to \(newest); start the newer version again")
         }
-        versions = VersionGate(readable: readable, marked: UInt32(max(identity.format, DataDirectory.format) - 1))
+        versions = VersionGate(
+            readable: readable, marked: UInt32(max(identity.format, DataDirectory.format) - 1),
+            isNewCluster: identity.newCluster == true)
         for (what, has, wants) in [("cluster", identity.cluster, cluster), ("node", identity.node, node)]
         where has != wants {
             throw DataDirectoryError(
@@ -168,7 +170,7 @@ package final class DataDirectory: Sendable {
 
     private static func format(of version: UInt32) -> Int { Int(version) + 1 }
 
-    /// From now on no build starts here that can't read this version.
+    /// See `DiskRequest.markDisk`.
     func mark(version: UInt32) throws(FileError) {
         let identity = Identity(
             format: DataDirectory.format(of: version), cluster: cluster, node: replica.node,
@@ -253,10 +255,13 @@ private struct Identity: Codable {
     var cluster: String
     var node: String
     var disk: String
+    /// `VersionGate.isNewCluster`.
+    var newCluster: Bool?
 
     static func make(cluster: String, node: String) -> Identity {
         let disk = ULID(high: randomBits(), low: randomBits())
-        return Identity(format: DataDirectory.format, cluster: cluster, node: node, disk: disk.description)
+        return Identity(
+            format: DataDirectory.format, cluster: cluster, node: node, disk: disk.description, newCluster: true)
     }
 
     static func load(from path: String) throws -> Identity? {

@@ -181,6 +181,8 @@ enum VersionText {
         var lines = ["active: version \(version.active), which all nodes write"]
         if version.newest == version.active {
             lines.append("no node supports a newer version")
+        } else if version.automatic == true {
+            lines.append("this new cluster switches to version \(version.newest) once all configured nodes have met")
         } else if version.keptBackBy.isEmpty {
             lines.append(
                 "all nodes support version \(version.newest); to switch, run: baton cluster finalize \(version.newest)")

@@ -286,6 +286,20 @@ struct PeerRefusalTests {
         }
     }
 
+    @Test("a member of an existing cluster does not adopt the version of an unknown node")
+    func versionOfUnknownNode() async throws {
+        try await onLoop { loop in
+            let member = try TestPeers("a", on: loop) { $0.protocols = 1...2 }
+            member.peers.isNewCluster = { false }
+            let joiner = try TestPeers("b", on: loop, seeds: [member]) { $0.protocols = 2...2 }
+            try await until("the member reports it") {
+                member.complaints.contains { $0.contains("node b uses cluster version 2, which node a has not") }
+            }
+            #expect(!member.happened.contains("version 2"))
+            for node in [member, joiner] { node.peers.stop() }
+        }
+    }
+
     // MARK: Rubbish
 
     /// Sends bytes to a fresh connection, and waits for its end.

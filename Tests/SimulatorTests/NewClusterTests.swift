@@ -1,0 +1,57 @@
+import Simulator
+import Testing
+
+@Suite("a new cluster finalizes itself")
+struct NewClusterTests {
+    private func simulation(nodes: Int, isNew: Bool = true) -> Simulation {
+        var configuration = Plan.configuration(upstreams: 1, seed: 21)
+        configuration.replicas = min(3, nodes)
+        configuration.listedNodes = nodes
+        configuration.lease = .seconds(2)
+        configuration.healAfter = .seconds(5)
+        var plan = Plan(seed: 21, duration: .zero, messages: 0, configuration: configuration)
+        plan.nodes = nodes
+        plan.createsNewDisks = isNew
+        let simulation = Simulation(plan)
+        simulation.start()
+        return simulation
+    }
+
+    @Test("all nodes switch without an operator or a takeover", arguments: [1, 3, 5])
+    func automatic(nodes: Int) {
+        let simulation = simulation(nodes: nodes)
+        simulation.run(for: .seconds(5))
+        #expect(simulation.activeVersions == Array(repeating: 2, count: nodes))
+        #expect(simulation.totals.takeovers == 0 && simulation.violation == nil)
+    }
+
+    @Test("it waits for every configured node, also across a restart")
+    func waits() {
+        let simulation = simulation(nodes: 5)
+        // All nodes have started by now, but have not exchanged a heartbeat.
+        simulation.run(for: .milliseconds(60))
+        simulation.kill(4)
+        simulation.run(for: .seconds(10))
+        simulation.kill(0)
+        simulation.start(0)
+        simulation.run(for: .seconds(10))
+        #expect(simulation.activeVersions == [1, 1, 1, 1, nil])
+        simulation.start(4)
+        simulation.run(for: .seconds(10))
+        #expect(simulation.activeVersions == [2, 2, 2, 2, 2] && simulation.violation == nil)
+    }
+
+    @Test("replacing and restarting every machine of an upgraded cluster does not finalize it")
+    func replaced() {
+        let simulation = simulation(nodes: 3, isNew: false)
+        for node in 0..<3 {
+            simulation.run(for: .seconds(20))
+            simulation.replaceWithNewDisk(node)
+        }
+        simulation.run(for: .seconds(20))
+        for node in 0..<3 { simulation.kill(node) }
+        for node in 0..<3 { simulation.start(node) }
+        simulation.run(for: .seconds(20))
+        #expect(simulation.activeVersions == [1, 1, 1] && simulation.violation == nil)
+    }
+}

@@ -7,6 +7,8 @@ struct VersionChange: Sendable {
     var heard: UInt32 = 0
     /// The version that the disk is being marked with.
     var marking: UInt32 = 0
+    /// Since when all live nodes are known to have marked their disks.
+    var allMarkedSince: Instant?
 }
 
 /// The version of frames, records and messages that the whole cluster writes (`VersionGate`).
@@ -102,6 +104,11 @@ extension Node {
             shared.versionChange.marking = version
             effects.append(.cluster(.disk(.markDisk(version: version))))
         case .activate(let version):
+            // A peer that activates before gossip has told it of all marks would close its connections to the other nodes.
+            let since = shared.versionChange.allMarkedSince ?? now.instant
+            shared.versionChange.allMarkedSince = since
+            guard isHeard || now.instant - since >= cluster.settings.pulseInterval * 2 || live.isEmpty else { return }
+            shared.versionChange.allMarkedSince = nil
             shared.versions.activate(version)
             let ready = live.filter { announced(by: $0)?.lowerBound ?? 0 >= version || has(.versionUnready) }
             effects.append(.versionActive(shared.versions.spoken, with: Set(ready)))

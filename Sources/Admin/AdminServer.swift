@@ -44,7 +44,7 @@ package struct AdminServer: Sendable {
             for stop in stops { await stop() }
             throw error
         }
-        catchUp = Task {
+        catchUp = Task(executorPreference: TaskPool.shared) {
             // At first the node is still connecting to its peers.
             var pause = Duration.seconds(10)
             while (try? await Task.sleep(for: pause)) != nil {

@@ -1,6 +1,7 @@
 internal import Cluster
 internal import EventLoop
 internal import Node
+internal import Platform
 internal import Primitives
 package import Relay
 internal import Routing
@@ -101,7 +102,7 @@ private struct RelaySource: NodeState, QueueService, RoutingService, RecordServi
     func answerPeers(with answer: @escaping @Sendable ([UInt8]) async -> [UInt8]) async {
         await relay.answerPeers { what, _ in
             // It is called on the node's loop, where a long listing's JSON would delay heartbeats.
-            await Task.detached { await answer(what) }.value
+            await Task.detached(executorPreference: TaskPool.shared) { await answer(what) }.value
         }
     }
 

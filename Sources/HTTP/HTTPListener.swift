@@ -17,7 +17,7 @@ package struct HTTPListener: Sendable {
     /// Removed when the server stops.
     let socketPath: String?
 
-    /// In bytes, without the terminating NUL.
+    /// The longest path of a Unix socket in bytes, without the terminating NUL.
     package static let maximumSocketPath = MemoryLayout.size(ofValue: sockaddr_un().sun_path) - 1
 
     /// A Unix socket that only its owner can open. An existing socket is replaced: the data directory's lock proves that it

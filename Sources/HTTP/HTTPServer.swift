@@ -143,7 +143,7 @@ package final class HTTPServer: Sendable {
         guard mayBegin else { return false }
         MHD_suspend_connection(connection)
         let suspended = ConnectionPointer(pointer: connection)
-        Task {
+        Task(executorPreference: TaskPool.shared) { [self] in
             let response = await service.answer(exchange.request)
             exchange.answer(with: response)
             MHD_resume_connection(suspended.pointer)

@@ -81,7 +81,7 @@ struct MailSender: Sendable {
         await idempotencyLog.add([entry])
         // The journals already recognise a retry on any node. Only this entry detects a key that is reused for other content,
         // which can happen only if the application chose the key.
-        let replication = Task { await cluster.replicate(entry) }
+        let replication = Task(executorPreference: TaskPool.shared) { [cluster] in await cluster.replicate(entry) }
         if order.request.hasChosenName { await replication.value }
         return results
     }
@@ -159,7 +159,7 @@ struct MailSender: Sendable {
         }
     }
 
-    /// Converts the pipeline's rejection. One for an exceeded quota says when to retry.
+    /// Converts the pipeline's SMTP reply to an HTTP error, and adds the retry delay if the key's quota is exhausted.
     private func error(_ reply: Reply, _ key: SendingKey) async -> RequestError {
         var error = RequestError(reply)
         if case .tooFast = error.kind, let delay = await pipeline.quotaDelay(of: key) {

@@ -71,7 +71,9 @@ struct SendingAPI: HTTPService {
             var response = HTTPResponse(api.answer(results, to: call, request))
             let accepted = results.compactMap(\.messageID)
             if !accepted.isEmpty, !call.isTest {
-                response.whenLost = { Task { await sender.pipeline.responseWasLost(for: accepted) } }
+                response.whenLost = {
+                    Task(executorPreference: TaskPool.shared) { await sender.pipeline.responseWasLost(for: accepted) }
+                }
             }
             return response
         } catch {

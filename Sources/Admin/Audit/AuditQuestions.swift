@@ -2,6 +2,7 @@ internal import FoundationEssentials
 internal import HTTP
 internal import MailHistory
 internal import Node
+internal import Platform
 internal import Primitives
 
 /// `GET /api/v1/audit`
@@ -47,7 +48,8 @@ extension AdminAPI {
             id: id, by: by, from: from, node: await services.state.facts().name,
             action: [request.auditAction, change.verb].compactMap(\.self).joined(separator: " "),
             subject: change.subject, count: change.count, reason: reason)
-        await services.audit.add([entry])
+        // A stalled disk must not block commands. The entry is then written late, and the peers have it meanwhile.
+        await TaskPool.wait(atMost: .seconds(5)) { [audit = services.audit] in await audit.add([entry]) }
         var question = HTTPRequest(method: "POST", path: "/api/v1/audit")
         question.body = Array((try? JSONEncoder().encode([entry])) ?? Data())
         _ = await services.askPeers(question, timeout: PeerTimeout.glance)

@@ -112,6 +112,14 @@ extension Reply {
 
     /// Postfix's reply to a client address that it does not admit. By default it is delayed until RCPT (`smtpd_delay_reject`).
     package var deniesClientHost: Bool { text.contains(words: Array("client host rejected: access denied".utf8)) }
+
+    /// Whether the text has an IP address in brackets, as providers name the client that they block or throttle.
+    package var namesIPAddress: Bool {
+        text.split(separator: UInt8(ascii: "["), omittingEmptySubsequences: false).dropFirst().contains { rest in
+            let literal = rest.prefix { $0 != UInt8(ascii: "]") && $0 != UInt8(ascii: " ") }
+            return IPAddress(withoutInterface: String(decoding: literal, as: UTF8.self)) != nil
+        }
+    }
 }
 
 extension [UInt8] {

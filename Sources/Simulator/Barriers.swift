@@ -18,6 +18,8 @@ package enum Barrier: CaseIterable, Sendable {
     case blockedAtGreeting
     /// The upstream rejects this node's address at RCPT, as Postfix does by default.
     case blockedAtRecipient
+    /// The upstream rejects this node's address at RCPT, because it is on a DNS blocklist.
+    case blocklisted
 }
 
 /// Per-node reachability faults, and invariant 11: if any live node can deliver a message, it is delivered.
@@ -44,8 +46,11 @@ extension Simulation {
             for node in machines.indices {
                 let isAffected = random.chance(share)
                 for upstream in upstreams {
-                    // From a recipient's own host, a rejection at RCPT is final.
-                    let kinds = Barrier.allCases.filter { $0 != .blockedAtRecipient || upstream.settings.kind == .smtp }
+                    // From a recipient's own host, a rejection at RCPT is final. A blocklist's is final if no peer takes
+                    // over within a minute, which other faults can prevent.
+                    let kinds = Barrier.allCases.filter {
+                        $0 != .blocklisted && ($0 != .blockedAtRecipient || upstream.settings.kind == .smtp)
+                    }
                     let hasBarrier = isPerNode ? isAffected : random.chance(share)
                     barriers.append((hasBarrier ? random.pick(kinds) : nil, node, upstream.name))
                 }
@@ -71,7 +76,7 @@ extension Simulation {
             (wire(), UpstreamFailure(stage: .login, text: "the password file is empty", isAboutAccess: true))
         case .blockedAtGreeting:
             (wire(), UpstreamFailure(stage: .greeting, reply: Reply(554, 5, 7, 1, "your address is blocked"), text: ""))
-        case .blockedAtRecipient, nil: nil
+        case .blockedAtRecipient, .blocklisted, nil: nil
         }
     }
 

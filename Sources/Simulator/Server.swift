@@ -193,6 +193,11 @@ extension Simulation {
         if barrier(link) == .blockedAtRecipient {
             return reply(answer(554, 5, 7, 1, "<relay[192.0.2.7]>: Client host rejected: Access denied"), link)
         }
+        if barrier(link) == .blocklisted {
+            let text = "Service unavailable; Client host [192.0.2.7] blocked using zen.spamhaus.org"
+            markRefused(address, link)
+            return reply(answer(554, 5, 7, 1, text), link)
+        }
         if address.starts(with: "dead".utf8) || strikes(.recipientPermanent, upstream) {
             markRefused(address, link)
             return reply(answer(550, 5, 1, 1, "no such user"), link)

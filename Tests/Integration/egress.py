@@ -2,8 +2,9 @@
 """Mail is delivered when the node that accepted it cannot use the upstream, but another node can."""
 
 import runpy
+import ssl
 
-from support import BATON, ROOT, Stage, Upstream, check, equal, free_port, main, submit, until, write_file
+from support import BATON, ROOT, Stage, Upstream, certificate, check, equal, free_port, main, submit, until, write_file
 
 MESSAGE = b"Subject: test\r\n\r\nHello\r\n"
 # Far later than any test waits.
@@ -20,9 +21,9 @@ def cut_off(node, index=0):
     configure(node, index, address=[f"127.0.0.1:{free_port()}"])
 
 
-def expect(nodes, upstream, recipients):
-    """These recipients, and no others, get one message each within 15 s."""
-    until(lambda: len(upstream.mail) >= len(recipients), f"mail for {recipients} arrives", 15)
+def expect(nodes, upstream, recipients, patience=15):
+    """These recipients, and no others, get one message each."""
+    until(lambda: len(upstream.mail) >= len(recipients), f"mail for {recipients} arrives", patience)
     equal(sorted(mail.recipients[0] for mail in upstream.mail), sorted(recipients), "delivered recipients")
     check(not any("status=uncertain" in node.log() for node in nodes), "a handover made a message uncertain")
 
@@ -73,6 +74,65 @@ def rejected_nodes():
         expect(cluster.nodes, upstream, ["ann@example.net", "bob@example.net"])
 
 
+def blocklisted_node():
+    """The upstream rejects one node's address at MAIL and another's after the content, citing a blocklist"""
+    blocks = {
+        ("MAIL", "127.0.0.2"): "550 5.7.1 Unfortunately, messages from [127.0.0.2] weren't sent. Your network is on our block list",
+        (".", "127.0.0.3"): "554 5.7.1 Service unavailable; Client host [127.0.0.3] blocked using zen.spamhaus.org",
+    }
+    with Stage() as stage:
+        upstream = Upstream(stage, lambda session, step, _: blocks.get((step, session.source)))
+        cluster = stage.cluster([upstream.port], delivery=NO_RETRY)
+        a, b, _ = cluster.nodes
+        configure(a, sourceAddresses=["127.0.0.2"])
+        configure(b, sourceAddresses=["127.0.0.3"])
+        cluster.start()
+        submit(a, MESSAGE, to=["ann@example.net"])
+        submit(b, MESSAGE, to=["bob@example.net"])
+        expect(cluster.nodes, upstream, ["ann@example.net", "bob@example.net"], patience=40)
+
+
+def dropped_and_throttled_nodes():
+    """The upstream drops one node's sessions at MAIL, and defers everything from another node's address"""
+
+    def refuse(session, step, _):
+        if (step, session.source) == ("MAIL", "127.0.0.2"):
+            raise ConnectionAbortedError
+        if (step, session.source) == ("MAIL", "127.0.0.3"):
+            return "451 4.7.650 The mail server [127.0.0.3] has been temporarily rate limited due to IP reputation"
+        return None
+
+    with Stage() as stage:
+        upstream = Upstream(stage, refuse)
+        cluster = stage.cluster([upstream.port], delivery=NO_RETRY)
+        a, b, _ = cluster.nodes
+        configure(a, sourceAddresses=["127.0.0.2"])
+        configure(b, sourceAddresses=["127.0.0.3"])
+        cluster.start()
+        recipients = [f"{name}@example.net" for name in ("ann", "bob", "cem", "dan")]
+        for node, recipient in zip((a, a, a, b), recipients, strict=True):
+            submit(node, MESSAGE, to=[recipient])
+        expect(cluster.nodes, upstream, recipients, patience=40)
+        problems = a.problems()
+        check("upstream-unreachable-here" in problems and "configuration-skew" not in problems, f"status has {problems}")
+
+
+def untrusted_certificate():
+    """One node's CA file does not cover the upstream's certificate"""
+    with Stage() as stage, Stage() as other:
+        pem, key = certificate(stage)
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(pem, key)
+        upstream = Upstream(stage, tls=context)
+        cluster = stage.cluster([f"localhost:{upstream.port}"], delivery=NO_RETRY)
+        a = cluster.nodes[0]
+        for node in cluster.nodes:
+            configure(node, tls="verify", caFile=certificate(other)[0] if node is a else pem)
+        cluster.start()
+        submit(a, MESSAGE, to=["ann@example.net"])
+        expect(cluster.nodes, upstream, ["ann@example.net"])
+
+
 def released_nodes():
     """A released node takes over stranded mail if its own traffic shows that it reaches the upstream"""
     with Stage() as stage:
@@ -96,4 +156,5 @@ def released_nodes():
 
 
 if __name__ == "__main__":
-    main(five_nodes, rejected_nodes, released_nodes)
+    main(five_nodes, rejected_nodes, blocklisted_node, dropped_and_throttled_nodes, untrusted_certificate,
+         released_nodes)

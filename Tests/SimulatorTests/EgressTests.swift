@@ -116,6 +116,16 @@ struct EgressTests {
         EgressTests.expectCleanEnd(simulation)
     }
 
+    @Test("if every node is on a blocklist, each tries once and the mail then bounces")
+    func blocklistedEverywhere() throws {
+        let simulation = EgressTests.cluster { $0.retry = [.seconds(20)] }
+        for node in 0..<3 { simulation.setBarrier(.blocklisted, from: node, to: "up1") }
+        let id = try #require(simulation.send(to: ["r@up1.example"]))
+        simulation.run(for: .minutes(5))
+        #expect(simulation.isFinished(id) && simulation.deliveries(of: id) == 0)
+        #expect(simulation.totals.takeovers >= 2 && simulation.violation == nil)
+    }
+
     @Test("peers with denied mail of their own still take mail from a node that cannot connect")
     func deniedPeers() throws {
         let simulation = EgressTests.cluster()

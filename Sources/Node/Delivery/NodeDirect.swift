@@ -171,7 +171,7 @@ extension Node {
         guard let domain = outbound.lanes[lane].domains?.name(line) else { return }
         remove(id)
         if let job = connection.openedFor { sourceFailed(for: job) }
-        if failure.reply.isTransient { noteDenial(by: lane, domain: domain.name) }
+        if failure.reply.isTransient { noteDenial(by: lane, failure.reply, domain: domain.name) }
         if outbound.lanes[lane].domains?.refusedMore(line) != true { failJobs(of: line, lane, failure, now, &effects) }
         hearNetwork(lane, domain, failure, now, &effects)
         pump(lane, now, &effects)

@@ -18,6 +18,8 @@ private struct TransactionEvidence {
     /// The provider's words against this upstream.
     var against: Reply?
     var tooFastAt: Stage?
+    /// A refusal that may concern only this node's address.
+    var denial: Reply?
     var isAnswered = false
     var delivered = 0
     /// It took a recipient whom it had refused for our account's sake.
@@ -31,6 +33,8 @@ extension Node {
     /// After this long a repeated refusal of our right to relay is believed to be about the message, if the upstream took
     /// other mail meanwhile.
     private static let accessBelievedAfter = Duration.hours(1)
+    /// How long a node defers a blocked recipient instead of bouncing it, so that a peer can take the mail over.
+    private static let blockBelievedAfter = Duration.minutes(1)
 
     /// Ends one transaction: decides recipients, or lets the job go on with another upstream or connection.
     mutating func settle(
@@ -107,9 +111,16 @@ extension Node {
                 }
                 let text = reply ?? Reply(451, 4, 4, 2, reason.description)
                 evidence.refused.append((recipient, .deferred(text)))
+                // A firewall or a proxy may end the session without a reply.
+                let isAboutNode = reply.map(\.namesIPAddress) ?? !source.isDirect
+                if isAboutNode { evidence.denial = text }
             }
         }
         if evidence.refusal != nil { noteRefused(handed, by: lane, now) }
+        if let denial = evidence.denial, evidence.delivered == 0 {
+            let domain = source.isDirect ? queue[key].recipients[Int(handed.recipients[0])].address.domainKey : ""
+            noteDenial(by: lane, denial, domain: domain)
+        }
         learnFromSecond(handed.job, evidence.delivered > 0, now)
         decideFailover(evidence.refused, lane, handed.job, isStopping: isStopping, &settlement)
         decideDoubtful(evidence.doubtful, lane, handed.job, isStopping: isStopping, &settlement, now, &effects)
@@ -163,7 +174,7 @@ extension Node {
         switch meaning.against {
         case _ where isAccess:
             evidence.isAccessRefused = true
-            noteDenial(by: lane)
+            noteDenial(by: lane, reply)
             let isEnd =
                 isFinal && isAccessRefusedForGood(settlement.message, Int(recipient), lane)
                 && meaning.against != .account
@@ -177,7 +188,11 @@ extension Node {
             // A small domain's own list against us is no matter of the whole long tail.
             if !isDirect || provider != .other { evidence.against = reply }
             if meaning.against.isThrottling { evidence.tooFastAt = stage }
-            let isEnd = isFinal && !meaning.against.isThrottling
+            let isBlock = meaning.against == .upstream
+            let isEnd =
+                isFinal && !meaning.against.isThrottling
+                && !(isBlock && leavesBlockToPeers(settlement.message, Int(recipient)))
+            if !isEnd, isBlock || meaning.against == .pace && reply.namesIPAddress { evidence.denial = reply }
             evidence.refused.append((recipient, isEnd ? .failed(reply) : .deferred(reply)))
         case _ where stage == .mail && reply.isTransient: evidence.refused.append((recipient, .deferred(reply)))
         case _ where isFinal && !speaksOfRecipient && meaning.replyClass != .sizeOrLimits:
@@ -204,6 +219,15 @@ extension Node {
         }
         return present.instant - first >= Node.accessBelievedAfter
             && outbound.lanes[lane].results.hasDelivered(since: first)
+    }
+
+    /// A block for poor reputation may concern only this node's address. The reply cannot tell, since NAT may hide that address.
+    /// So if the mail can move, the first rejections only defer it, and the peers get a turn.
+    private mutating func leavesBlockToPeers(_ key: MessageKey, _ recipient: Int) -> Bool {
+        guard cluster.journals[queue[key].journal]?.replicas.count ?? 1 > 1 else { return false }
+        let first = queue[key].recipients[recipient].accessRefused ?? present.instant
+        queue[key].recipients[recipient].accessRefused = first
+        return present.instant - first < Node.blockBelievedAfter
     }
 
     /// Whether those that this upstream refused go to the next one within this try, or what their end is.

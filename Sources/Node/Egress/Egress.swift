@@ -1,5 +1,6 @@
 internal import Primitives
 internal import Routing
+internal import SMTP
 
 /// What a node tracks in order to get mail delivered that only its peers can deliver (`protocol.md`, 'Egress failover').
 struct Egress: Sendable {
@@ -7,6 +8,9 @@ struct Egress: Sendable {
     struct Path: Sendable {
         /// When the upstream first denied this node access since the last delivery through it.
         var deniedSince: Instant?
+        /// The number of denials since then, and the last one.
+        var denials = 0
+        var lastDenial: (reply: Reply, at: Instant)?
         /// With direct delivery: the domain that failed last, which peers are asked to probe.
         var failedDomain = ""
         /// Since when some peer has been able to use the upstream while this node cannot.

@@ -41,11 +41,31 @@ extension Node {
 
     // MARK: This node's faults
 
-    /// The upstream refused to relay for this node or, with direct delivery, a domain accepted no connection from it.
-    mutating func noteDenial(by lane: Int, domain: String = "") {
-        if deniedSince(lane) == nil { egress.paths[lane, default: Egress.Path()].deniedSince = present.instant }
+    /// The upstream refused to relay for this node, blocked it or dropped its session. With direct delivery, a domain did.
+    mutating func noteDenial(by lane: Int, _ reply: Reply, domain: String = "") {
+        if deniedSince(lane) == nil {
+            egress.paths[lane, default: Egress.Path()].deniedSince = present.instant
+            egress.paths[lane]?.denials = 0
+        }
+        egress.paths[lane]?.denials += 1
+        egress.paths[lane]?.lastDenial = (reply, present.instant)
         egress.paths[lane]?.failedDomain = domain
         egress.faulty |= Router.Mask(upstream: lane)
+    }
+
+    /// Reports an upstream that keeps denying this node's transactions, while a peer has no such trouble.
+    func denialProblem(_ lane: Int, at now: Now) -> Problem? {
+        guard deniedSince(lane) != nil, outbound.lanes[lane].domains == nil, let path = egress.paths[lane],
+            path.denials >= 3, let denial = path.lastDenial, now.instant - denial.at < .minutes(5),
+            cluster.otherNodes.contains(where: { canUse($0, lane, now) })
+        else { return nil }
+        let name = outbound.lanes[lane].upstream.name
+        return Problem(
+            .upstreamUnreachableHere, severity: .warning,
+            summary: "\(name) refused the last \(path.denials) attempts from this node", says: denial.reply.description,
+            effect: "this node's mail uses the other upstreams, or is delayed by a few seconds",
+            baton: "hands mail that has no other upstream to another node",
+            you: "check whether the upstream blocks this node's address: baton upstreams show \(name)")
     }
 
     private func deniedSince(_ lane: Int) -> Instant? {

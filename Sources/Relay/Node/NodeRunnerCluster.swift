@@ -4,6 +4,7 @@ internal import EventLoop
 internal import Node
 internal import Platform
 internal import Primitives
+internal import Routing
 
 /// The peers of a node whose configuration says where it listens for them; nil for a cluster of one.
 func makePeers(
@@ -50,8 +51,13 @@ extension Configuration {
         return result
     }
 
-    /// Of what should be the same on all nodes, so that they can tell when it is not.
+    /// A checksum of the settings that should be the same on all nodes.
     var digest: String {
+        let upstreams = upstreams.map { upstream in
+            var shared = upstream
+            (shared.helo, shared.sourceAddresses) = (nil, [])
+            return shared
+        }
         let parts: [Any] = [
             cluster.name, cluster.replicas, cluster.lease, cluster.fastFailover, upstreams, routes, delivery,
             smtp.users.sorted { $0.key < $1.key }.map(\.value),

@@ -6,11 +6,10 @@ struct RoutingShare: Sendable {
     /// What of each peer's gossip the router has heard.
     var heard: [ReplicaID: GossipDigest] = [:]
     var next: Instant
-    var nextRecords: Instant
     /// Up to which change the router's records were read, by their kind.
     var recordsRead: [String: UInt64] = [:]
 
-    init(at now: Instant) { (next, nextRecords) = (now, now) }
+    init(at now: Instant) { next = now }
 }
 
 /// What the router learns is everyone's: each node tells what it has seen by gossip, and routes by the sum. What has to
@@ -24,8 +23,8 @@ extension Node {
         static let recorded = ["count", "spent", "warmup"]
     }
 
-    /// Records are written about so often.
-    private static let recordInterval = Duration.seconds(1)
+    /// Replaces the heartbeat on a standalone node while no mail waits for a limit.
+    private static let idleInterval = Duration.seconds(1)
     /// For this long after its start, a node assumes that the listed peers are running even if it has never met them.
     private static let discoveryTime = Duration.seconds(5)
 
@@ -37,7 +36,8 @@ extension Node {
         let peers = cluster.otherNodes.filter { live.contains($0) }
         let names = (peers + [configuration.replica]).map(\.node).sorted()
         divideLimits(among: names, now)
-        shared.routing.next = now.instant + (isAlone ? Node.recordInterval : cluster.settings.pulseInterval)
+        let isIdle = isAlone && outbound.lanes.indices.allSatisfy { outbound.lanes[$0].paced.isEmpty }
+        shared.routing.next = now.instant + (isIdle ? Node.idleInterval : cluster.settings.pulseInterval)
         for lane in outbound.lanes.indices { router.health[lane].nodes(alive: names) }
         inbound.clients.nodes(alive: names)
         // A dead one's last word would look fresh.
@@ -47,10 +47,7 @@ extension Node {
         publish(now)
         // A share may have grown since the wait for it was calculated.
         if !isAlone { for lane in outbound.lanes.indices { outbound.lanes[lane].askLimits(at: now.instant) } }
-        if now.instant >= shared.routing.nextRecords {
-            shared.routing.nextRecords = now.instant + Node.recordInterval
-            writeRoutingRecords(now, &effects)
-        }
+        writeRoutingRecords(now, &effects)
         noteReputation(now, &effects)
     }
 

@@ -5,7 +5,7 @@ internal import Primitives
 /// The cluster record says `reserved`: this node goes no further before a higher number is on the disk, so after a crash
 /// the record is at least what was used.
 struct DayCount: Hashable, Sendable {
-    /// Between two writes of a counter.
+    /// The time between two writes of a counter, unless mail is waiting for the next one.
     static let writeInterval = Duration.seconds(3)
     /// A record that was handed over is taken for durable after so long, when nobody tells it.
     private static let durableAfter = Duration.seconds(1)
@@ -16,6 +16,8 @@ struct DayCount: Hashable, Sendable {
     private var durable = 0
     private var pending: (value: Int, at: Instant)?
     private(set) var writtenAt: Instant?
+    /// The last write was so recent that a simultaneous write of another node may not have arrived yet.
+    private(set) var isRacing = false
     /// What an earlier process of this node left; part of `used`.
     private var inherited = 0
 
@@ -53,10 +55,13 @@ struct DayCount: Hashable, Sendable {
     /// - Parameters:
     ///   - ahead: How much more is expected until some writes later; at least 1.
     ///   - allotment: This node's share: more is not reserved.
-    mutating func toWrite(ahead: Int, allotment: Int, isIdle: Bool, at now: Instant) -> Int? {
-        if let writtenAt, now - writtenAt < DayCount.writeInterval { return nil }
+    ///   - need: The largest amount that was refused since the last call.
+    mutating func toWrite(ahead: Int, allotment: Int, need: Int, isIdle: Bool, at now: Instant) -> Int? {
+        let age = writtenAt.map { now - $0 } ?? DayCount.writeInterval
+        isRacing = age < DayCount.durableAfter
         let reserved = reserved(at: now)
-        guard pending == nil else { return nil }
+        let isWaiting = !isIdle && used + max(1, need) > reserved
+        guard pending == nil, age >= DayCount.writeInterval || isWaiting else { return nil }
         let next = max(used, min(used + ahead, allotment))
         if next < reserved {
             // Given back only when nothing goes on: others could not use it anyway while this node lives.
@@ -67,6 +72,7 @@ struct DayCount: Hashable, Sendable {
             pending = (next, now)
         }
         writtenAt = now
+        isRacing = true
         return next
     }
 

@@ -65,6 +65,9 @@ struct Limiter: Sendable {
     /// What is lent of it in the whole cluster.
     var total: Int { kind == .rate ? Limiter.whole : Int(min(max(limit, 0), 1e12)) }
 
+    /// The most that a node reserves of a daily limit at once, apart from one large transaction.
+    var largestReservation: Int { max(10, total / 20) }
+
     func amount(_ recipients: Int) -> Int { counted == .messages ? 1 : max(1, recipients) }
 
     /// Goes on with what was used and lent of the limit of this name, which may have been another.

@@ -7,8 +7,8 @@ package import Primitives
 /// wants more; else what the lender lends it (`Lender`). All of it travels as gossip, with each pulse: `limits/demand`,
 /// `limits/grants`, `limits/pace`. Day limits also have cluster records `count/…`, so that they outlive processes.
 ///
-/// The caller tells `nodes`, `absorb` and `recordChanged` what it hears, then `demand` for all that waits, `publish` with
-/// each pulse and `recordsToWrite` about once a second.
+/// The caller tells `nodes`, `absorb` and `recordChanged` what it hears, then `demand` for all that waits, and `publish`
+/// and `recordsToWrite` with each heartbeat.
 package struct Limits: Sendable {
     package enum Taken: Hashable, Sendable {
         case granted

@@ -29,7 +29,8 @@ extension Limits {
             let usable = total - Int(Double(total) * reserve)
             guard usable < total else { return isSpent(index) && used >= limiters[index].share }
             // `elsewhere` includes what other nodes have reserved in advance, so together they do not overshoot.
-            return used + limiters[index].elsewhere + min(limiters[index].amount(recipients), usable) > usable
+            let unseen = limiters[index].count.isRacing ? (alive.count - 1) * limiters[index].largestReservation : 0
+            return used + limiters[index].elsewhere + unseen + min(limiters[index].amount(recipients), usable) > usable
         }
         return scopes[scopeOf[upstream]].taken.contains(where: isExhausted)
             || budgets[upstream].map(isExhausted) == true

@@ -22,9 +22,10 @@ extension Limits {
             let waiting = max(limiter.lastDue, limiter.need)
             let soon = max(Int(min(rate * 10, 1e9)), waiting)
             // What a crash wastes is at most a twentieth of the limit, or one large transaction.
-            let ahead = max(part, min(soon, max(10, limiter.total / 20)), limiter.need)
+            let ahead = max(part, min(soon, limiter.largestReservation), limiter.need)
             let value = limiters[index].count.toWrite(
-                ahead: ahead, allotment: max(limiter.share, limiter.count.used), isIdle: waiting == 0, at: now.instant)
+                ahead: ahead, allotment: max(limiter.share, limiter.count.used), need: limiter.need,
+                isIdle: waiting == 0, at: now.instant)
             guard let value, value > 0 else { continue }
             var writer = ByteWriter()
             writer.writeVariable(UInt64(value))

@@ -42,6 +42,8 @@ package struct NodeFacts: Sendable {
     /// Where peers reach it; empty without a cluster.
     package var address = ""
     package var refusedPeers: [RefusedPeer] = []
+    /// By peer name, the share of this node's packets that were retransmitted recently.
+    package var packetLoss: [String: Double] = [:]
     /// How long the disk took for each sync since the process began.
     package var syncTime = Histogram()
     package var refusals: [RefusalKey: UInt64] = [:]
@@ -70,7 +72,11 @@ extension NodeFacts {
         disk = relay.directory.replica.disk.description
         zone = present.node.zone ?? ""
         address = await relay.advertised() ?? ""
-        refusedPeers = await RefusedPeer.now(relay)
+        let peers = await relay.peers()
+        refusedPeers = RefusedPeer.current(peers.refusals)
+        for peer in peers.connections where peer.isConnected {
+            if let name = peer.id?.node { packetLoss[name] = peer.packetLoss }
+        }
         syncTime = relay.syncTimes
         clientConnections = await relay.smtpConnections()
         certificates = await relay.certificates()
@@ -83,11 +89,10 @@ extension NodeFacts {
 }
 
 extension NodeFacts.RefusedPeer {
-    /// Those that are at it now: whoever goes on trying does so every few seconds. A node that came back with a new disk is
-    /// looked for under its former one for a moment, and that is no problem.
-    fileprivate static func now(_ relay: RelayHandle) async -> [NodeFacts.RefusedPeer] {
+    /// A refused peer retries every few seconds, so older refusals have ended. Refusals for a replaced disk end by themselves.
+    fileprivate static func current(_ refusals: [PeerRefusal]) -> [NodeFacts.RefusedPeer] {
         let since = Clock.wall() + .seconds(-20)
-        return await relay.peers().refusals.filter { $0.last > since && $0.cause != .otherDisk }.map {
+        return refusals.filter { $0.last > since && $0.cause != .otherDisk }.map {
             NodeFacts.RefusedPeer(
                 address: $0.about, reason: $0.reason, remedy: $0.remedy, isNameTaken: $0.cause == .nameTaken)
         }

@@ -8,13 +8,16 @@ import functools
 import json
 import os
 import resource
+import runpy
 import signal
 import smtplib
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from unittest import mock
 
+from clusters import Scripts
 from stage import send
 from support import BATON, ROOT, Skipped, Stage, Upstream, check, command, equal, main, submit, until
 
@@ -84,6 +87,7 @@ def stalled_disk():
             equal(refusal.smtp_code, 451, "the stalled node's reply")
         submit(b, message("meanwhile"))
         upstream.find(b"Subject: meanwhile")
+        equal(command(a, "reload").returncode, 0, "the exit status of a reload on the stalled node")
 
         delay_syncs(stage, [], 0)
         a.await_ready()
@@ -166,7 +170,9 @@ def exhausted_descriptors():
         await_healthy(b)
         limits = resource.prlimit(a.process.pid, resource.RLIMIT_NOFILE)
         resource.prlimit(a.process.pid, resource.RLIMIT_NOFILE, (3, limits[1]))
-        # Status is not polled: libdispatch aborts if it cannot open /proc while tasks wait for a thread.
+        # These queries keep node a's tasks busy, which once made the Swift runtime abort.
+        with ThreadPoolExecutor(8) as pool:
+            list(pool.map(lambda _: b.status(), range(1000)))
         until(lambda: "descriptors-exhausted" in a.log(), "the log names descriptors-exhausted")
         equal(b.problems().get("descriptors-exhausted", {}).get("severity"), "degraded", "the problem's severity")
         submit(b, message("meanwhile"))
@@ -179,6 +185,22 @@ def exhausted_descriptors():
         submit(a, message("recovered"))
         upstream.find(b"Subject: recovered")
         until(lambda: "descriptors-exhausted" not in b.problems(), "the problem ends")
+
+
+@slow
+def packet_loss():
+    """20 % packet loss between two nodes is reported until it ends"""
+    if subprocess.run(["unshare", "--net", "true"], capture_output=True, check=False).returncode != 0:
+        raise Skipped("network namespaces need root")
+    set_rules = runpy.run_path(f"{ROOT}/cluster/wire.py")["set_rules"]
+    with Stage() as stage:
+        cluster = Scripts(stage, "--network", "namespaces")
+        cluster.await_whole()
+        set_rules(cluster.directory, [{"from": a, "to": b, "loss": 0.2} for a, b in ("ab", "ba")])
+        problem = until(lambda: cluster.problems().get("packet-loss"), "status names packet-loss", 60)
+        check("c" not in problem["nodes"], f"the problem names the wrong node: {problem}")
+        set_rules(cluster.directory, [])
+        until(lambda: not cluster.problems(), "the problem ends", 60)
 
 
 @slow
@@ -198,4 +220,5 @@ def blocked_log():
 
 
 if __name__ == "__main__":
-    main(stalled_disk, rejected_reload, damaged_databases, wrong_clock, slow_disks, exhausted_descriptors, blocked_log)
+    main(stalled_disk, rejected_reload, damaged_databases, wrong_clock, slow_disks, exhausted_descriptors, packet_loss,
+         blocked_log)

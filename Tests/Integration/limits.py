@@ -123,6 +123,33 @@ def daily_quota():
         return f"{len(upstream.mail)} of 90"
 
 
+def daily_burst():
+    """A daily limit does not throttle mail, and status reports when it is reached"""
+    with Stage() as stage:
+        upstream = Upstream(stage)
+        node = stage.node([upstream.port])
+        node.configuration["upstreams"][0]["rate"] = "200/d"
+        node.write()
+        fill(node.start().port, 210)
+        # Each reservation covers 10 messages. With the usual 3 s between reservations, this would take a minute.
+        until(lambda: len(upstream.mail) == 200, "the day's mail arrives", 40)
+        problem = until(lambda: node.problems().get("upstream-quota-spent"), "status names upstream-quota-spent")
+        equal((problem["severity"], len(upstream.mail)), ("degraded", 200), "the severity and the deliveries")
+
+
+def quota_reserve():
+    """Three nodes that send low-priority mail at once leave the reserve unused"""
+    with Stage() as stage:
+        upstream, spare = Upstream(stage), Upstream(stage)
+        routes = [{"upstreams": ["up1"], "fallback": ["up2"], "assignPriority": "low"}]
+        cluster = stage.cluster([upstream.port, spare.port], routes=routes)
+        configure(cluster, rate="100/d", quotaReserve=0.3)
+        fill(cluster.start().ports, 150)
+        cluster.await_empty()
+        check(0 < len(upstream.mail) <= 70, f"{len(upstream.mail)} low-priority messages")
+        return f"{len(upstream.mail)} of 70"
+
+
 class PeerProxy(socketserver.ThreadingTCPServer):
     """Carries the connections to one node, and stops forwarding those between `isolated` nodes and the others."""
 
@@ -179,4 +206,5 @@ def partition():
 
 
 if __name__ == "__main__":
-    main(connections, *((budget, rate, daily_quota, partition) if os.environ.get("BATON_SLOW_TESTS") else ()))
+    slow = (budget, rate, daily_quota, partition) if os.environ.get("BATON_SLOW_TESTS") else ()
+    main(connections, daily_burst, quota_reserve, *slow)

@@ -27,10 +27,11 @@ extension ProblemAnswer.Action {
         case .diskLow, .foreignFrom, .reloadRefused, .restartNeeded, .certificateExpiry, .diskBroken, .queueFull,
             .destinationDeferred, .providerOutage,
             .journalDamaged, .journalNewer, .nodeDown, .noMajority, .tooFewNodes, .journalOwnerless, .noAnswer,
-            .partition,
+            .partition, .packetLoss,
             .clock, .copyLacking, .singleCopy, .versionSkew, .configurationSkew, .peerRefused, .nodeNameTaken,
             .noUpstream, .upstreamSecretUnusable,
-            .upstreamUnreachableHere, .upstreamCertificate, .upstreamBudgetSpent, .suspended, .redirected, .recordsFull:
+            .upstreamUnreachableHere, .upstreamCertificate, .upstreamBudgetSpent, .upstreamQuotaSpent, .suspended,
+            .redirected, .recordsFull:
             return nil
         }
     }

@@ -54,6 +54,19 @@ extension ProblemAnswer {
         messages = count + (messages ?? 0)
     }
 
+    /// One problem for each link on which at least 5 % of the packets are retransmitted. Both ends use the same subject.
+    static func packetLoss(_ facts: NodeFacts) -> [ProblemAnswer] {
+        facts.packetLoss.filter { $0.value >= 0.05 }.sorted { $0.key < $1.key }.map { peer, share in
+            let problem = Problem(
+                .packetLoss, severity: .warning, subject: [facts.name, peer].sorted().joined(separator: " and "),
+                summary: "\(facts.name) retransmits \(Int((share * 100).rounded())) % of its packets to \(peer)",
+                effect: "replication between them is slow, so clients may wait longer",
+                baton: "acknowledges mail as soon as any majority has stored it",
+                you: "check the network between \(facts.name) and \(peer): ping, mtr, ip -s link")
+            return ProblemAnswer(problem, nodes: [facts.name])
+        }
+    }
+
     /// One problem for each reason, however many peers are refused for it.
     static func refusals(_ facts: NodeFacts) -> [ProblemAnswer] {
         var reasons: [String] = []

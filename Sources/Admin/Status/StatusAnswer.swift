@@ -94,7 +94,7 @@ extension StatusAnswer {
         bans = status.bans
         version = VersionAnswer(status.versions)
         problems = status.problems.map { ProblemAnswer($0, nodes: [facts.name]) }
-        problems += ProblemAnswer.refusals(facts)
+        problems += ProblemAnswer.refusals(facts) + ProblemAnswer.packetLoss(facts)
     }
 }
 

@@ -38,6 +38,8 @@ struct Lane: ~Copyable, Sendable {
     var refusedCount = Int.max
     /// Jobs that could not go when their turn came, since the last tick. The whole lane may be such: the rest waits for the next.
     var takenBack = 0
+    /// The last time that mail was postponed because a daily limit here was reached, and its provider.
+    var lackedQuota: (provider: ProviderID, at: Instant)?
     var isPaused: Bool { takenBack >= QueueReview.perTurn }
     /// Of an upstream that delivers directly, nil for others; `first` and `retries` then are the turns for new connections.
     var domains: DomainLines?

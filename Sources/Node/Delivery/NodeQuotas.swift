@@ -27,6 +27,27 @@ extension Node {
         return true
     }
 
+    /// Low-priority mail is meant to wait for the reserve, so only other mail is reported.
+    mutating func noteWaitingForQuota(_ key: JobKey, at upstreams: Router.Mask, _ now: Now) {
+        guard queue.jobs[key].priority >= 0 else { return }
+        for lane in outbound.lanes.indices where upstreams.has(upstream: lane) {
+            outbound.lanes[lane].lackedQuota = (queue.jobs[key].provider, now.instant)
+        }
+    }
+
+    /// Postponed mail is retried within twice `quotaRetry`, so the problem lasts as long as such mail waits.
+    func quotaProblem(_ lane: Int, at now: Now) -> Problem? {
+        guard let (provider, time) = outbound.lanes[lane].lackedQuota, now.instant - time < Node.quotaRetry * 3,
+            router.isQuotaExhausted(upstream: lane, provider: provider, recipients: 1, priority: 0)
+        else { return nil }
+        let name = outbound.lanes[lane].upstream.name
+        return Problem(
+            .upstreamQuotaSpent, severity: .degraded, subject: name, summary: "\(name) has reached a daily limit",
+            effect: "mail that has no other upstream waits until the next day (UTC)",
+            baton: "uses the other upstreams of its routes",
+            you: "see which limit: baton upstreams show \(name)  ·  to send more, raise it, then: baton reload")
+    }
+
     private func lacksQuota(_ key: JobKey, _ lane: Int) -> Bool {
         router.isQuotaExhausted(
             upstream: lane, provider: queue.jobs[key].provider, recipients: nextRecipients(of: key, lane),

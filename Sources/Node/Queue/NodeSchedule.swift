@@ -161,6 +161,7 @@ extension Node {
         var choice = choose(for: key, excluding: withoutQuota, isNullSender: isNullSender, now)
         if withoutQuota != 0, choice == .exhausted || choice == .noneUsable {
             choice = .noneFree(until: now.instant + Node.quotaRetry)
+            noteWaitingForQuota(key, at: withoutQuota, now)
         }
         switch choice {
         case .upstream(let lane), .probe(let lane):

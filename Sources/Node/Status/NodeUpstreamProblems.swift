@@ -7,7 +7,8 @@ extension Node {
     func upstreamProblems(_ lane: Int, at now: Now) -> [Problem] {
         guard !router.health[lane].isOff else { return [] }
         return [
-            circuitProblem(lane, at: now), stormProblem(lane, at: now), budgetProblem(lane),
+            circuitProblem(lane, at: now) ?? denialProblem(lane, at: now), stormProblem(lane, at: now),
+            budgetProblem(lane) ?? quotaProblem(lane, at: now),
             certificateProblem(lane, at: now),
         ].compactMap { $0 }
     }
@@ -63,7 +64,7 @@ extension Node {
                 effect: "this node's mail uses the other upstreams, or is delayed by a few seconds; it is still "
                     + "used by \(working.joined(separator: " and "))",
                 baton: "hands mail that has no other upstream to a node that reaches it, and retries \(next)",
-                you: "check this node's network routes, firewall and address: baton doctor")
+                you: "check this node's network routes, firewall, CA file and address: baton doctor")
         case .loginFailed(let reply):
             return Problem(
                 .upstreamLoginFailed, severity: severity, subject: name,

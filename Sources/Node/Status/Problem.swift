@@ -28,6 +28,7 @@ package struct Problem: Hashable, Sendable {
         case journalOwnerless = "journal-ownerless"
         case noAnswer = "no-answer"
         case partition
+        case packetLoss = "packet-loss"
         case clock
         case copyLacking = "copy-lacking"
         case singleCopy = "single-copy"
@@ -46,6 +47,7 @@ package struct Problem: Hashable, Sendable {
         case bounceStorm = "bounce-storm"
         case upstreamCertificate = "upstream-certificate"
         case upstreamBudgetSpent = "upstream-budget-spent"
+        case upstreamQuotaSpent = "upstream-quota-spent"
         case providerOutage = "provider-outage"
         case suspended
         case redirected

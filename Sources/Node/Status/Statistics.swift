@@ -8,7 +8,7 @@ struct Statistics: Sendable {
     var counters = NodeCounters()
     /// Of the last minutes.
     var recent = RecentCounts()
-    /// Since when every tick has found mail that is due.
+    /// The start of the current period in which due mail has been waiting without a break.
     var dueSince: Instant?
     private(set) var results: [ResultKind: UInt64] = [:]
     private(set) var takeovers: [NodeStatus.Takeover] = []

@@ -11,7 +11,7 @@ package enum STSPolicyFile {
         package init(text: String) { self.text = text }
     }
 
-    /// In bytes, as §3.3 suggests.
+    /// The largest policy file in bytes (RFC 8461 §3.3).
     private static let maximumSize = 64 << 10
     private static let timeout = Duration.seconds(10)
 

@@ -84,6 +84,8 @@ package struct PeerStatus: Hashable, Sendable {
     package var problem: String?
     /// Bytes that wait to be sent to it.
     package var queued: Int
+    /// The share of the packets to it that were retransmitted in the last 30 s.
+    package var packetLoss = 0.0
 
     package var isConnected: Bool { isReached || isHeard }
 }

@@ -21,6 +21,7 @@ final class PeerConnection {
     /// The name of the secret that both ends showed.
     let secret: String
     let since = Clock.instant()
+    private(set) var loss = PacketLoss()
     private let peers: Peers
     private var reader: WireReader
 
@@ -46,6 +47,8 @@ final class PeerConnection {
     /// Bytes that the kernel has not taken yet.
     var queued: Int { queuedHere + connection.queuedOutput }
     var isOpen: Bool { connection.isOpen && decided == nil }
+
+    func sampleLoss() { loss.sample(connection) }
 
     // MARK: Sending
 

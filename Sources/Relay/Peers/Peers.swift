@@ -74,6 +74,7 @@ package final class Peers {
         }
         for seed in settings.seeds { dial(seed, of: nil) }
         refreshLater()
+        sampleLossLater()
     }
 
     /// Where it listens; the real port where 0 was asked for.
@@ -316,6 +317,14 @@ package final class Peers {
         }
     }
 
+    private func sampleLossLater() {
+        loop.timer(at: Clock.instant() + .seconds(5)) { [weak self] in
+            guard let self, !isStopped else { return }
+            for peer in peers.values { peer.sending?.sampleLoss() }
+            sampleLossLater()
+        }
+    }
+
     func refreshNow() {
         for peer in peers.values { peer.sending?.send(hello(to: peer.id)) }
     }
@@ -405,7 +414,8 @@ package final class Peers {
                 since: peer.since, incarnation: peer.incarnation == 0 ? nil : peer.incarnation,
                 protocols: peer.protocols, formats: peer.formats, clockOffset: peer.clockOffset,
                 problem: peer.dialed != nil ? nil : HostPort(text: peer.address).flatMap { links[$0]?.failure },
-                queued: (peer.dialed?.queued ?? 0) + (peer.accepted?.queued ?? 0))
+                queued: (peer.dialed?.queued ?? 0) + (peer.accepted?.queued ?? 0),
+                packetLoss: peer.sending?.loss.share ?? 0)
         }
         for link in links.values where link.met == nil && !link.isOurselves {
             let address = link.address.description

@@ -303,6 +303,16 @@ struct ClusterStatusTests {
         #expect(own.problems[0].summary == "10.0.0.9:0 and 2 more: it does not know the secret")
     }
 
+    @Test("a lossy link is one problem, reported by both ends")
+    func packetLoss() async throws {
+        let cluster = FixedCluster()
+        cluster["a"].state.withLock { $0.facts.packetLoss = ["b": 0.2, "c": 0.01] }
+        cluster["b"].state.withLock { $0.facts.packetLoss = ["a": 0.2] }
+        let status = try await status(cluster)
+        #expect(status.problems.map(\.summary) == ["on a, b: a retransmits 20 % of its packets to b"])
+        #expect(status.problems.first?.nodes == ["a", "b"] && status.verdict == .healthy)
+    }
+
     @Test("who is proved dead is down at once, though another has not missed a pulse of it yet")
     func proof() async throws {
         let cluster = FixedCluster()

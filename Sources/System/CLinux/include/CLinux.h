@@ -38,6 +38,9 @@ ssize_t pwritev2(int descriptor, const struct iovec *pieces, int count, off_t of
 /// thread, and 0 for the caller (setpriority(2), 'C library/kernel differences').
 int baton_yield_to_others(void);
 
+/// How many data segments a TCP socket has sent, and how many of them were retransmissions; 0 on success.
+int baton_tcp_segments(int socket, uint32_t *sent, uint32_t *retransmitted);
+
 /// `fcntl(F_SETFL)` and its kin are variadic, which Swift cannot call.
 static inline int baton_fcntl(int descriptor, int command, int argument) {
     return fcntl(descriptor, command, argument);

@@ -1,0 +1,24 @@
+import EventLoop
+import Testing
+
+@Suite("packet loss from retransmission counters")
+struct PacketLossTests {
+    @Test("a few retransmissions are ignored, and old ones are forgotten")
+    func window() {
+        var loss = PacketLoss()
+        loss.add(sent: 20, retransmitted: 9)
+        #expect(loss.share == 0)
+        loss.add(sent: 100, retransmitted: 20)
+        #expect(loss.share == 0.2)
+        for sample in 1...6 as ClosedRange<UInt32> { loss.add(sent: 100 + 10 * sample, retransmitted: 20) }
+        #expect(loss.share == 0)
+    }
+
+    @Test("counters may wrap around")
+    func wrapping() {
+        var loss = PacketLoss()
+        for _ in 0...6 { loss.add(sent: .max - 49, retransmitted: .max) }
+        loss.add(sent: 50, retransmitted: 24)
+        #expect(loss.share == 0.25)
+    }
+}

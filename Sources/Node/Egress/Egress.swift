@@ -44,8 +44,12 @@ struct Egress: Sendable {
     var turnover: [JournalID: Turnover] = [:]
     /// The last report of each peer. Older versions publish none.
     var reports: [ReplicaID: EgressReport] = [:]
-    /// Journals that were offered to this node, with the upstreams whose deferred recipients it retries on takeover.
-    var offers: [JournalID: [String]] = [:]
+    /// The nominations for journals that this node has just released.
+    var released: [(nomination: EgressReport.Nomination, at: Instant)] = []
+    /// The latest nomination for each journal, until this node has taken it over and retried its stranded mail.
+    var offers: [JournalID: EgressReport.Nomination] = [:]
+    /// The epoch of the last nomination whose mail this node retried.
+    var retriedEpochs: [JournalID: UInt64] = [:]
     var nextReview = Instant(nanoseconds: .min)
 
     /// Whether the journal starts no deliveries, because it is about to be released.
@@ -60,6 +64,7 @@ struct Egress: Sendable {
     mutating func forget(_ id: JournalID) {
         turnover[id] = nil
         offers[id] = nil
+        retriedEpochs[id] = nil
     }
 }
 

@@ -12,12 +12,12 @@ package struct EgressReport: Hashable, Sendable {
         var domain: String
     }
 
-    /// This node is about to release a journal, and the successor should be the first to claim it.
+    /// This node is about to release a journal or has just done so, and the successor should be the first to claim it.
     struct Nomination: Hashable, Sendable {
         var journal: JournalID
         var epoch: UInt64
         var successor: String
-        /// The successor immediately retries the recipients that were deferred at these upstreams.
+        /// The next owner immediately retries the recipients that were deferred at these upstreams.
         var retry: [String]
     }
 

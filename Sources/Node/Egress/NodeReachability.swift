@@ -31,6 +31,7 @@ extension Node {
         }
         // A peer may have been forgotten, or restarted with an older version.
         egress.reports = egress.reports.filter { says(EgressReport.key, of: $0.key) != nil }
+        retryStranded(now)
         updateFaults(now)
         probeForPeers(now, &effects)
         let stranded = strandedUpstreams()

@@ -27,11 +27,14 @@ extension Node {
     private static let deadConnectionTimeout = Duration.seconds(5)
     /// Heartbeats that a nomination gets to reach the replicas.
     private static let nominationPulses = 3
+    /// How long a nomination stays in the report after the release. Gossip keeps only the latest report, which a busy peer may miss.
+    private static let nominationMemory = Duration.seconds(10)
     /// A successor that lags by more bytes catches up before the journal is paused.
     private static let maximumLag: UInt64 = 1 << 20
 
     /// - Parameter stranded: The faulty upstreams that each journal has mail for.
     mutating func reviewTransfers(_ stranded: [JournalID: Router.Mask], _ now: Now, _ effects: inout [NodeEffect]) {
+        egress.released.removeAll { now.instant - $0.at >= Node.nominationMemory }
         for (id, transfer) in egress.transfers.sorted(by: { $0.key < $1.key }) {
             let isUseful = lanes(in: stranded[id] ?? 0).contains { canUse(transfer.successor, $0, now) }
             if !isUseful || !cluster.isConnected(transfer.successor) { cancelTransfer(id) }
@@ -158,16 +161,21 @@ extension Node {
     private mutating func release(_ id: JournalID, to successor: ReplicaID, _ now: Now, _ effects: inout [NodeEffect]) {
         // Older versions ignore nominations and would compete with the successor. They wait for the lease to expire instead.
         let older = cluster.otherNodes.filter { $0 != successor && egress.reports[$0] == nil }
-        cluster.nominate(successor, for: id, after: journals.epoch(of: id))
+        let nomination = nomination(of: successor, for: id)
+        egress.released = egress.released.suffix(Node.maximumTransfers - 1) + [(nomination, now.instant)]
+        note(nomination)
         carryOut(cluster.release(id, withoutTelling: older, at: now.instant), now, &effects)
     }
 
     var nominations: [EgressReport.Nomination] {
-        egress.transfers.filter { $0.value.pausedSince != nil }.sorted { $0.key < $1.key }.map { id, transfer in
-            EgressReport.Nomination(
-                journal: id, epoch: journals.epoch(of: id), successor: transfer.successor.node,
-                retry: (egress.deferred[id] ?? [:]).keys.sorted().map { outbound.lanes[$0].upstream.name })
-        }
+        let paused = egress.transfers.filter { $0.value.pausedSince != nil }.sorted { $0.key < $1.key }
+        return egress.released.map(\.nomination) + paused.map { nomination(of: $1.successor, for: $0) }
+    }
+
+    private func nomination(of successor: ReplicaID, for id: JournalID) -> EgressReport.Nomination {
+        EgressReport.Nomination(
+            journal: id, epoch: journals.epoch(of: id), successor: successor.node,
+            retry: (egress.deferred[id] ?? [:]).keys.sorted().map { outbound.lanes[$0].upstream.name })
     }
 
     // MARK: Taking over
@@ -175,22 +183,37 @@ extension Node {
     mutating func heardEgressReport(_ value: [UInt8], from peer: ReplicaID) {
         // A peer whose report cannot be read is treated like an older version.
         egress.reports[peer] = EgressReport(value)
-        for nomination in egress.reports[peer]?.nominations ?? [] {
-            let replicas = cluster.journals[nomination.journal]?.replicas ?? []
-            guard let successor = replicas.first(where: { $0.node == nomination.successor }) else { continue }
-            cluster.nominate(successor, for: nomination.journal, after: nomination.epoch)
-            egress.offers[nomination.journal] = successor == configuration.replica ? nomination.retry : nil
-        }
+        for nomination in egress.reports[peer]?.nominations ?? [] { note(nomination) }
     }
 
-    /// Recipients that were deferred because of the former owner's fault do not wait for their next scheduled try.
-    mutating func retryStranded(_ keys: [MessageKey], in id: JournalID, _ now: Now) {
-        guard let upstreams = egress.offers.removeValue(forKey: id), !upstreams.isEmpty else { return }
-        for key in keys where queue.contains(key) && !queue[key].isUncertain {
+    private mutating func note(_ nomination: EgressReport.Nomination) {
+        let id = nomination.journal
+        guard let successor = cluster.journals[id]?.replicas.first(where: { $0.node == nomination.successor }),
+            nomination.epoch >= egress.offers[id]?.epoch ?? 0, nomination.epoch > egress.retriedEpochs[id] ?? 0
+        else { return }
+        cluster.nominate(successor, for: id, after: nomination.epoch)
+        egress.offers[id] = nomination
+    }
+
+    /// Recipients that were deferred because of the former owner's fault do not wait for their next scheduled try. This holds
+    /// whichever node won the claim, and even if the nomination arrives after the takeover.
+    mutating func retryStranded(_ now: Now) {
+        let won = egress.offers.values.filter {
+            isActive($0.journal) && journals[$0.journal]?.isTakenOver == true
+                && journals.epoch(of: $0.journal) > $0.epoch
+        }
+        // One journal per turn, because this looks at all its messages.
+        guard let offer = won.min(by: { $0.journal < $1.journal }) else { return }
+        egress.offers[offer.journal] = nil
+        egress.retriedEpochs[offer.journal] = offer.epoch
+        for key in unfinished(in: offer.journal) where !queue[key].isUncertain {
             for position in queue[key].recipients.indices {
                 let recipient = queue[key].recipients[position]
-                guard case .waiting = recipient.state, upstreams.contains(recipient.upstream) else { continue }
+                guard case .waiting(let due) = recipient.state, due > now.instant,
+                    offer.retry.contains(recipient.upstream)
+                else { continue }
                 queue[key].recipients[position].state = .waiting(until: now.instant)
+                queue.schedule(key)
             }
         }
     }

@@ -144,7 +144,7 @@ extension Node {
                     + "been resubmitted through another node",
                 now, &effects)
         }
-        retryStranded(keys, in: id, now)
+        retryStranded(now)
         for key in keys where queue.contains(key) { queue.schedule(key) }
         if state == .serving { beginDueTries(now, &effects) }
         // A journal of nothing but finished messages has nothing else that would retire it.

@@ -25,6 +25,8 @@ package struct ClusterNode: Sendable {
     var promisedAtKnock: [ReplicaID: [JournalID: UInt64]] = [:]
     var incarnations: [ReplicaID: UInt64] = [:]
     var nextPulse: Instant
+    /// The last tick that checked the timers of all journals (`sweepInterval`).
+    package internal(set) var sweptAt: Instant
     /// Where something was appended since the last flush.
     private var unflushed: [JournalID] = []
     var mayClaim = true
@@ -34,6 +36,7 @@ package struct ClusterNode: Sendable {
         self.settings = settings
         gossip = Gossip(me: settings.me, incarnation: settings.incarnation, at: now)
         nextPulse = now
+        sweptAt = now
     }
 
     package var me: ReplicaID { settings.me }

@@ -8,6 +8,8 @@ extension ClusterNode {
             let verdict = watches[peer]?.tick(at: turn.now) ?? .nothing
             act(on: verdict, about: peer, &turn)
         }
+        if let sweepInterval, turn.now < min(sweptAt + sweepInterval, nextPulse) { return }
+        sweptAt = turn.now
         // Before the pulse: an owner whose lease has lapsed renews nothing.
         for journal in journals.keys {
             journals[journal]?.ownerTick(&turn)
@@ -21,11 +23,16 @@ extension ClusterNode {
         if turn.now >= nextPulse { pulse(&turn) }
     }
 
+    /// With many journals, their timers are checked at this interval instead of in every turn. That can delay a claim or a
+    /// resend, but extends no lease: each final dot checks the lease itself.
+    private var sweepInterval: Duration? { journals.keys.count > 128 ? settings.pulseInterval / 2 : nil }
+
     /// When `tick` is wanted next. `mutating`, as all that is asked in every turn: a replica that is only looked at is copied.
     package mutating func deadline(at now: Instant) -> Instant {
         var next = nextPulse
         let settings = settings
         for watch in watches.values { if let deadline = watch.deadline { next = min(next, deadline) } }
+        if let sweepInterval { return min(next, sweptAt + sweepInterval) }
         for journal in journals.keys {
             if let deadline = journals[journal]?.deadline(settings, now) { next = min(next, deadline) }
             if let due = claimDue(journal, now) { next = min(next, due) }

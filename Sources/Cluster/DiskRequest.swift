@@ -8,6 +8,11 @@ package enum DiskRequest: Sendable {
     indirect case storePromise(JournalID, Promise, DiskMark)
     /// Whole frames at this offset of the journal's file, which is created by the first.
     case write(JournalID, offset: UInt64, [UInt8], DiskMark)
+    /// The same for frames that include gaps, of which only the headers are given (`extents(of:in:at:)`). Never at offset 0.
+    case writeWithGaps(JournalID, offset: UInt64, [UInt8], DiskMark)
+    /// Drop the frames that this committed checkpoint makes unnecessary; answered by `.compacted`. The copy ends at `end`.
+    /// Later requests do not wait for it.
+    indirect case compact(JournalID, checkpoint: Range<UInt64>, end: UInt64)
     /// Cut the file to this length and sync the cut.
     case cut(JournalID, to: UInt64, DiskMark)
     /// Sync a tombstone in the place of the copy and the promise, then delete both.
@@ -17,7 +22,7 @@ package enum DiskRequest: Sendable {
     case damaged(JournalID)
     /// The copy has caught up: drop that mark.
     case whole(JournalID)
-    /// Answered by `.read` with these bytes, or what there is of them.
+    /// Answered by `.read` with these bytes, or what there is of them (`ReadRequest.frames`).
     indirect case read(ReadRequest)
     /// Read a journal's frames again, from its beginning up to this offset; answered by `.scanned` with the same number.
     case scan(JournalID, scan: UInt64, upTo: UInt64)
@@ -34,7 +39,7 @@ package enum DiskRequest: Sendable {
         switch self {
         case .storePromise(let journal, _, _), .write(let journal, _, _, _), .cut(let journal, _, _),
             .forgetTombstone(let journal), .damaged(let journal), .whole(let journal), .scan(let journal, _, _),
-            .setAside(let journal):
+            .setAside(let journal), .writeWithGaps(let journal, _, _, _), .compact(let journal, _, _):
             journal
         case .entomb(let tombstone, _): tombstone.journal
         case .read(let request): request.journal
@@ -45,6 +50,7 @@ package enum DiskRequest: Sendable {
     package var mark: DiskMark? {
         switch self {
         case .storePromise(_, _, let mark), .write(_, _, _, let mark), .cut(_, _, let mark), .entomb(_, let mark): mark
+        case .writeWithGaps(_, _, _, let mark): mark
         default: nil
         }
     }

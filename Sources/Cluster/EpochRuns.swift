@@ -33,6 +33,11 @@ package struct EpochRuns: Hashable, Sendable {
         return index == 0 ? 0 : runs[index - 1].end
     }
 
+    /// Where the bytes of this epoch that begin at `offset` end; `offset` if there are none.
+    func end(of epoch: UInt64, from offset: UInt64) -> UInt64 {
+        self.epoch(endingAt: offset + 1) == epoch ? runs[index(endingAt: offset + 1)].end : offset
+    }
+
     /// Where to try after this answer: a place where a frame ends here, and perhaps there.
     func boundary(for mismatch: Mismatch) -> UInt64 {
         let hint = min(mismatch.hint, end)

@@ -9,6 +9,9 @@ package struct FrameSummary: Hashable, Sendable {
     package var kind: UInt8
 
     package var end: UInt64 { offset + UInt64(length) }
+    package var isGap: Bool { kind == FrameKind.gap.rawValue }
+    /// How many bytes of the run it takes: of a gap, only the header is sent.
+    package var storedLength: Int { isGap ? FrameHeader.size : length }
 }
 
 /// The frames in `bytes`, which stand at `offset` of the journal; stops before the first that is not whole.
@@ -18,16 +21,20 @@ package struct FrameSummary: Hashable, Sendable {
 package func walkFrames(_ bytes: [UInt8], of journal: JournalID, at offset: UInt64) -> [FrameSummary] {
     var frames: [FrameSummary] = []
     frames.reserveCapacity(min(64, bytes.count / FrameHeader.size))
-    var index = 0
+    var (index, place) = (0, offset)
     while bytes.count - index >= FrameHeader.size {
-        let place = offset + UInt64(index)
         guard case .header(let header) = FrameHeader.parse(bytes, at: index, journal: journal, offset: place),
-            bytes.count - index >= header.frameLength
+            bytes.count - index >= header.storedLength
         else { break }
         frames.append(FrameSummary(offset: place, length: header.frameLength, epoch: header.epoch, kind: header.kind))
-        index += header.frameLength
+        index += header.storedLength
+        place += UInt64(header.frameLength)
     }
     return frames
+}
+
+extension Sequence<FrameSummary> {
+    var storedLength: Int { reduce(0) { $0 + $1.storedLength } }
 }
 
 /// How many bytes the frame that begins `bytes` has; nil when they don't begin with a header.
@@ -38,10 +45,9 @@ func frameLength(_ bytes: [UInt8], of journal: JournalID, at offset: UInt64) -> 
     return header.frameLength
 }
 
-/// The replica set that an `open` or `replicas` frame names; nil for every other frame.
-func replicaSet(of frame: FrameSummary, in bytes: [UInt8], at offset: UInt64) -> [ReplicaID]? {
+/// The replica set that an `open` or `replicas` frame names; nil for every other frame. `start` is its index in `bytes`.
+func replicaSet(of frame: FrameSummary, in bytes: [UInt8], from start: Int) -> [ReplicaID]? {
     guard frame.kind == FrameKind.open.rawValue || frame.kind == FrameKind.replicas.rawValue else { return nil }
-    let start = Int(frame.offset - offset)
     let body = start + FrameHeader.size..<start + frame.length
     let record = try? Frame.decodeRecord(
         kind: frame.kind, body: bytes, in: body, at: frame.offset + UInt64(FrameHeader.size), content: .located)
@@ -49,5 +55,65 @@ func replicaSet(of frame: FrameSummary, in bytes: [UInt8], at offset: UInt64) ->
     case .open(let open): return open.replicas
     case .replicas(let replicas): return replicas
     default: return nil
+    }
+}
+
+/// The frames in `bytes` as the runs of consecutive bytes that a file has to store: each gap ends one.
+package func extents(
+    of bytes: [UInt8], in journal: JournalID, at offset: UInt64
+) -> (extents: [(offset: UInt64, bytes: ArraySlice<UInt8>)], end: UInt64) {
+    var extents: [(offset: UInt64, bytes: ArraySlice<UInt8>)] = []
+    var (start, first, index) = (offset, 0, 0)
+    var end = offset
+    for frame in walkFrames(bytes, of: journal, at: offset) {
+        index += frame.storedLength
+        end = frame.end
+        guard frame.isGap || index == bytes.count else { continue }
+        extents.append((start, bytes[first..<index]))
+        (start, first) = (end, index)
+    }
+    return (extents, end)
+}
+
+extension ReadRequest {
+    /// Reads the requested range as it is sent to other nodes: of a gap, only the header. The last frame may be incomplete.
+    package func frames<Failure>(
+        read: (_ offset: UInt64, _ count: Int) throws(Failure) -> [UInt8]
+    ) throws(Failure) -> [UInt8] {
+        let bytes = try read(offset, count)
+        var frames: [UInt8] = []
+        // The bytes before `copied` are dealt with; the next frame begins at `index`.
+        var (copied, index) = (0, 0)
+        if count > 0, header(bytes, at: 0, offset) == nil, let gap = try enclosingGap(read) {
+            frames = gap.frame(of: journal)
+            (copied, index) = (gap.range.count, gap.range.count)
+        }
+        while let header = header(bytes, at: index, offset + UInt64(index)) {
+            if header.isGap {
+                frames += bytes[copied..<index + FrameHeader.size]
+                copied = index + header.frameLength
+            }
+            index += header.frameLength
+        }
+        return copied == 0 ? bytes : frames + bytes.dropFirst(copied)
+    }
+
+    /// The receiver's copy may end between two frames that this copy has dropped. Returns the rest of that gap.
+    private func enclosingGap<Failure>(_ read: (UInt64, Int) throws(Failure) -> [UInt8]) throws(Failure) -> Gap? {
+        var start: UInt64 = 0
+        while start < offset, let header = header(try read(start, FrameHeader.size), at: 0, start) {
+            start += UInt64(header.frameLength)
+            if header.isGap, start >= offset + UInt64(FrameHeader.size) {
+                return Gap(offset..<start, epoch: header.epoch)
+            }
+        }
+        return nil
+    }
+
+    private func header(_ bytes: [UInt8], at index: Int, _ offset: UInt64) -> FrameHeader? {
+        guard bytes.count - index >= FrameHeader.size,
+            case .header(let header) = FrameHeader.parse(bytes, at: index, journal: journal, offset: offset)
+        else { return nil }
+        return header
     }
 }

@@ -16,6 +16,8 @@ package struct JournalCopy: Sendable {
     package private(set) var retiredEnd: UInt64?
     /// A frame of a kind that this version does not know: replicated, never claimed.
     package private(set) var hasUnknownKinds = false
+    /// Where the last gap that was found or received ends. Only committed frames are ever replaced by gaps.
+    private(set) var lastGapEnd: UInt64 = 0
     /// Every set that a frame of this copy named, and where that frame ends.
     private var sets: [(end: UInt64, replicas: [ReplicaID])] = []
 
@@ -39,6 +41,7 @@ package struct JournalCopy: Sendable {
         case .open(let open): sets.append((end, open.replicas))
         case .replicas(let replicas): sets.append((end, replicas))
         case .retire: retiredEnd = end
+        case .gap: lastGapEnd = end
         case .unknown: hasUnknownKinds = true
         default: break
         }
@@ -46,10 +49,13 @@ package struct JournalCopy: Sendable {
 
     /// Takes frames that now stand at the end. `bytes` begin at `offset` of the journal and hold at least these frames.
     package mutating func append(_ frames: some Sequence<FrameSummary>, in bytes: [UInt8], at offset: UInt64) {
+        var index = Int(end - offset)
         for frame in frames {
             precondition(frame.offset == end, "a frame that does not follow the last one")
             runs.append(count: UInt64(frame.length), epoch: frame.epoch)
-            if let replicas = replicaSet(of: frame, in: bytes, at: offset) { sets.append((end, replicas)) }
+            if let replicas = replicaSet(of: frame, in: bytes, from: index) { sets.append((end, replicas)) }
+            index += frame.storedLength
+            if frame.isGap { lastGapEnd = end }
             if frame.kind == FrameKind.retire.rawValue { retiredEnd = end }
             if FrameKind(rawValue: frame.kind) == nil { hasUnknownKinds = true }
         }
@@ -63,6 +69,7 @@ package struct JournalCopy: Sendable {
         runs.cut(to: offset)
         sets.removeAll { $0.end > offset }
         if let retired = retiredEnd, retired > offset { retiredEnd = nil }
+        lastGapEnd = min(lastGapEnd, offset)
         generation += 1
     }
 

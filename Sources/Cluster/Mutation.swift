@@ -78,4 +78,14 @@ package enum Mutation: String, Hashable, Sendable, CaseIterable {
     case noEgressHandover = "no-egress-handover"
     /// A finalized version is written, to every peer, before they have marked their disks with it.
     case versionUnready = "version-unready"
+
+    // Compaction.
+    /// A copy is compacted as soon as it has the checkpoint.
+    case compactUncommitted = "compact-uncommitted"
+    /// A message stays in the queue although a gap has replaced its outcome.
+    case checkpointIgnored = "checkpoint-ignored"
+    /// A checkpoint is appended between the `body` frames of a message and its accept.
+    case checkpointInStream = "checkpoint-in-stream"
+    /// Checkpoints are written before version 2 is active.
+    case checkpointUnfinalized = "checkpoint-unfinalized"
 }

@@ -159,7 +159,16 @@ package struct Replica: Sendable {
         turn.ask(disk: .write(journal, offset: offset, bytes, nextMark()))
     }
 
+    mutating func writeWithGaps(_ bytes: [UInt8], at offset: UInt64, _ turn: inout ClusterTurn) {
+        // The `open` frame creates the file.
+        let first = offset == 0 ? frameLength(bytes, of: journal, at: 0) ?? 0 : 0
+        if first > 0 { write(Array(bytes[..<first]), at: 0, &turn) }
+        turn.ask(disk: .writeWithGaps(journal, offset: offset + UInt64(first), Array(bytes[first...]), nextMark()))
+    }
+
     mutating func cut(to offset: UInt64, _ turn: inout ClusterTurn) {
+        // Frames that were written into a gap could never be read.
+        let committed = offset == 0 ? committed : max(committed, copy.lastGapEnd)
         guard offset >= committed else {
             return turn.ask(
                 .stop("journal \(journal): asked to truncate at \(offset), below the committed offset (\(committed))"))

@@ -1,3 +1,4 @@
+internal import Journal
 internal import Primitives
 
 /// What a replica does with an owner's frames, and with a claimant's wish to read (`protocol.md`, 'Append', 'Takeover',
@@ -25,8 +26,8 @@ extension Replica {
         guard let previous, previous == append.previousEpoch || turn.settings.has(.previousOffsetOnly) else {
             return hold(.send(sender, mismatch(at: append.previousOffset, append.epoch)), &turn)
         }
-        store(frames, of: append.bytes, at: append.previousOffset, &turn)
-        let reached = append.previousOffset + UInt64(append.bytes.count)
+        store(frames, of: append.bytes, &turn)
+        let reached = frames.last?.end ?? append.previousOffset
         if turn.settings.has(.cutAlways) { cut(to: reached, &turn) }
         committed = max(committed, min(append.committed, reached))
         if reached >= append.ownerEnd { settled = committed }
@@ -42,14 +43,12 @@ extension Replica {
 
     /// Whole frames from end to end, of epochs that never go back and never pass the owner's own.
     private func isSound(_ frames: [FrameSummary], in append: Append) -> Bool {
-        var reached = append.previousOffset
         var epoch = append.previousEpoch
         for frame in frames {
             guard frame.epoch >= epoch, frame.epoch <= append.epoch else { return false }
             epoch = frame.epoch
-            reached = frame.end
         }
-        return reached - append.previousOffset == UInt64(append.bytes.count)
+        return frames.storedLength == append.bytes.count
     }
 
     /// The sender owns this epoch: it alone is promised from now on. It counts on nothing until this replica renews, so
@@ -64,17 +63,24 @@ extension Replica {
     }
 
     /// Makes the copy hold these frames: cuts where it differs, writes what it lacks.
-    mutating func store(
-        _ frames: [FrameSummary], of bytes: [UInt8], at offset: UInt64, _ turn: inout ClusterTurn
-    ) {
+    mutating func store(_ frames: [FrameSummary], of bytes: [UInt8], _ turn: inout ClusterTurn) {
         let (present, difference) = copy.compare(frames)
-        if let difference { cut(to: difference, &turn) }
-        let missing = frames[present...]
-        guard let first = missing.first, first.offset == copy.end else { return }
-        let tail = first.offset == offset ? bytes : Array(bytes[Int(first.offset - offset)...])
-        copy.append(missing, in: tail, at: first.offset)
-        write(tail, at: first.offset, &turn)
-        turn.effects.append(.replicated(journal, offset: first.offset, tail, present == 0 ? frames : Array(missing)))
+        guard present < frames.count else { return }
+        var missing = present == 0 ? frames : Array(frames[present...])
+        var tail = present == 0 ? bytes : Array(bytes[frames[..<present].storedLength...])
+        if missing[0].isGap {
+            // This copy keeps those of the replaced frames that it has, and takes only the rest of the gap.
+            let start = copy.runs.end(of: missing[0].epoch, from: missing[0].offset)
+            let gap = Gap(start..<missing[0].end, epoch: missing[0].epoch)
+            (missing[0].offset, missing[0].length) = (start, gap.range.count)
+            tail.replaceSubrange(..<FrameHeader.size, with: gap.frame(of: journal))
+        }
+        let start = missing[0].offset
+        if difference != nil { cut(to: start, &turn) }
+        guard start == copy.end else { return }
+        copy.append(missing, in: tail, at: start)
+        if copy.lastGapEnd > start { writeWithGaps(tail, at: start, &turn) } else { write(tail, at: start, &turn) }
+        turn.effects.append(.replicated(journal, offset: start, tail, missing))
     }
 
     /// This disk is no replica any more, and the change that made it so is committed: the bytes go. There is no tombstone,
@@ -124,7 +130,7 @@ extension Replica {
         guard mayFetch(request.epoch, claimant, turn), request.generation == copy.generation else { return }
         let frames = walkFrames(bytes, of: journal, at: request.offset)
         if frames.isEmpty, request.offset < copy.end { return readWholeFrame(request, bytes, &turn) }
-        let whole = Int((frames.last?.end ?? request.offset) - request.offset)
+        let whole = frames.storedLength
         let fetched = Fetched(
             journal: journal, epoch: request.epoch, offset: request.offset, lastEpoch: copy.lastEpoch, end: copy.end,
             isWhole: copy.isWhole, bytes: whole == bytes.count ? bytes : Array(bytes[..<whole]))

@@ -184,10 +184,10 @@ extension Replica {
         let frames = walkFrames(fetched.bytes, of: journal, at: fetched.offset)
         guard fetched.offset <= copy.end,
             turn.settings.has(.fetchUnfenced) || frames.allSatisfy({ $0.epoch <= offer.lastEpoch }),
-            frames.last?.end ?? fetched.offset == fetched.offset + UInt64(fetched.bytes.count)
+            frames.storedLength == fetched.bytes.count
         else { return }
-        store(frames, of: fetched.bytes, at: fetched.offset, &turn)
-        let reached = fetched.offset + UInt64(fetched.bytes.count)
+        store(frames, of: fetched.bytes, &turn)
+        let reached = frames.last?.end ?? fetched.offset
         let takesLess = turn.settings.has(.fetchUnchecked) || turn.settings.has(.fetchUnfenced)
         if reached < offer.end, !(takesLess && fetched.bytes.isEmpty) {
             guard !fetched.bytes.isEmpty else { return giveUp(&turn) }

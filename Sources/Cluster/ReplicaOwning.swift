@@ -108,10 +108,10 @@ extension Replica {
         ownership.peers[replica]?.isReading = false
         let isWanted = ownership.peers[replica]?.next == request.offset
         if isWanted {
-            send(bytes, frames, at: request.offset, through: last.end, to: replica, ownership.owner, &turn)
+            send(bytes, frames, at: request.offset, to: replica, ownership.owner, &turn)
             ownership.peers[replica]?.next = last.end
             if replica == ownership.owner.joining?.replica {
-                let pause = Duration.seconds(Double(last.end - request.offset) / Double(turn.settings.healRate))
+                let pause = Duration.seconds(Double(frames.storedLength) / Double(turn.settings.healRate))
                 ownership.pausedUntil = max(ownership.pausedUntil, turn.now) + pause
             }
         }
@@ -120,10 +120,10 @@ extension Replica {
     }
 
     private func send(
-        _ bytes: [UInt8], _ frames: [FrameSummary], at offset: UInt64, through end: UInt64, to replica: ReplicaID,
+        _ bytes: [UInt8], _ frames: [FrameSummary], at offset: UInt64, to replica: ReplicaID,
         _ owner: JournalOwner, _ turn: inout ClusterTurn
     ) {
-        let count = Int(end - offset)
+        let count = frames.storedLength
         let append = Append(
             journal: journal, epoch: owner.epoch, lease: owner.lease, previousOffset: offset,
             previousEpoch: copy.runs.epoch(endingAt: offset) ?? 0, committed: owner.committed, ownerEnd: owner.end,
@@ -213,7 +213,7 @@ extension Replica {
         let end = ownership.unsentOffset
         if replica == ownership.owner.joining?.replica { ownership.owner.join(replica) }
         ownership.peers[replica] = Ownership.Progress(base: end, next: end, movedAt: turn.now, isUnsure: true)
-        send([], [], at: end, through: end, to: replica, ownership.owner, &turn)
+        send([], [], at: end, to: replica, ownership.owner, &turn)
         role = .owning(ownership)
     }
 
@@ -278,7 +278,7 @@ extension Replica {
             {
                 // Nothing to send, but something to ask or tell.
                 ownership.peers[replica]?.told = ownership.owner.committed
-                send([], [], at: progress.base, through: progress.base, to: replica, ownership.owner, &turn)
+                send([], [], at: progress.base, to: replica, ownership.owner, &turn)
             }
         }
         role = .owning(ownership)

@@ -23,6 +23,9 @@ package struct FrameHeader: Hashable, Sendable {
 
     /// The whole frame's length.
     package var frameLength: Int { FrameHeader.size + bodyLength }
+    package var isGap: Bool { kind == FrameKind.gap.rawValue }
+    /// How many of the frame's bytes exist: of a gap, only the header.
+    package var storedLength: Int { isGap ? FrameHeader.size : frameLength }
 
     /// What 32 bytes of a journal file are.
     package enum Parsed: Hashable, Sendable {
@@ -56,7 +59,9 @@ package struct FrameHeader: Hashable, Sendable {
         guard headerChecksum(bytes, journal: journal, offset: offset) == checksum else { return .bad }
         guard bytes[4] == format else { return .newerFormat(bytes[4]) }
         let length = load(bytes, 16, UInt32.self)
-        guard length <= maximumBody else { return .bad }
+        guard length <= maximumBody || (bytes[5] == FrameKind.gap.rawValue && length <= Gap.maximumLength - 32) else {
+            return .bad
+        }
         return .header(
             FrameHeader(
                 kind: bytes[5],
@@ -67,8 +72,11 @@ package struct FrameHeader: Hashable, Sendable {
     }
 
     /// Writes the header before a body that already stands behind it in `frame`.
+    ///
+    /// - Parameter omitted: The bytes after a gap's header.
     package static func seal(
-        _ frame: UnsafeMutableRawBufferPointer, kind: UInt8, epoch: UInt64, journal: JournalID, offset: UInt64
+        _ frame: UnsafeMutableRawBufferPointer, kind: UInt8, epoch: UInt64, journal: JournalID, offset: UInt64,
+        omitted: Int = 0
     ) {
         let body = UnsafeRawBufferPointer(rebasing: frame[size...])
         store(magic, frame, 0)
@@ -76,7 +84,7 @@ package struct FrameHeader: Hashable, Sendable {
         store(kind, frame, 5)
         store(UInt16(0), frame, 6)
         store(epoch, frame, 8)
-        store(UInt32(body.count), frame, 16)
+        store(UInt32(body.count + omitted), frame, 16)
         store(bodyChecksum(body, journal: journal, offset: offset), frame, 24)
         store(UInt32(0), frame, 28)
         let header = UnsafeRawBufferPointer(rebasing: frame[..<size])

@@ -1,3 +1,5 @@
+package import Primitives
+
 /// The kinds of frames (`queue.md`, 'Frames'). The numbers stand in files: they are fixed for ever.
 ///
 /// A change that an older reader must not misread gets a new number, which is written only while `VersionGate` allows it;
@@ -8,6 +10,9 @@ package enum FrameKind: UInt8, Hashable, Sendable, CaseIterable {
     case replicas = 3
     case seal = 4
     case retire = 5
+    case checkpoint = 6
+    case gap = 7
+    case position = 8
     case body = 16
     case abort = 17
     case accept = 32
@@ -30,6 +35,9 @@ extension Record {
             case .replicas: .replicas
             case .seal: .seal
             case .retire, .unknown: .retire
+            case .checkpoint: .checkpoint
+            case .gap: .gap
+            case .position: .position
             case .body: .body
             case .abort: .abort
             case .accept: .accept
@@ -41,6 +49,18 @@ extension Record {
             case .redirect: .redirect
             }
         return known.rawValue
+    }
+
+    /// The messages that the frame is about.
+    package var messages: [MessageID] {
+        switch self {
+        case .accept(let accept): [accept.id]
+        case .attempt(let attempt): [attempt.message]
+        case .outcome(let outcome): [outcome.message] + (outcome.notice.map { [$0.id] } ?? [])
+        case .hold(let command), .release(let command), .cancel(let command), .redirect(let command, _):
+            [command.message]
+        default: []
+        }
     }
 }
 

@@ -72,6 +72,11 @@ package struct ScanResult: Hashable, Sendable {
 
     package var damage: Damage? { gaps.first }
     package var framesAfterDamage: Bool { lastEnd > end }
+
+    /// The file is known to have had frames up to this offset, so an earlier end is damage even if it looks clean.
+    package mutating func require(end known: UInt64) {
+        if gaps.isEmpty, end < known { gaps = [Damage(at: end, end: known, reason: .truncated)] }
+    }
 }
 
 /// What a scan does behind a bad frame.
@@ -182,12 +187,15 @@ private struct Scanner {
     let window: Int
     var length: UInt64
     var epoch: UInt64
+    /// At most `window`. Little is read after a gap, since another one may follow soon.
+    private var readAhead: Int
     private var start: UInt64 = 0
     private var bytes: [UInt8] = []
 
     init(journal: JournalID, window: Int, length: UInt64, epoch: UInt64) {
         self.journal = journal
         self.window = window
+        readAhead = window
         self.length = length
         self.epoch = epoch
     }
@@ -211,6 +219,11 @@ private struct Scanner {
     private mutating func examineBody(_ header: FrameHeader, _ position: UInt64, _ read: Read) throws -> Found {
         // A stale frame of this very place: what follows it was not cut away. Frames behind it are looked for at every byte.
         guard header.epoch >= epoch else { return .bad(.epochWentBack, kind: nil, next: nil) }
+        if header.isGap {
+            readAhead = min(window, 16 << 10)
+            let record = header.flags == 0 ? Record.gap : .unknown(kind: header.kind)
+            return .frame(ScannedFrame(offset: position, header: header, record: record))
+        }
         guard let index = try load(position, header.frameLength, read) else {
             return .bad(.truncated, kind: header.kind, next: length)
         }
@@ -300,7 +313,8 @@ private struct Scanner {
         {
             return Int(position - start)
         }
-        let wanted = Int(min(UInt64(max(window, count)), remaining(position)))
+        let wanted = Int(min(UInt64(max(readAhead, count)), remaining(position)))
+        readAhead = min(window, readAhead * 2)
         bytes = try read(position, wanted)
         start = position
         if bytes.count > wanted { bytes.removeLast(bytes.count - wanted) }

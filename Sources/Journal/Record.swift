@@ -8,6 +8,13 @@ package enum Record: Hashable, Sendable {
     case replicas([ReplicaID])
     case seal
     case retire
+    // Compaction.
+    /// Every message that was accepted before this frame and is not listed is finished, and its frames may be dropped.
+    case checkpoint(retained: [MessageID])
+    /// Replaces dropped frames (`Gap`).
+    case gap
+    /// Only in history files: the offset that the next frame had in its journal.
+    case position(UInt64)
     // Long messages while they arrive.
     case body(StreamID, [UInt8])
     case abort(StreamID)

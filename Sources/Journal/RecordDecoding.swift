@@ -79,6 +79,20 @@ private struct RecordReader {
         case .retire:
             try skipFields()
             return .retire
+        case .checkpoint:
+            var retained: [MessageID] = []
+            for _ in 0..<(try counted(try fields.readVariable(), in: fields, each: 16)) {
+                retained.append(MessageID(try fields.readULID()))
+            }
+            try skipFields()
+            return .checkpoint(retained: retained)
+        case .gap:
+            try skipFields()
+            return .gap
+        case .position:
+            let offset = try fields.readVariable()
+            try skipFields()
+            return .position(offset)
         case .body:
             let stream = StreamID(try fields.readVariable())
             return .body(stream, content == .kept ? Array(fields.bytes[fields.position..<fields.end]) : [])
@@ -340,7 +354,7 @@ extension Frame {
         guard range.count >= FrameHeader.size,
             case .header(let header) = FrameHeader.parse(
                 bytes, at: range.lowerBound, journal: journal, offset: offset),
-            header.frameLength == range.count,
+            header.storedLength == range.count,
             let record = try? decodeRecord(
                 kind: header.kind, body: bytes, in: range.lowerBound + FrameHeader.size..<range.upperBound,
                 at: offset + UInt64(FrameHeader.size), content: .located)

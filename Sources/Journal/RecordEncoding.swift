@@ -15,7 +15,11 @@ extension Record {
             sink.replica(takeover.owner)
             sink.time(takeover.time)
         case .replicas(let replicas): sink.replicas(replicas)
-        case .seal, .retire: break
+        case .seal, .retire, .gap: break
+        case .checkpoint(let retained):
+            sink.variable(UInt64(retained.count))
+            for id in retained { sink.id(id.ulid) }
+        case .position(let offset): sink.variable(offset)
         case .body(let stream, let bytes):
             // The content is all the rest, so that it ends where the frame ends.
             sink.variable(stream.number)

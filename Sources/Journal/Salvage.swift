@@ -100,7 +100,13 @@ package struct Salvage: Sendable {
         case .body:
             if let content = frame.content, !frame.isPunched { bodies[content.lowerBound] = content.upperBound }
         case .unknown(let kind): unknownKinds.insert(kind)
-        case .open, .takeover, .replicas, .seal, .retire, .abort: break
+        case .checkpoint(let ids):
+            // Frames of the other messages may be missing because they were dropped, not lost.
+            let retained = Set(ids)
+            finished.formUnion(Set(messages.keys).union(orphans.keys).subtracting(retained))
+            messages = messages.filter { retained.contains($0.key) }
+            orphans = orphans.filter { retained.contains($0.key) }
+        case .open, .takeover, .replicas, .seal, .retire, .abort, .gap, .position: break
         }
     }
 

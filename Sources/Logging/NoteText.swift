@@ -17,6 +17,7 @@ extension Note {
             .bounceDropped,
             .diskLow:
             .warning
+        case .compactionFailed: .warning
         case .damage, .diskStalled: .error
         case .diskResumed: .info
         }
@@ -85,6 +86,8 @@ extension Note {
             ("late-outcome", [.init("id", message.description), .init("used", isUsed ? "yes" : "no")])
         case .opened(let journal): ("journal-opened", [.init("journal", journal.description)])
         case .retired(let journal): ("journal-retired", [.init("journal", journal.description)])
+        case .compactionFailed(let journal, let reason):
+            ("compaction-failed", [.init("journal", journal.description), .init("reason", reason)])
         case .damage(let journal, let at, let reason):
             ("damage", [.init("journal", journal.description), .init("at", "\(at)"), .init("reason", reason)])
         case .clockStepped(let by): ("clock-stepped", [.init("by", by.short)])

@@ -107,6 +107,9 @@ package struct Node: ~Copyable, Sendable {
             if case .received(.pulse, _, _) = event { lookForRoom() }
         case .scanned(let journal, let scan, let frames, let isLast):
             scanned(journal, scan, frames, isLast: isLast, now, &effects)
+        case .compacted(let journal, let end, let failure):
+            compacted(journal, upTo: end, failure: failure, now, &effects)
+        case .compactJournals: compactPromptly(now, &effects)
         case .recordsStored(let version): recordsStored(version, now, &effects)
         case .diskMarked(let version): diskMarked(version, now, &effects)
         case .diskFull:
@@ -201,9 +204,10 @@ package struct Node: ~Copyable, Sendable {
         expireAccepts(now, &effects)
         doubtTheSilent(now, &effects)
         inbound.forgetLostPeers(now)
+        reviewCompaction(now, &effects)
         guard state == .serving else { return }
         moveOn(now, &effects)
-        heal(now, &effects)
+        if cluster.sweptAt == now.instant { heal(now, &effects) }
         reviewJobs(now, &effects)
         reviewMessages(now)
         attendWaits(now)

@@ -95,6 +95,7 @@ package struct NodeConfiguration: Hashable, Sendable {
     package var minimumFreeShare = 0.10
     /// A journal rolls at this size.
     package var journalLimit = ByteCount.mebibytes(64)
+    package var compaction = CompactionSettings()
     /// Every replica holds the index in memory: beyond so many messages new mail is answered 452.
     package var maximumQueuedMessages = 1_000_000
     /// Appended bytes that wait for the disk; beyond it new mail is answered 451 (admission, not correctness).

@@ -138,6 +138,7 @@ package enum Note: Sendable {
     case lateOutcome(MessageID, isUsed: Bool)
     case opened(JournalID)
     case retired(JournalID)
+    case compactionFailed(JournalID, reason: String)
     case damage(JournalID, at: UInt64, reason: String)
     case clockStepped(by: Duration)
     case bounceDropped(MessageID, reason: String)

@@ -50,6 +50,8 @@ package enum NodeEvent: Sendable {
     /// Answers `.scan`, batch by batch in the order of the file; the last one says so. Fewer frames than were asked for
     /// mean that the file could not be read.
     case scanned(JournalID, scan: UInt64, [ScannedFrame], isLast: Bool)
+    /// Answers `.compact`: the copy is compacted up to this offset, which is 0 if nothing was done.
+    indirect case compacted(JournalID, upTo: UInt64, failure: String?)
     /// The records' file is on the disk, as of this `.storeRecords`.
     case recordsStored(version: UInt64)
     /// Answers `.markDisk`.
@@ -99,6 +101,9 @@ package enum NodeEvent: Sendable {
     indirect case record(Ticket, key: String, value: [UInt8]?, expiry: WallTime?)
     /// The same of several at once, all or none: suppressions, rules. `by` is who asked, for the log.
     case records(Ticket, [RecordWrite], by: String)
+    /// Drop the messages that are finished now from the journals without the usual delay. Only a journal's owner can start this,
+    /// so every node should get the event. `Node.isCompactionPending` tells when a node's disk is done.
+    case compactJournals
     /// `baton node forget`: this node is gone for good; answered by `.recorded`.
     case forget(Ticket, String)
     /// `baton journal salvage`: these disks are gone for good, and journals go on without them, however few copies are left;

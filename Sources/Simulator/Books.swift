@@ -249,18 +249,6 @@ extension Books {
 }
 
 extension Record {
-    /// The messages that a frame speaks of.
-    var messages: [MessageID] {
-        switch self {
-        case .accept(let accept): [accept.id]
-        case .attempt(let attempt): [attempt.message]
-        case .outcome(let outcome): [outcome.message] + (outcome.notice.map { [$0.id] } ?? [])
-        case .hold(let command), .release(let command), .cancel(let command), .redirect(let command, _):
-            [command.message]
-        default: []
-        }
-    }
-
     /// Why a person wanted it.
     fileprivate var reason: String? {
         switch self {
@@ -279,6 +267,9 @@ extension Record {
         case .replicas: "replicas"
         case .seal: "seal"
         case .retire: "retire"
+        case .checkpoint(let retained): "checkpoint, retaining \(retained.map(\.short))"
+        case .gap: "gap"
+        case .position: "position"
         case .body(let stream, _): "body of stream \(stream.number)"
         case .abort(let stream): "abort stream \(stream.number)"
         case .accept(let accept):

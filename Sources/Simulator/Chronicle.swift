@@ -43,6 +43,8 @@ final class Chronicle {
     /// The highest epoch in which something was committed.
     var committedEpoch: UInt64 = 0
     var isRetired = false
+    /// Where the last committed checkpoint is.
+    var checkpoint: UInt64 = 0
     /// The only copy was damaged: nothing is promised of its frames any more.
     var isDamaged = false
     /// Its messages live on in another journal.
@@ -211,6 +213,7 @@ extension Simulation {
         for (placed, frame) in fresh {
             let key = FrameKey(journal: id, epoch: placed.epoch, offset: placed.offset)
             books.apply(frame.record, key, end: placed.end)
+            checkAgainstCheckpoints(frame.record, at: placed.offset, of: chronicle)
         }
         if !fresh.isEmpty { dirty.insert(id) }
     }
@@ -351,7 +354,7 @@ extension Simulation {
             let copies = chronicle.replicas.compactMap { disks[$0]?.files[id] }
                 .map { $0.bytes.prefix(Int(min(chronicle.end, $0.frames.last?.end ?? 0))) }
             guard let longest = copies.max(by: { $0.count < $1.count }) else { continue }
-            for copy in copies where !copy.elementsEqual(longest.prefix(copy.count)) {
+            for copy in copies where !isEqualOutsideGaps(copy, longest, of: id) {
                 return fail("I3: two copies of \(id.short) differ below what is committed")
             }
         }

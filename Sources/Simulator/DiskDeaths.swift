@@ -72,7 +72,8 @@ extension SimulatedDisk {
     /// Some last frames that were not synced are lost, each as a whole.
     private func loseUnsyncedFrames(_ journal: JournalID, _ random: inout SeededRandom) {
         guard let file = files[journal], file.synced < file.bytes.count else { return }
-        let ends = [file.synced] + file.frames.map { Int($0.end) }.filter { $0 > file.synced }
+        let unsynced = SimulatedDisk.headers(in: file.bytes, of: journal, at: 0).map { $0 + $1.frameLength }
+        let ends = [file.synced] + unsynced.filter { $0 > file.synced && $0 <= file.frames.last?.end ?? 0 }
         cut(journal, to: UInt64(random.pick(ends)))
         changed.insert(journal)
     }
@@ -97,7 +98,7 @@ extension SimulatedDisk {
         let result = try? scanJournal(
             journal, length: length(journal), afterDamage: .stop,
             read: { offset, count in read(journal, at: offset, count: count) },
-            frame: { frames.append(Placed(offset: $0.offset, end: $0.end, epoch: $0.header.epoch)) })
+            frame: { frames += placed($0.header, at: $0.offset, of: journal) })
         files[journal]?.frames = frames
         // A frame may end with zeros, which look like nothing written.
         let lacking = Int(frames.last?.end ?? 0) - file.bytes.count

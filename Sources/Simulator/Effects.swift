@@ -36,6 +36,7 @@ extension Simulation {
             if case .release(let epochs) = message { released(epochs, machine) }
             send(message, to: peer, from: machine)
         case .disk(let request):
+            let request = withZeros(request)
             check(request, machine)
             machine.disk.ask(.request(request))
         case .met(let peer): machine.disk.ask(.met(peer))
@@ -60,7 +61,8 @@ extension Simulation {
         case .setAside(let journal):
             checkMayGo(journal, "set aside")
             chronicles[journal]?.isSetAside = true
-        case .forgetTombstone, .damaged, .whole, .read, .scan, .storeRecords, .markDisk: break
+        case .compact(let journal, let checkpoint, _): checkCompaction(of: journal, checkpoint: checkpoint, machine)
+        case .writeWithGaps, .forgetTombstone, .damaged, .whole, .read, .scan, .storeRecords, .markDisk: break
         }
     }
 
@@ -101,7 +103,9 @@ extension Simulation {
                 index + header.frameLength <= bytes.count
             else { return fail("what is written to \(journal.short) at \(place) is no whole frame") }
             let key = Chronicle.Place(epoch: header.epoch, offset: place)
-            if let known = chronicles[journal]?.written[key] {
+            if header.isGap {
+                checkGap(header, at: place, of: journal, machine)
+            } else if let known = chronicles[journal]?.written[key] {
                 if known.checksum != header.bodyChecksum || known.end != place + UInt64(header.frameLength) {
                     fail("I3: two frames of \(journal.short) at \(place) in epoch \(header.epoch)")
                 }

@@ -111,6 +111,9 @@ package struct Totals: Sendable {
     package var lateOutcomes = 0
     package var records = 0
     package var retired = 0
+    /// Copies that were compacted, and gaps that nodes received in place of dropped frames.
+    package var compactions = 0
+    package var gaps = 0
     /// Processes that were started with another build than the one before.
     package var upgrades = 0
     /// Instants at which two nodes held one lease: none but in negative tests.
@@ -147,6 +150,8 @@ package struct Totals: Sendable {
         starts += other.starts
         takeovers += other.takeovers
         retired += other.retired
+        compactions += other.compactions
+        gaps += other.gaps
         upgrades += other.upgrades
     }
 
@@ -164,6 +169,7 @@ package struct Totals: Sendable {
             "nodes: \(starts) starts, \(takeovers) takeovers with \(reclaimed) messages, \(retired) copies retired, "
                 + "\(commands) commands answered, \(records) records written, \(upgrades) changes of the build",
             "egress: \(transfers) journals with stranded mail handed over",
+            "compaction: \(compactions) copies compacted, \(gaps) gaps sent to other nodes",
             "faults:",
         ]
         for fault in Fault.allCases {

@@ -14,6 +14,8 @@ extension Simulation {
         case .lateOutcomeWrongEpoch: lateRefusal([.lateOutcomeWrongEpoch])
         case .releasedResent: releasedBehindDot([.releasedResent])
         case .noEgressHandover: strandedMessage([.noEgressHandover])
+        case .checkpointInStream: compactionDuringStreams([.checkpointInStream])
+        case .checkpointIgnored: gapInPlaceOfOutcome([.checkpointIgnored])
         case .versionUnready:
             (1...40).lazy.map { finalizing([.versionUnready], seed: $0) }.first { $0.violation != nil }
         default: nil

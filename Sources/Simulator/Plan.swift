@@ -45,6 +45,8 @@ package struct Plan: Sendable {
     package var isMixed = false
     /// Empty disks are flagged as `VersionGate.isNewCluster`, as in the product.
     package var createsNewDisks = false
+    /// The mean time between two requests to compact all journals; nil for none.
+    package var promptCompactionEvery: Duration?
     /// The negative test: clocks beyond the bound that leases allow for.
     package var clocksBeyondBound = false
     /// For scenarios: how fast each node's clock runs, by its index; by chance when empty.

@@ -51,6 +51,14 @@ extension Plan {
             self.configuration.upstreams[last].addresses = []
             self.configuration.upstreams[last].maximumConnectionsPerDomain = direct.number(1...4)
         }
+        var compaction = SeededRandom(seed: seed ^ 0xc0_3bac7)
+        if compaction.chance(0.85) {
+            self.configuration.compaction.age = duration / compaction.pick([8, 30, 200])
+            self.configuration.compaction.delay = .milliseconds(compaction.pick([0, 1000]))
+            self.configuration.compaction.patience = .seconds(compaction.pick([0, 0, 2]))
+            self.configuration.compaction.minimum = 0
+            if compaction.chance(0.5) { promptCompactionEvery = duration / compaction.number(3...30) }
+        }
     }
 
     /// The names of the guards that can be left out.

@@ -58,6 +58,8 @@ final class SimulatedDisk {
     /// Of all disks of the run.
     let number: Int
     var files: [JournalID: File] = [:]
+    /// The frames that gaps may replace, by offset.
+    var originals: [JournalID: [UInt64: Placed]] = [:]
     var promises: [JournalID: Promise] = [:]
     var tombstones: [JournalID: Tombstone] = [:]
     var acquainted: Set<ReplicaID> = []
@@ -234,8 +236,10 @@ extension SimulatedDisk {
             promises[journal] = nil
         case .read(let request):
             let bytes = files[request.journal]?.bytes ?? []
-            let start = min(Int(request.offset), bytes.count)
-            answers.append(.cluster(.read(request, Array(bytes[start..<min(start + request.count, bytes.count)]))))
+            let frames = request.frames { Array(bytes.dropFirst(Int($0)).prefix($1)) }
+            answers.append(.cluster(.read(request, frames)))
+        case .writeWithGaps: misused("gaps are written with zeros here")
+        case .compact(let journal, let checkpoint, _): answers.append(compact(journal, checkpoint: checkpoint))
         case .scan(let journal, let number, let end): scan(journal, number, upTo: end, &answers)
         case .storeRecords(let bytes, let offset, let version):
             if offset > 0, offset != UInt64(records?.count ?? 0) {
@@ -261,8 +265,9 @@ extension SimulatedDisk {
         }
         files[journal]?.bytes.append(contentsOf: repeatElement(0, count: offset - count))
         files[journal]?.bytes.append(contentsOf: bytes)
-        for frame in walkFrames(bytes, of: journal, at: UInt64(offset)) {
-            files[journal]?.frames.append(Placed(offset: frame.offset, end: frame.end, epoch: frame.epoch))
+        for (index, header) in SimulatedDisk.headers(in: bytes, of: journal, at: UInt64(offset)) {
+            let frames = placed(header, at: UInt64(offset + index), of: journal)
+            files[journal]?.frames += frames
         }
         let end = offset + bytes.count
         if end > files[journal]?.allocated ?? 0 {

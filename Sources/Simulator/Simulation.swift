@@ -114,6 +114,7 @@ package final class Simulation {
     /// The nodes' first starts, and everything that the plan spreads over its duration.
     package func start() {
         scheduleUpgrades()
+        schedulePromptCompactions()
         for machine in machines {
             if machine.index == 0 { boot(machine) } else { bootSoon(machine, within: .milliseconds(50)) }
         }

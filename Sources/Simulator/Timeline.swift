@@ -13,6 +13,8 @@ extension NodeEvent {
             "scan \(scan) of \(journal.short): \(frames.count) frames\(isLast ? ", the last" : "")"
         case .recordsStored(let version): "records stored, version \(version)"
         case .diskMarked(let version): "disk marked with version \(version)"
+        case .compacted(let journal, let end, let failure): "\(journal.short) compacted up to \(end) \(failure ?? "")"
+        case .compactJournals: "compact journals"
         case .diskFull: "disk full"
         case .diskSpace(let free, let total): "disk space \(free) of \(total)"
         case .contentRead(let ticket, let bytes):
@@ -165,6 +167,7 @@ extension Note {
         case .peerDown(let peer, let isProved): "\(peer) is down\(isProved ? ", proved" : "")"
         case .lateOutcome(let message, let isUsed): "late outcome of \(message.short)\(isUsed ? ", used" : "")"
         case .opened(let journal): "opened \(journal.short)"
+        case .compactionFailed(let journal, let reason): "\(journal.short) cannot be compacted: \(reason)"
         case .retired(let journal): "retired \(journal.short)"
         case .damage(let journal, let at, let reason): "damage in \(journal.short) at \(at): \(reason)"
         case .clockStepped(let by): "the clock stepped by \(by)"
@@ -300,6 +303,8 @@ extension DiskRequest {
         case .scan(let journal, let scan, let end): "scan \(scan) of \(journal.short) up to \(end)"
         case .storeRecords(let bytes, let offset, let version):
             "store records, \(bytes.count) bytes at \(offset), version \(version)"
+        case .writeWithGaps(let journal, let offset, _, _): "write \(journal.short) at \(offset), with gaps"
+        case .compact(let journal, let checkpoint, _): "compact \(journal.short) up to \(checkpoint.upperBound)"
         case .markDisk(let version): "mark the disk with version \(version)"
         case .setAside(let journal): "set \(journal.short) aside"
         }
@@ -317,6 +322,8 @@ extension DiskRequest {
         case .read(let request): 37 ^ request.journal.ulid.low ^ request.offset
         case .scan(let journal, let scan, _): 2 ^ journal.ulid.low ^ scan
         case .storeRecords(let bytes, _, let version): 3 ^ version << 8 ^ UInt64(bytes.count) << 32
+        case .writeWithGaps(_, let offset, _, _): 45 ^ offset << 8
+        case .compact(_, let checkpoint, _): 46 ^ checkpoint.upperBound << 8
         case .markDisk(let version): 4 ^ UInt64(version) << 8
         case .setAside(let journal): 6 ^ journal.ulid.low
         }

@@ -65,6 +65,8 @@ func fuzzJournal(_ bytes: [UInt8]) throws(Broken) {
         }
         try expect(scans[0] == scans[1], "the window changes what is found")
     }
+    let layout = JournalLayout(of: journal, size: UInt64(bytes.count)) { Array(bytes.dropFirst(Int($0)).prefix($1)) }
+    try expect(layout == JournalLayout(), "bytes without a table's checksum are taken for a compacted file")
 }
 
 private func scan(

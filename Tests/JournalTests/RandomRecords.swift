@@ -18,6 +18,9 @@ struct RandomRecords {
         case .replicas: return .replicas(many(5) { $0.replica() })
         case .seal: return .seal
         case .retire: return .retire
+        case .checkpoint: return .checkpoint(retained: many(5) { $0.id() })
+        case .gap: return .gap
+        case .position: return .position(random.next())
         case .body: return .body(stream(), bytes(600))
         case .abort: return .abort(stream())
         case .accept: return .accept(accept())

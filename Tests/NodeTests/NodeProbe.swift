@@ -445,6 +445,9 @@ final class NodeProbe {
             records = offset == 0 ? bytes : (records ?? []) + bytes
             diskEvents.append(.recordsStored(version: version))
         case .markDisk(let version): diskEvents.append(.diskMarked(version: version))
+        case .compact(let journal, let checkpoint, _):
+            diskEvents.append(.compacted(journal, upTo: checkpoint.upperBound, failure: nil))
+        case .writeWithGaps: Issue.record("no other node sends gaps here")
         case .forgetTombstone, .damaged, .whole: break
         }
     }

@@ -118,5 +118,6 @@ struct SeedTests {
         let missing = Fault.allCases.filter { totals.faults[$0] == nil && !Fault.ofSeveral.contains($0) }
         #expect(missing.isEmpty)
         #expect(totals.duplicates > 0 && totals.bounces > 0 && totals.expired > 0 && totals.retired > 0)
+        #expect(totals.compactions > 300)
     }
 }

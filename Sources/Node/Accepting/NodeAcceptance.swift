@@ -64,6 +64,7 @@ extension Node {
     mutating func streamAborted(_ stream: StreamID, _ now: Now, _ effects: inout [NodeEffect]) {
         guard let arriving = inbound.arrivals.end(stream) else { return }
         append(.abort(stream), to: arriving.journal, then: .nothing, now, &effects)
+        journals[arriving.journal]?.usage.discardStream()
         endStream(in: arriving.journal, now, &effects)
     }
 
@@ -151,10 +152,10 @@ extension Node {
     }
 
     mutating func insert(_ message: consuming Message, _ record: AcceptRecord) -> MessageKey {
-        let journal = message.journal
+        let (journal, size) = (message.journal, message.size)
         let key = queue.insert(message)
         if router.hasConditions { queue[key].marks = router.marks(for: RouteFacts(record)) }
-        journals.add(key, to: journal, of: queue)
+        journals.add(key, size: size, to: journal, of: queue)
         return key
     }
 

@@ -68,6 +68,15 @@ struct RecentAccepts: Sendable {
         }
     }
 
+    /// The messages after this offset of a journal whose repeats are recognised, or would be after a failure.
+    func remembered(in journal: JournalID, after offset: UInt64, at now: Instant) -> [MessageID] {
+        let last = accepters.flatMap { accepter in (0..<accepter.last.count).map { accepter.last[$0] } }
+        let entries =
+            last.filter { now - $0.at <= RecentAccepts.lastSeconds }
+            + counted(RecentAccepts.memory, at: now) { $0.journal == journal }
+        return entries.filter { $0.journal == journal && $0.end > offset }.map(\.id)
+    }
+
     /// The message may be one that was taken elsewhere.
     func isHeardOf(_ fingerprint: Fingerprint, at now: Instant) -> Bool {
         now < heardUntil && heard.contains(fingerprint)

@@ -301,7 +301,7 @@ extension Node {
             statistics.counters.bouncesDropped += 1
             effects.append(.note(.bounceDropped(message.id, reason: "the message has the null sender")))
         }
-        journals.countFinished(in: message.journal)
+        journals.countFinished(size: message.size, in: message.journal)
         retireIfFinished(message.journal, now, &effects)
     }
 }

@@ -83,6 +83,7 @@ struct HeldJournal: Sendable {
     var pending = Deque<Pending>()
     /// Messages in it that are not finished.
     var unfinished = 0
+    var usage = JournalUsage()
     var openStreams = 0
     /// No accept goes here any more.
     var isSealed = false

@@ -2,11 +2,13 @@ internal import Cluster
 internal import Journal
 internal import Primitives
 
-/// The journals that this node holds, few enough to be looked through. Each is read and changed in place: through a
-/// dictionary every change of one would cost three allocations (measured 2026-11).
+/// The journals that this node holds. Each is read and changed in place: as a dictionary's value, every change of one would
+/// cost three allocations (measured 2026-11).
 struct JournalTable: Sendable {
     private var ids: [JournalID] = []
     private var keys: [SlabKey] = []
+    /// The index of each journal in `ids` and `keys`.
+    private var indices: [JournalID: Int] = [:]
     private var held = Slab<HeldJournal>()
 
     /// The one that takes new mail.
@@ -37,22 +39,29 @@ struct JournalTable: Sendable {
                 if let index {
                     keys[index] = key
                 } else {
+                    indices[id] = ids.count
                     ids.append(id)
                     keys.append(key)
                 }
             } else if let index {
-                ids.remove(at: index)
-                keys.remove(at: index)
+                remove(at: index)
             }
         }
     }
 
-    /// The newest are at the end, and asked for most.
+    private mutating func remove(at index: Int) {
+        indices[ids.remove(at: index)] = nil
+        keys.remove(at: index)
+        for later in index..<ids.count { indices[ids[later]] = later }
+    }
+
+    /// The newest are at the end and asked for most. Comparing a few is cheaper than hashing.
     private func index(_ id: JournalID) -> Int? {
         var index = ids.count
         while index > 0 {
             index -= 1
             if ids[index] == id { return index }
+            if ids.count - index == 16 { return indices[id] }
         }
         return nil
     }
@@ -159,9 +168,10 @@ struct JournalTable: Sendable {
     }
 
     /// Adds a message that was just put into the queue.
-    mutating func add(_ message: MessageKey, to id: JournalID, of queue: borrowing MessageQueue) {
+    mutating func add(_ message: MessageKey, size: UInt64, to id: JournalID, of queue: borrowing MessageQueue) {
         let key = key(id)
         held[key].unfinished += 1
+        held[key].usage.add(size: size)
         held[key].messages.append(message)
         // Finished messages leave their keys behind.
         if held[key].messages.count > 2 * held[key].unfinished + 1024 {
@@ -169,7 +179,13 @@ struct JournalTable: Sendable {
         }
     }
 
-    mutating func countFinished(in id: JournalID) { held[key(id)].unfinished -= 1 }
+    mutating func countFinished(size: UInt64, in id: JournalID) {
+        let key = key(id)
+        held[key].unfinished -= 1
+        held[key].usage.finish(size: size)
+    }
+
+    func usage(of id: JournalID) -> JournalUsage? { index(id).map { held[keys[$0]].usage } }
 
     /// Whether nothing in it is unfinished and no mail can come into it any more.
     func isFinished(_ id: JournalID) -> Bool {

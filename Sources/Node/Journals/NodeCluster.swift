@@ -27,8 +27,7 @@ extension Node {
         case .won(let journal, let epoch, _, let predecessor): won(journal, epoch, predecessor, now, &effects)
         case .committed(let journal, _, let offset): committed(journal, upTo: offset, now, &effects)
         case .lost(let journal, let epoch, let reason): lost(journal, epoch, reason, now, &effects)
-        case .replicated(let journal, let offset, let bytes, let frames):
-            replicated(journal, offset, bytes, frames, now, &effects)
+        case .replicated(let journal, _, let bytes, let frames): replicated(journal, bytes, frames, now, &effects)
         case .unwound(let journal, let end): scanAgain(journal, upTo: end, now, &effects)
         case .retired(let journal): retired(journal, &effects)
         case .lateOutcome(let outcome): lateOutcomeCame(outcome, now, &effects)

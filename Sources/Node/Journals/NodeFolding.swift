@@ -40,6 +40,7 @@ extension Node {
         case .takeover(let takeover):
             egress.noteTakeover(of: id, from: journals[id]?.lastWriter ?? "", at: present.instant)
             journals[id]?.lastWriter = takeover.owner.node
+            journals[id]?.usage.discardLooseBodies()
             // A takeover seals.
             journals[id]?.isSealed = true
             for key in unfinished(in: id) where queue.hasOpenAttempt(key) {
@@ -52,12 +53,17 @@ extension Node {
             journals[id]?.accepter = inbound.repeats.accepts.number(of: open.origin)
         case .redirect(let command, let upstream): fold(command, .redirect, in: id, upstream: upstream)
         case .retire: journals[id]?.hasRetire = true
-        case .replicas, .body, .abort, .unknown: break
+        case .checkpoint(let retained): fold(checkpoint: frame, retained: retained, of: id)
+        case .gap: journals[id]?.usage.hasGaps = true
+        case .body: journals[id]?.usage.looseBodies += 1
+        case .abort: journals[id]?.usage.discardStream()
+        case .replicas, .position, .unknown: break
         }
     }
 
     private mutating func fold(_ accept: AcceptRecord, in id: JournalID) {
         identifiers.raise(to: accept.id.ulid)
+        if case .pieces(_, let pieces) = accept.content { journals[id]?.usage.looseBodies -= pieces.count }
         // A second accept of an id can only be a copy that was moved out of a damaged journal.
         if let known = queue.key(of: accept.id) { forget(known) }
         var message = Message(accept, in: id, runs: Node.runs(of: accept.content), at: present)
@@ -153,7 +159,7 @@ extension Node {
     mutating func forget(_ key: MessageKey) {
         unpark(key, present)
         let journal = queue[key].journal
-        journals.countFinished(in: journal)
+        journals.countFinished(size: queue[key].size, in: journal)
         _ = queue.remove(key)
     }
 }

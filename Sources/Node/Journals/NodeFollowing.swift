@@ -9,13 +9,14 @@ internal import Primitives
 /// commits of its own. Both are rare: the index is then made anew from the file.
 extension Node {
     mutating func replicated(
-        _ id: JournalID, _ offset: UInt64, _ bytes: [UInt8], _ frames: [FrameSummary], _ now: Now,
+        _ id: JournalID, _ bytes: [UInt8], _ frames: [FrameSummary], _ now: Now,
         _ effects: inout [NodeEffect]
     ) {
         if !journals.contains(id) { journals[id] = HeldJournal(id) }
+        var range = 0..<0
         for frame in frames {
-            let start = Int(frame.offset - offset)
-            guard let scanned = Frame.located(bytes, in: start..<start + frame.length, of: id, at: frame.offset) else {
+            range = range.upperBound..<range.upperBound + frame.storedLength
+            guard let scanned = Frame.located(bytes, in: range, of: id, at: frame.offset) else {
                 effects.append(
                     .cluster(.stop("journal \(id): the frame at \(frame.offset) is complete but cannot be decoded")))
                 return
@@ -41,6 +42,7 @@ extension Node {
         journals[id]?.isSealed = false
         journals[id]?.hasRetire = false
         journals[id]?.isTakenOver = false
+        journals[id]?.usage.restart()
         effects.append(.cluster(.disk(.scan(id, scan: journals.beginScan(of: id, upTo: end), upTo: end))))
     }
 

@@ -118,6 +118,7 @@ extension Node {
         guard let held = journals[id], held.scan == nil, !held.isTakenOver else { return }
         journals[id]?.isTakenOver = true
         journals[id]?.refused = []
+        journals[id]?.usage.discardLooseBodies()
         let keys = unfinished(in: id)
         let uncertain = keys.filter { queue.hasOpenAttempt($0) }
         takenOver(id, keys.count, uncertain: uncertain.count, now, &effects)

@@ -11,4 +11,5 @@ struct Storage: Sendable {
     /// When this node first learned of each stalled disk in the cluster.
     var stalledSince: [ReplicaID: Instant] = [:]
     var healingPace = HealingPace()
+    var compactor = Compactor()
 }

@@ -18,8 +18,6 @@ struct SentHistory: Sendable {
         var options: EnvelopeOptions
     }
 
-    private static let window = 256 << 10
-
     let directory: DataDirectory
 
     /// The envelope of a message, looked for in its journal, or everywhere when that is not known. A journal has 64 MiB at
@@ -77,14 +75,8 @@ struct SentHistory: Sendable {
         }
     }
 
-    /// History first: of a journal that is in both it is the whole.
     private func files() -> [(JournalID, String)] {
-        var paths: [JournalID: String] = [:]
-        for id in (try? directory.journals()) ?? [] { paths[id] = directory.journalPath(id) }
-        for name in (try? directoryEntries(directory.historyPath)) ?? [] where name.hasSuffix(".journal") {
-            if let id = ULID(text: name.dropLast(8)) { paths[JournalID(id)] = directory.historyPath + "/" + name }
-        }
-        return paths.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
+        History.files(in: directory).flatMap { journal, paths in paths.map { (journal, $0) } }
     }
 
     private struct Enough: Error {}
@@ -93,14 +85,8 @@ struct SentHistory: Sendable {
     private func scan(_ journal: JournalID, _ path: String, _ visit: (ScannedFrame) -> Bool) {
         // One that was retired since it was listed is in the history by now.
         let kept = "\(directory.historyPath)/\(journal).journal"
-        guard let file = (try? OpenFile(path, .read)) ?? (try? OpenFile(kept, .read)), let length = try? file.size
-        else {
-            return
-        }
-        _ = try? scanJournal(
-            journal, length: length, afterDamage: .resynchronize, window: SentHistory.window,
-            read: { offset, count in try file.read(at: offset, count: count) },
-            frame: { if !visit($0) { throw Enough() } })
+        guard let file = (try? OpenFile(path, .read)) ?? (try? OpenFile(kept, .read)) else { return }
+        try? scanHistory(of: journal, in: file) { if !visit($0) { throw Enough() } }
     }
 }
 

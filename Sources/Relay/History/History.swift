@@ -13,9 +13,6 @@ package final class History: Sendable {
         package init() {}
     }
 
-    /// What is read at once: history is never in a hurry, and shares the memory with the mail.
-    private static let window = 256 << 10
-
     private let directory: DataDirectory
     private let limits: Limits
 
@@ -25,15 +22,30 @@ package final class History: Sendable {
     }
 
     /// Extracts a journal that is about to be deleted. History is no mail: a failure here keeps nobody from going on.
-    func keep(_ journal: JournalID, _ file: OpenFile?) {
-        guard let file, let length = try? file.size else { return }
-        var extract = Extract(journal: journal)
-        let result = try? scanJournal(
-            journal, length: length, afterDamage: .resynchronize, window: History.window,
-            read: { offset, count in try file.read(at: offset, count: count) }, frame: { extract.add($0) })
-        guard result != nil else { return }
-        try? writeFile("\(journal).journal", in: directory.historyPath, extract.bytes)
+    func keep(_ journal: JournalID, _ file: OpenJournal) {
+        if file.layout.tail > 0 || files().contains(where: { $0.hasPrefix("\(journal).0") }) {
+            try? keepLastPart(journal, file)
+        } else {
+            try? keepExtract(journal, file)
+        }
         bound()
+    }
+
+    private func keepExtract(_ journal: JournalID, _ file: OpenJournal) throws {
+        var extract = Extract(journal: journal)
+        try scanHistory(of: journal, in: file.file) { extract.add($0) }
+        try writeFile("\(journal).journal", in: directory.historyPath, extract.bytes)
+    }
+
+    /// A journal that was compacted has parts instead of one extract.
+    private func keepLastPart(_ journal: JournalID, _ file: OpenJournal) throws {
+        var part = HistoryPart.Writer(journal, after: 0)
+        var end: UInt64 = 0
+        try scanHistory(of: journal, in: file.file) { frame in
+            part.add(frame, isRetained: false)
+            end = frame.end
+        }
+        try part.write(end: end, in: directory)
     }
 
     /// Drops the oldest files beyond the limits.
@@ -61,29 +73,37 @@ package final class History: Sendable {
     /// A message's life as this node's disk knows it; nil when no file names it. Blocks: for a thread that may.
     func trace(_ id: MessageID, until end: Instant = .distantFuture) -> Trace? {
         var builder = TraceBuilder(id, node: directory.replica.node)
-        var kept: Set<JournalID> = []
-        for name in files().sorted() {
-            guard Clock.instant() < end else { return nil }
-            guard let ulid = ULID(text: name.dropLast(8)) else { continue }
-            kept.insert(JournalID(ulid))
-            read(JournalID(ulid), directory.historyPath + "/" + name, into: &builder)
-        }
-        // One whose history is kept may be there still, for a moment.
-        for journal in (try? directory.journals()) ?? [] where !kept.contains(journal) {
-            read(journal, directory.journalPath(journal), into: &builder)
+        for (journal, paths) in History.files(in: directory) {
+            // Within one node ids only grow: a journal that was opened after a message was taken holds nothing of it, unless
+            // it was moved there from a damaged one.
+            guard journal.ulid < id.ulid || !builder.isFound else { break }
+            // The newest file that has the accept has all of the message's frames.
+            for path in paths.reversed() {
+                guard Clock.instant() < end else { return nil }
+                guard let file = try? OpenFile(path, .read) else { continue }
+                var next = builder
+                next.begin(journal)
+                try? scanHistory(of: journal, in: file) { next.add($0) }
+                guard next.home == journal else { continue }
+                builder = next
+                break
+            }
         }
         return builder.finish()
     }
 
-    private func read(_ journal: JournalID, _ path: String, into builder: inout TraceBuilder) {
-        // Within one node ids only grow: a journal that was opened after a message was taken holds nothing of it, unless
-        // it was moved there from a damaged one.
-        guard journal.ulid < builder.id.ulid || !builder.isFound else { return }
-        guard let file = try? OpenFile(path, .read), let length = try? file.size else { return }
-        builder.begin(journal)
-        _ = try? scanJournal(
-            journal, length: length, afterDamage: .resynchronize, window: History.window,
-            read: { offset, count in try file.read(at: offset, count: count) }, frame: { builder.add($0) })
+    /// The files that hold each journal's frames, oldest first: the parts that compaction left, then the journal or its extract.
+    static func files(in directory: DataDirectory) -> [(journal: JournalID, paths: [String])] {
+        // Listed first: a journal that is deleted meanwhile is in the history by then.
+        let journals = (try? directory.journals()) ?? []
+        let names = (try? directoryEntries(directory.historyPath)) ?? []
+        var paths = Dictionary(grouping: HistoryPart.all(among: names, in: directory), by: \.journal)
+            .mapValues { $0.map(\.path) }
+        for journal in journals { paths[journal, default: []].append(directory.journalPath(journal)) }
+        for name in names where name.hasSuffix(".journal") {
+            if let id = ULID(text: name.dropLast(8)) { paths[JournalID(id)] = [directory.historyPath + "/" + name] }
+        }
+        return paths.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
     }
 }
 
@@ -95,17 +115,7 @@ private struct Extract {
     init(journal: JournalID) { self.journal = journal }
 
     mutating func add(_ frame: ScannedFrame) {
-        var record = frame.record
-        switch record {
-        case .accept(var accept):
-            accept.content = .inline([])
-            record = .accept(accept)
-        case .outcome(var outcome):
-            outcome.notice?.content = .inline([])
-            record = .outcome(outcome)
-        case .body, .abort, .unknown: return
-        default: break
-        }
+        guard let record = frame.record.withoutContent else { return }
         Frame.append(record, epoch: frame.header.epoch, journal: journal, offset: UInt64(bytes.count), to: &bytes)
     }
 }

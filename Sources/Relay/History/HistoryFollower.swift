@@ -254,6 +254,9 @@ package final class HistoryFollower: Sendable {
         _ marks: [Mark], _ writer: HistoryWriter, _ positions: inout [JournalID: HistoryWriter.Position]
     ) throws(DatabaseError) {
         var read: [JournalID: HistoryWriter.Position] = [:]
+        let names = (try? directoryEntries(directory.historyPath)) ?? []
+        let parts = HistoryPart.all(among: names, in: directory)
+        for part in parts { try readPart(part, writer, &positions) }
         for mark in marks {
             let known = try position(of: mark.journal, writer, &positions)
             guard mark.committed > known.offset else { continue }
@@ -263,8 +266,8 @@ package final class HistoryFollower: Sendable {
         }
         let live = Set(marks.map(\.journal))
         // What finished journals leave behind, without the contents.
-        var kept: Set<JournalID> = []
-        for name in (try? directoryEntries(directory.historyPath)) ?? [] where name.hasSuffix(".journal") {
+        var kept = Set(parts.map(\.journal))
+        for name in names where name.hasSuffix(".journal") {
             guard let id = ULID(text: name.dropLast(8)).map(JournalID.init), !live.contains(id) else { continue }
             kept.insert(id)
             var position = try position(of: id, writer, &positions)
@@ -291,14 +294,47 @@ package final class HistoryFollower: Sendable {
         return position
     }
 
+    /// Reads the frames that were compacted before they were read here.
+    private func readPart(
+        _ part: HistoryPart, _ writer: HistoryWriter, _ positions: inout [JournalID: HistoryWriter.Position]
+    ) throws(DatabaseError) {
+        var position = try position(of: part.journal, writer, &positions)
+        guard part.end > position.offset else { return }
+        do {
+            try scanHistory(of: part.journal, in: try OpenFile.waitingForDescriptor(part.path, .read)) { frame in
+                guard frame.offset >= position.offset, position.count(frame.record) else { return }
+                try writer.read(frame, position.frames, of: part.journal, nodes: position.nodes) { _ in "" }
+                if writer.pendingRows >= HistoryFollower.batch { try writer.commit([:]) }
+            }
+        } catch let error as DatabaseError {
+            throw error
+        } catch {
+            log.log("history-failed", .warning, [.init("reason", "\(error)")])
+        }
+        position.offset = part.end
+        try writer.commit([part.journal: position])
+        positions[part.journal] = position
+    }
+
+    /// Whether a compaction has happened since the parts were listed.
+    private func hasUnreadPart(_ journal: JournalID, after offset: UInt64) -> Bool {
+        HistoryPart.all(among: (try? directoryEntries(directory.historyPath)) ?? [], in: directory)
+            .contains { $0.journal == journal && $0.end > offset }
+    }
+
     /// - Parameter end: What is committed; nil for what is kept of a finished journal, of which all is.
     private func read(
         _ journal: JournalID, _ path: String, upTo end: UInt64?, from start: HistoryWriter.Position,
         _ writer: HistoryWriter, _ read: inout [JournalID: HistoryWriter.Position]
     ) throws(DatabaseError) {
         // One that has just been retired is among those that are kept, next time.
-        guard let file = try? OpenFile(path, .read), let size = try? file.size else { return }
+        guard let file = try? OpenJournal(journal, OpenFile(path, .read)), let size = try? file.size else { return }
         var position = start
+        if position.offset < file.layout.tail {
+            guard !hasUnreadPart(journal, after: position.offset) else { return }
+            // The part has expired. Reading continues with the next frame that is left.
+            position.offset = file.layout.stored(position.offset..<file.layout.tail + 1)[0].range.lowerBound
+        }
         // Of the kept frames those were read that were read in the journal itself.
         let known = end == nil ? start.frames : 0
         if end == nil { position.frames = 0 }
@@ -312,15 +348,7 @@ package final class HistoryFollower: Sendable {
                 read: { offset, count in try file.read(at: offset, count: count) },
                 frame: { frame in
                     defer { (position.offset, position.epoch) = (frame.end, frame.header.epoch) }
-                    switch frame.record {
-                    case .body, .abort, .unknown: return
-                    case .open(let open):
-                        let others = open.replicas.map(\.node).filter { $0 != open.origin.node }
-                        position.nodes = [open.origin.node] + others
-                    default: break
-                    }
-                    position.frames += 1
-                    guard position.frames > known else { return }
+                    guard position.count(frame.record), position.frames > known else { return }
                     do throws(DatabaseError) {
                         try writer.read(frame, position.frames, of: journal, nodes: position.nodes) {
                             wantsSubjects ? HistoryFollower.subject($0, file) : ""
@@ -339,7 +367,7 @@ package final class HistoryFollower: Sendable {
         }
     }
 
-    private static func subject(_ frame: ScannedFrame, _ file: OpenFile) -> String {
+    private static func subject(_ frame: ScannedFrame, _ file: OpenJournal) -> String {
         var range = frame.content
         if case .accept(let accept) = frame.record, case .pieces(_, let pieces) = accept.content,
             let first = pieces.first
@@ -350,5 +378,18 @@ package final class HistoryFollower: Sendable {
             return ""
         }
         return DecodedText.subject(of: bytes)
+    }
+}
+
+extension HistoryWriter.Position {
+    /// Counts a frame; false if it is of a kind that history files omit.
+    fileprivate mutating func count(_ record: Record) -> Bool {
+        switch record {
+        case .body, .abort, .checkpoint, .gap, .position, .unknown: return false
+        case .open(let open): nodes = [open.origin.node] + open.replicas.map(\.node).filter { $0 != open.origin.node }
+        default: break
+        }
+        frames += 1
+        return true
     }
 }

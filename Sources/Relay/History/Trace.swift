@@ -40,7 +40,7 @@ struct TraceBuilder {
     private var writer: String
     private var accept: AcceptRecord?
     /// The journal that the message is in.
-    private var home: JournalID?
+    private(set) var home: JournalID?
     private var events: [Trace.Event] = []
     /// Where `events` tell of each attempt without an outcome.
     private var begun: [UInt32: Range<Int>] = [:]

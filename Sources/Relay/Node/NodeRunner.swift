@@ -74,6 +74,7 @@ package final class NodeRunner: Sendable {
             chunk: options.zeroedAhead.bytes,
             helpers: DiskThread.Helpers(
                 reader: reader, background: background, keepHistory: { history.keep($0, $1) },
+                boundHistory: { history.bound() },
                 report: { events in loop.post { _ in relay.value?.feed(events) } }, broken: options.diskBroke))
         for (journal, file, length) in found.journals { disk.adopt(journal, file, length: length) }
         let host = NodeHost(

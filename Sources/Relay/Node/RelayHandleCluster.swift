@@ -28,6 +28,16 @@ extension RelayHandle {
     /// What others dial; nil in a cluster of one.
     package func advertised() async -> String? { await onLoop { [host] in host.peers?.advertised } }
 
+    // MARK: Compaction
+
+    /// Drops finished messages from the journals that this node owns, without the usual delay. Call it on every node.
+    package func compactJournals() async { await onLoop { [host] in host.feed(.compactJournals) } }
+
+    /// Whether this node's journals may still hold a message that was finished at the last `compactJournals`.
+    package func isCompactionPending() async -> Bool {
+        await onLoop { [host] in host.borrow { $0.isCompactionPending } }
+    }
+
     // MARK: Wishes for all
 
     /// Writes one of the cluster's records, or removes it (nil).

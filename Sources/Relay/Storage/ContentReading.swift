@@ -26,9 +26,7 @@ extension JournalFiles {
                 bytes.append(contentsOf: slice.prefix(count))
                 continue
             }
-            guard let file = self[content.journal], let read = try? file.read(at: run.offset, count: count),
-                read.count == count
-            else { return nil }
+            guard case .success(let read) = read(content.journal, at: run.offset, count: count) else { return nil }
             bytes.append(contentsOf: read)
         }
         return bytes
@@ -37,6 +35,8 @@ extension JournalFiles {
     /// One piece of a journal, as a whole.
     func read(_ journal: JournalID, at offset: UInt64, count: Int) -> Result<[UInt8], FileError> {
         guard let file = self[journal] else { return .failure(FileError("read", "journal \(journal)", code: ENOENT)) }
+        // Zeros must never pass for the content of a message that was dropped while it was being read.
+        guard file.stores(offset, count: count) else { return .failure(FileError("read", file.path, code: ENODATA)) }
         do throws(FileError) {
             let bytes = try file.read(at: offset, count: count)
             return bytes.count == count ? .success(bytes) : .failure(FileError("read all of", file.path, code: ENODATA))

@@ -28,7 +28,7 @@ package struct DataDirectoryError: Error, Hashable, Sendable, CustomStringConver
 ///     acquainted              the other nodes' disks that this one has met
 ///     records                 the cluster's records (queue.md, 'What is not in a journal')
 ///     login.secret            of a node that is alone: hides which users there are (`Logins`)
-///     journals/ID.journal     frames
+///     journals/ID.journal     frames; `ID.journal.new` while it is being compacted
 ///     journals/spare          zeros that become the next journal
 ///     history/                what finished messages went through, and what became of all mail (`MailHistory`)
 ///     audit.db                what people did

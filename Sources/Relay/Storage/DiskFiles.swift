@@ -51,6 +51,7 @@ extension DiskThread {
     /// Its history is kept first; only then the file goes. Neither keeps this thread from its syncs.
     private func remove(_ journal: JournalID) {
         open[journal] = nil
+        compactions[journal]?.isObsolete = true
         guard let file = files[journal] else { return }
         burials[journal] = false
         let keepHistory = helpers.keepHistory
@@ -80,7 +81,7 @@ extension DiskThread {
         for journal in ledger.tombstones.keys {
             let path = directory.journalPath(journal)
             do throws(FileError) {
-                files.set(journal, try OpenFile(path, .read))
+                files.set(journal, try OpenJournal(journal, try OpenFile(path, .read)))
                 remove(journal)
             } catch {
                 guard error.code != ENOENT else { continue }
@@ -132,6 +133,7 @@ extension DiskThread {
             try withReserve { () throws(FileError) in try directory.store(acquainted) }
         case .removed(let journal): try removed(journal)
         case .notRemoved(let journal): unremoved.insert(journal)
+        case .compacted(let journal, let result): try finishCompaction(of: journal, result)
         case .spare(let isReady): spare = isReady ? .ready : .none
         }
     }
@@ -139,8 +141,12 @@ extension DiskThread {
     private func perform(_ request: DiskRequest) throws(FileError) {
         switch request {
         case .cut(let journal, let length, let mark):
-            try open[journal]?.cut(to: length)
+            try cut(journal, to: length)
             note(.cluster(.stored(journal, through: mark)))
+        case .writeWithGaps(let journal, let offset, let bytes, let mark):
+            try writeWithGaps(bytes, to: journal, at: offset)
+            note(.cluster(.stored(journal, through: mark)))
+        case .compact(let journal, let checkpoint, let end): compact(journal, checkpoint: checkpoint, end: end)
         case .read(let request): read(request)
         case .scan(let journal, let scan, let end): self.scan(journal, scan, upTo: end)
         case .setAside(let journal): try setAside(journal)
@@ -152,6 +158,12 @@ extension DiskThread {
             note(.diskMarked(version: version))
         case .storePromise, .write, .entomb, .forgetTombstone, .damaged, .whole: break
         }
+    }
+
+    private func cut(_ journal: JournalID, to end: UInt64) throws(FileError) {
+        guard let file = open[journal]?.file else { return }
+        compactions[journal]?.isObsolete = true
+        adopt(journal, try file.truncated(journal, to: end, in: directory), length: end)
     }
 
     private func setAside(_ journal: JournalID) throws(FileError) {
@@ -174,7 +186,10 @@ extension DiskThread {
         let report = helpers.report
         helpers.reader.begin {
             do throws(FileError) {
-                report([.cluster(.read(request, try file?.read(at: request.offset, count: request.count) ?? []))])
+                let frames = try request.frames { (offset, count) throws(FileError) in
+                    try file?.read(at: offset, count: count) ?? []
+                }
+                report([.cluster(.read(request, frames))])
             } catch {
                 report([
                     .unreadable(request.journal, nil, reason: error.description), .cluster(.read(request, [])),
@@ -209,7 +224,7 @@ private struct ScanReading {
     }
 
     /// Fewer frames than there should be are the node's to judge, whatever was wrong.
-    mutating func run(_ file: OpenFile?, upTo end: UInt64) {
+    mutating func run(_ file: OpenJournal?, upTo end: UInt64) {
         if let file {
             _ = try? scanJournal(
                 journal, length: end, afterDamage: .stop,

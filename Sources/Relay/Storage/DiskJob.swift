@@ -17,6 +17,7 @@ extension DiskThread {
         case notRemoved(JournalID)
         /// Whether there is a file of zeros that can become a journal now.
         case spare(isReady: Bool)
+        indirect case compacted(JournalID, CompactionResult)
     }
 
     /// What can share its syncs with others of its kind, and what is done one by one.
@@ -29,7 +30,7 @@ extension DiskThread.Job {
         switch self {
         case .request(let request): request.journal
         case .whenWritten(let journal, _): journal
-        case .storeAcquainted, .removed, .notRemoved, .spare: nil
+        case .storeAcquainted, .removed, .notRemoved, .spare, .compacted: nil
         }
     }
 

@@ -21,10 +21,12 @@ final class DiskThread: @unchecked Sendable {
     struct Helpers: Sendable {
         /// Reads what is asked for, so that the bulk of a copy never delays a sync.
         var reader: WorkThread
-        /// Keeps history, removes files and makes spare ones.
+        /// Keeps history, compacts journals, removes files and makes spare ones.
         var background: WorkThread
         /// Keeps what a retired journal's messages went through; on the background thread.
-        var keepHistory: @Sendable (JournalID, OpenFile) -> Void = { _, _ in }
+        var keepHistory: @Sendable (JournalID, OpenJournal) -> Void = { _, _ in }
+        /// Enforces the history's limits after a compaction has added to it; on the background thread.
+        var boundHistory: @Sendable () -> Void = {}
         /// Is called on the disk thread and on the reader.
         var report: @Sendable ([NodeEvent]) -> Void
         /// Is called on the disk thread for a failure other than a full disk; does not return in the product.
@@ -42,6 +44,7 @@ final class DiskThread: @unchecked Sendable {
     private var thread: SystemThread?
 
     var open: [JournalID: JournalFile] = [:]
+    var compactions: [JournalID: RunningCompaction] = [:]
     var ledger: Ledger
     /// Buried journals whose files are not gone yet: whether the tombstone is to be forgotten after that.
     var burials: [JournalID: Bool] = [:]
@@ -78,8 +81,8 @@ final class DiskThread: @unchecked Sendable {
         reserve = Reserve(path: directory.reservePath, total: DiskSpace(at: directory.path)?.total.bytes ?? 0)
     }
 
-    /// Gives a file that recovery has read to the thread, before `start`.
-    func adopt(_ journal: JournalID, _ file: OpenFile, length: UInt64) {
+    /// Uses this file from now on. Other threads may call it only before `start`.
+    func adopt(_ journal: JournalID, _ file: OpenJournal, length: UInt64) {
         open[journal] = JournalFile(file, length: length)
         files.set(journal, file)
     }

@@ -47,6 +47,7 @@ extension DiskThread {
             guard error.isDiskFull else { throw error }
             return putBack(step)
         }
+        if !compactions.isEmpty { for run in runs { noteWritten(run.journal, upTo: run.end) } }
         let took = Clock.instant() - began
         syncTimes.withLock { $0.record(took) }
         stepStored()
@@ -106,14 +107,14 @@ extension DiskThread {
         }
         var synced: Set<JournalID> = []
         for run in runs where synced.insert(run.journal).inserted {
-            try open[run.journal]?.file.synchronizeData()
+            try open[run.journal]?.synchronize()
             reportIfSlow()
         }
     }
 
     /// The core writes from a journal's beginning on: a file that is not there was taken away from under us.
-    private func file(of run: Run) throws(FileError) -> OpenFile {
-        guard let file = open[run.journal]?.file else {
+    private func file(of run: Run) throws(FileError) -> JournalFile {
+        guard let file = open[run.journal] else {
             throw FileError("write", directory.journalPath(run.journal), code: ENOENT)
         }
         return file
@@ -144,6 +145,13 @@ extension DiskThread {
             }
         }
         return runs
+    }
+
+    func writeWithGaps(_ bytes: [UInt8], to journal: JournalID, at offset: UInt64) throws(FileError) {
+        guard open[journal] != nil else { throw FileError("write", directory.journalPath(journal), code: ENOENT) }
+        let (extents, end) = extents(of: bytes, in: journal, at: offset)
+        try withReserve { () throws(FileError) in try open[journal]?.write(extents, end: end) }
+        noteWritten(journal, upTo: end)
     }
 
     // MARK: New files
@@ -181,10 +189,10 @@ extension DiskThread {
             guard link(directory.sparePath, path) == 0 else { throw FileError("link", path) }
             guard unlink(directory.sparePath) == 0 else { throw FileError("remove", directory.sparePath) }
             // Opened anew, so that what goes wrong names the journal.
-            made = JournalFile(try OpenFile.waitingForDescriptor(path, .readWrite), length: chunk)
+            made = JournalFile(OpenJournal(try OpenFile.waitingForDescriptor(path, .readWrite)), length: chunk)
             spare = .none
         } else {
-            made = JournalFile(try OpenFile.waitingForDescriptor(path, .createNew), length: 0)
+            made = JournalFile(OpenJournal(try OpenFile.waitingForDescriptor(path, .createNew)), length: 0)
             do throws(FileError) {
                 try withReserve { () throws(FileError) in _ = try made.grow(upTo: 1, chunk: chunk) }
             } catch {
@@ -215,10 +223,11 @@ extension DiskThread {
         let chunk = chunk
         helpers.background.begin { [self] in
             do throws(FileError) {
-                var file = JournalFile(try OpenFile(path, .create), length: 0)
-                try file.file.truncate(to: 0)
+                let spare = try OpenFile(path, .create)
+                try spare.truncate(to: 0)
+                var file = JournalFile(OpenJournal(spare), length: 0)
                 _ = try file.grow(upTo: chunk, chunk: chunk)
-                try file.file.synchronizeData()
+                try file.synchronize()
                 enqueue(.spare(isReady: true))
             } catch {
                 // The next look at the disk's space tries again; what is wrong shows where it matters.

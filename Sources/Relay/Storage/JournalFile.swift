@@ -1,3 +1,4 @@
+internal import Journal
 internal import Platform
 internal import Primitives
 
@@ -8,13 +9,33 @@ struct JournalFile {
     static let chunk: UInt64 = 1 << 20
     private static let block: UInt64 = 4096
 
-    let file: OpenFile
+    let file: OpenJournal
     /// The file is zeroed, or written, up to here.
     private(set) var length: UInt64
 
-    init(_ file: OpenFile, length: UInt64) {
+    init(_ file: OpenJournal, length: UInt64) {
         self.file = file
         self.length = length
+    }
+
+    func write(_ bytes: ArraySlice<UInt8>, at offset: UInt64) throws(FileError) {
+        try file.file.write(bytes, at: file.layout.position(of: offset))
+    }
+
+    func writeSynced(_ bytes: [UInt8], at offset: UInt64) throws(FileError) {
+        try file.file.writeSynced(bytes, at: file.layout.position(of: offset))
+    }
+
+    func synchronize() throws(FileError) { try file.file.synchronizeData() }
+
+    /// Writes and syncs frames that have gaps between them. The gaps take no space until the next compaction removes them.
+    mutating func write(_ extents: [(offset: UInt64, bytes: ArraySlice<UInt8>)], end: UInt64) throws(FileError) {
+        if end > length {
+            try file.file.truncate(to: file.layout.position(of: end))
+            length = end
+        }
+        for extent in extents { try write(extent.bytes, at: extent.offset) }
+        try synchronize()
     }
 
     enum Room: Hashable { case enough, scarce }
@@ -25,6 +46,8 @@ struct JournalFile {
     /// is needed, and says so. A sync is left to the caller: zeros that a crash loses read as zeros all the same.
     mutating func grow(upTo end: UInt64, chunk: UInt64) throws(FileError) -> Room {
         guard end > length else { return .enough }
+        // There may be thousands of compacted journals, and most get few further frames.
+        let chunk = file.layout.tail == 0 ? chunk : min(chunk, length - file.layout.tail)
         do throws(FileError) {
             try zero(upTo: max(length + chunk, JournalFile.rounded(end)))
             return .enough
@@ -44,22 +67,15 @@ struct JournalFile {
             var position = from
             while position < end {
                 let count = Int(min(UInt64(zeros.count), end - position))
-                try file.write(zeros[..<count], at: position)
+                try write(zeros[..<count], at: position)
                 position += UInt64(count)
             }
             length = end
         } catch {
             // Gives back what a chunk that did not fit has taken.
-            if error.isDiskFull { try file.truncate(to: from) }
+            if error.isDiskFull { try file.file.truncate(to: file.layout.position(of: from)) }
             throw error
         }
-    }
-
-    /// A bad tail goes; the space behind the new end is zeros again.
-    mutating func cut(to end: UInt64) throws(FileError) {
-        try file.truncate(to: end)
-        try file.synchronize()
-        length = end
     }
 }
 

@@ -1,5 +1,6 @@
 internal import Cluster
 internal import EventLoop
+internal import Glibc
 internal import Journal
 internal import Node
 internal import Platform
@@ -17,7 +18,7 @@ struct JournalRecovery {
         /// Journals whose files were made here.
         var made: Set<JournalID> = []
         var acquainted: [Acquaintance] = []
-        var journals: [(journal: JournalID, file: OpenFile, length: UInt64)] = []
+        var journals: [(journal: JournalID, file: OpenJournal, length: UInt64)] = []
     }
 
     func run(into node: inout Node) throws -> Found {
@@ -32,6 +33,12 @@ struct JournalRecovery {
         for (journal, disks) in found.ledger.tombstones {
             node.recover(tombstone: Tombstone(journal: journal, disks: disks, me: directory.replica))
         }
+        // A compaction was interrupted.
+        for name in try directoryEntries(directory.journalsPath) where name.hasSuffix(JournalRewrite.suffix) {
+            unlink("\(directory.journalsPath)/\(name)")
+        }
+        // The process may have ended between renaming a compacted file and syncing the directory.
+        try synchronizeDirectory(directory.journalsPath)
         let files = try directory.journals().filter { found.ledger.tombstones[$0] == nil }
         for journal in Set(files).union(found.ledger.promises.keys).sorted() {
             try recover(journal, hasFile: files.contains(journal), &found, into: &node)
@@ -63,16 +70,18 @@ struct JournalRecovery {
             _ = node.recovered(journal: journal, scan: nothing) { _ in }
             return
         }
-        let file = try OpenFile(directory.journalPath(journal), .readWrite)
-        try file.synchronize()
-        file.dropFromCache()
+        let stored = try OpenFile(directory.journalPath(journal), .readWrite)
+        try stored.synchronize()
+        stored.dropFromCache()
+        var file = try OpenJournal(journal, stored)
         var length = try file.size
         func read(_ frame: (ScannedFrame) -> Void) throws -> ScanResult {
             try scanJournal(
                 journal, length: length, afterDamage: .resynchronize,
                 read: { offset, count in try file.readAround(at: offset, count: count) }, frame: frame)
         }
-        let scan = try read { node.recover(frame: $0, of: journal) }
+        var scan = try read { node.recover(frame: $0, of: journal) }
+        scan.require(end: file.layout.tail)
         if case .newerFormat? = scan.damage?.reason {
             throw DataDirectoryError(
                 "\(directory.journalPath(journal)) contains "
@@ -87,8 +96,8 @@ struct JournalRecovery {
                 try reserve.spend { () throws(FileError) in try directory.store(found.ledger) }
             }
             if scan.framesAfterDamage { try keepCut(journal, file, end..<scan.lastEnd) }
-            try file.truncate(to: end)
-            try file.synchronize()
+            var reserve = Reserve(path: directory.reservePath, total: 0)
+            file = try reserve.spend { () throws(FileError) in try file.truncated(journal, to: end, in: directory) }
             length = end
         }
         found.journals.append((journal, file, length))
@@ -108,17 +117,16 @@ struct JournalRecovery {
 
     /// What is cut off and has intact frames in it is kept for a person, where it was in the file. Nothing rests on it: a
     /// full disk only loses that copy.
-    private func keepCut(_ journal: JournalID, _ file: OpenFile, _ range: Range<UInt64>) throws {
+    private func keepCut(_ journal: JournalID, _ file: OpenJournal, _ range: Range<UInt64>) throws {
         let path = directory.journalPath(journal) + ".damaged"
         do throws(FileError) {
             let copy = try OpenFile(path, .create)
             try copy.truncate(to: 0)
-            var position = range.lowerBound
-            while position < range.upperBound {
-                let bytes = try file.readAround(at: position, count: Int(min(1 << 20, range.upperBound - position)))
-                guard !bytes.isEmpty else { break }
-                try copy.write(bytes[...], at: position)
-                position += UInt64(bytes.count)
+            for part in file.layout.stored(range).map(\.range) {
+                for offset in stride(from: part.lowerBound, to: part.upperBound, by: 1 << 20) {
+                    let bytes = try file.readAround(at: offset, count: Int(min(1 << 20, part.upperBound - offset)))
+                    try copy.write(bytes[...], at: offset)
+                }
             }
             try copy.synchronize()
             warn("the data truncated from journal \(journal) is saved in \(path)")

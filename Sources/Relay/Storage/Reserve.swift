@@ -45,10 +45,10 @@ struct Reserve {
         }
     }
 
-    /// False when nothing is left.
-    mutating func release() -> Bool {
+    /// Gives up so many bytes, in whole pieces, or what is left. False when nothing is left.
+    mutating func release(bytes: UInt64 = 0) -> Bool {
         guard held > 0, let file = try? OpenFile(path, .readWrite) else { return false }
-        let left = held > Reserve.piece ? held - Reserve.piece : 0
+        let left = held - min(held, (bytes / Reserve.piece + 1) * Reserve.piece)
         guard (try? file.truncate(to: left)) != nil else { return false }
         held = left
         return true

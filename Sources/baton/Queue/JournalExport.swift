@@ -84,12 +84,12 @@ private final class ReadOnlyJournal {
     let journal: JournalID
     let path: String
     let length: UInt64
-    private let file: OpenFile
+    private let file: OpenJournal
 
     init(_ journal: JournalID, _ path: String) throws(FileError) {
         self.journal = journal
         self.path = path
-        file = try OpenFile(path, .read)
+        file = try OpenJournal(journal, try OpenFile(path, .read))
         length = try file.size
     }
 

@@ -264,7 +264,7 @@ struct DiskThreadTests {
 }
 
 /// A disk thread on a directory of its own, and what it reported.
-private final class TestDisk: Sendable {
+final class TestDisk: Sendable {
     let temporary: TemporaryDirectory
     let directory: DataDirectory
     let thread: DiskThread

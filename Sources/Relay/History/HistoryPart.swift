@@ -1,0 +1,101 @@
+internal import Glibc
+internal import Journal
+internal import Platform
+internal import Primitives
+
+/// What the history keeps of a journal at one compaction: the file `history/ID.END.journal`.
+///
+/// It holds, without content, the frames since the previous compaction and all earlier frames of the messages that are dropped.
+/// So a journal's parts give all its frames in order, and the last file that has a message's accept has all of that message.
+struct HistoryPart: Sendable {
+    let journal: JournalID
+    /// The journal's offset up to which it reaches.
+    let end: UInt64
+    let path: String
+
+    /// The parts among these file names, by journal and then oldest first.
+    static func all(among names: [String], in directory: DataDirectory) -> [HistoryPart] {
+        names.compactMap { name in
+            let pieces = name.utf8.split(separator: UInt8(ascii: ".")).map { Substring($0) }
+            guard pieces.count == 3, pieces[2] == "journal", let id = ULID(text: pieces[0]), let end = UInt64(pieces[1])
+            else { return nil }
+            return HistoryPart(journal: JournalID(id), end: end, path: "\(directory.historyPath)/\(name)")
+        }.sorted { ($0.journal, $0.end) < ($1.journal, $1.end) }
+    }
+
+    /// Collects a part while its journal is scanned.
+    struct Writer {
+        private let journal: JournalID
+        private let previousEnd: UInt64
+        private var bytes: [UInt8] = []
+        /// The offset that a reader assumes for the next frame.
+        private var next: UInt64 = 0
+
+        init(_ journal: JournalID, after previousEnd: UInt64) {
+            self.journal = journal
+            self.previousEnd = previousEnd
+        }
+
+        var size: Int { bytes.count }
+
+        /// - Parameter isRetained: The frame concerns only messages that stay in the journal.
+        mutating func add(_ frame: ScannedFrame, isRetained: Bool) {
+            guard !isRetained || frame.offset >= previousEnd, let record = frame.record.withoutContent else { return }
+            if frame.offset != next { append(.position(frame.offset), epoch: frame.header.epoch) }
+            next = frame.offset + append(record, epoch: frame.header.epoch)
+        }
+
+        @discardableResult
+        private mutating func append(_ record: Record, epoch: UInt64) -> UInt64 {
+            let start = bytes.count
+            Frame.append(record, epoch: epoch, journal: journal, offset: UInt64(start), to: &bytes)
+            return UInt64(bytes.count - start)
+        }
+
+        /// An existing part stays: the copy may have been replaced since by one with more gaps.
+        func write(end: UInt64, in directory: DataDirectory) throws(FileError) {
+            let digits = String(end)
+            // Padded, so that the names sort by age.
+            let name = "\(journal).\(String(repeating: "0", count: max(0, 12 - digits.count)))\(digits).journal"
+            guard access("\(directory.historyPath)/\(name)", F_OK) != 0 else { return }
+            do throws(FileError) {
+                try writeFile(name, in: directory.historyPath, bytes)
+            } catch {
+                unlink("\(directory.historyPath)/\(name).new")
+                throw error
+            }
+        }
+    }
+}
+
+/// Visits the intact frames of a journal or of a history file. Those of a part get the offsets that they had in their journal.
+func scanHistory(of journal: JournalID, in file: OpenFile, _ visit: (ScannedFrame) throws -> Void) throws {
+    let source = try OpenJournal(journal, file)
+    var shift: UInt64 = 0
+    // History is never in a hurry, and shares the memory with the mail.
+    _ = try scanJournal(
+        journal, length: try source.size, afterDamage: .resynchronize, window: 256 << 10,
+        read: { try source.read(at: $0, count: $1) },
+        frame: { frame in
+            if case .position(let offset) = frame.record { return shift = offset &- frame.end }
+            var frame = frame
+            frame.offset &+= shift
+            try visit(frame)
+        })
+}
+
+extension Record {
+    /// What the history keeps of the frame; nil for nothing.
+    var withoutContent: Record? {
+        switch self {
+        case .accept(var accept):
+            accept.content = .inline([])
+            return .accept(accept)
+        case .outcome(var outcome):
+            outcome.notice?.content = .inline([])
+            return .outcome(outcome)
+        case .body, .abort, .checkpoint, .gap, .position, .unknown: return nil
+        default: return self
+        }
+    }
+}

@@ -16,9 +16,18 @@ package import Primitives
 /// A removed record is a marker without a value. What has expired is hidden at once and forgotten after `retention`: a node
 /// that was away for longer, and comes back with its old disk, may still hold what was removed meanwhile.
 package struct ClusterRecords: Sendable {
-    /// A node writes no new key beyond this, markers included.
+    /// Suppressions have their own limits, so that a long list cannot block an operator's commands.
+    package enum Budget: Hashable, Sendable, CaseIterable {
+        case control, suppressions
+
+        init(of key: String) { self = key.hasPrefix(bytes: "suppression/") ? .suppressions : .control }
+
+        package var name: String { self == .control ? "records" : "suppression records" }
+    }
+
+    /// Per budget, markers included. Released builds have one budget, but accept twice its size from their peers.
     package static let maximumRecords = 100_000
-    /// Keys and values together. The file is written as a whole.
+    /// Per budget, keys and values together. The file is written as a whole.
     package static let maximumBytes = 32 << 20
     package static let maximumKey = 255
     package static let maximumValue = 4096
@@ -99,11 +108,12 @@ package struct ClusterRecords: Sendable {
     /// Whether there is a record of this kind, a removed or expired one too.
     package func has(kind: String) -> Bool { !(current.kinds[kind]?.keys.isEmpty ?? true) }
 
-    /// How full it is, 0 to 1: by number or by bytes, whichever is nearer to its bound.
-    package var fullness: Double {
-        max(
-            Double(count) / Double(ClusterRecords.maximumRecords),
-            Double(current.bytes) / Double(ClusterRecords.maximumBytes))
+    /// How full a budget is, 0 to 1: by number or by bytes, whichever is nearer to its limit.
+    package func fullness(of budget: Budget) -> Double {
+        let usage = current.usage(of: budget)
+        return max(
+            Double(usage.count) / Double(ClusterRecords.maximumRecords),
+            Double(usage.bytes) / Double(ClusterRecords.maximumBytes))
     }
 
     /// Of all records, markers included.
@@ -124,23 +134,21 @@ package struct ClusterRecords: Sendable {
     /// clock. Of two writes to one key the later counts.
     package mutating func set(_ writes: [RecordWrite], at now: WallTime) throws(RecordsError) -> RecordVersion {
         var above = max(current.through(me), ownFloor)
-        var added = 0
-        var growth = 0
+        var growth: [Budget: RecordsTable.Usage] = [:]
         for write in writes {
             guard (1...ClusterRecords.maximumKey).contains(write.key.utf8.count) else {
                 throw .keyLength(write.key.utf8.count)
             }
             guard write.value.count <= ClusterRecords.maximumValue else { throw .valueLength(write.value.count) }
             let old = current.records[write.key]
-            if old == nil { added += 1 }
-            growth += max(0, ClusterRecord.size(write.key, write.value) - (old?.size ?? 0))
+            growth[Budget(of: write.key), default: .init()].add(
+                count: old == nil ? 1 : 0, bytes: max(0, ClusterRecord.size(write.key, write.value) - (old?.size ?? 0)))
             if let old { above = max(above, old.version.wall) }
         }
         let wall = max(now, above + .milliseconds(1))
         guard wall <= ClusterRecords.latestWall else { throw .clock }
-        guard added == 0 || current.records.count + added <= ClusterRecords.maximumRecords,
-            growth == 0 || current.bytes + growth <= ClusterRecords.maximumBytes, current.know(me, through: wall)
-        else { throw .full }
+        for (budget, more) in growth where !current.usage(of: budget).hasRoom(for: more) { throw .full(budget) }
+        guard current.know(me, through: wall) else { throw .full(.control) }
         let version = RecordVersion(wall: wall, node: me)
         for write in writes {
             let end = write.value.isEmpty ? max(write.expiry ?? wall, wall) : write.expiry
@@ -344,7 +352,7 @@ package struct ClusterRecord: Hashable, Sendable {
 package enum RecordsError: Error, Hashable, Sendable, CustomStringConvertible {
     case keyLength(Int)
     case valueLength(Int)
-    case full
+    case full(ClusterRecords.Budget)
     case clock
     case unreadable(String)
 
@@ -352,8 +360,8 @@ package enum RecordsError: Error, Hashable, Sendable, CustomStringConvertible {
         switch self {
         case .keyLength(let count): "a record's name must have 1 to \(ClusterRecords.maximumKey) bytes, got \(count)"
         case .valueLength(let count): "a record can hold at most \(ClusterRecords.maximumValue) bytes, got \(count)"
-        case .full:
-            "the cluster's records are full (the limit is \(ClusterRecords.maximumRecords) "
+        case .full(let budget):
+            "the cluster's \(budget.name) are full (the limit is \(ClusterRecords.maximumRecords) "
                 + "records or \(ClusterRecords.maximumBytes >> 20) MiB)"
         case .clock: "the system clock is beyond the year 9999"
         case .unreadable(let reason): "the cluster's records cannot be read: \(reason)"

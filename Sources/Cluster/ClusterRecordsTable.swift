@@ -20,10 +20,27 @@ struct RecordsTable: Sendable {
         }
     }
 
+    /// The room that the records of one budget take, markers included.
+    struct Usage: Sendable {
+        var count = 0
+        var bytes = 0
+
+        /// Whether `more` fits. What adds nothing always does, so a full table still accepts removals.
+        func hasRoom(for more: Usage, slack: Int = 1) -> Bool {
+            (more.count <= 0 || count + more.count <= ClusterRecords.maximumRecords * slack)
+                && (more.bytes <= 0 || bytes + more.bytes <= ClusterRecords.maximumBytes * slack)
+        }
+
+        mutating func add(count: Int, bytes: Int) {
+            self.count += count
+            self.bytes += bytes
+        }
+    }
+
     private(set) var records: [String: ClusterRecord] = [:]
     private(set) var kinds: [String: Kind] = [:]
     private(set) var heads: [ReplicaID: WallTime] = [:]
-    private(set) var bytes = 0
+    private var budgets: [ClusterRecords.Budget: Usage] = [:]
     /// The last that changed, in the order in which they came here. What a peer lacks is nearly always among them.
     private var recent: [(version: RecordVersion, key: String)] = []
     private static let recentLimit = 1024
@@ -36,12 +53,9 @@ struct RecordsTable: Sendable {
 
     func through(_ node: ReplicaID) -> WallTime { heads[node] ?? WallTime(milliseconds: 0) }
 
-    func hasRoom(for record: ClusterRecord, among limit: Int, bytes maximumBytes: Int) -> Bool {
-        guard let old = records[record.key] else {
-            return records.count < limit && bytes + record.size <= maximumBytes
-        }
-        return record.size <= old.size || bytes - old.size + record.size <= maximumBytes
-    }
+    func usage(of budget: ClusterRecords.Budget) -> Usage { budgets[budget] ?? Usage() }
+
+    var bytes: Int { budgets.values.reduce(0) { $0 + $1.bytes } }
 
     // MARK: Changing
 
@@ -52,11 +66,8 @@ struct RecordsTable: Sendable {
     mutating func merge(_ record: ClusterRecord) -> Taken {
         let old = records[record.key]
         if let old, old.version >= record.version { return .old }
-        guard
-            hasRoom(
-                for: record, among: ClusterRecords.maximumRecords * RecordsTable.slack,
-                bytes: ClusterRecords.maximumBytes * RecordsTable.slack)
-        else { return .refused }
+        let growth = Usage(count: old == nil ? 1 : 0, bytes: record.size - (old?.size ?? 0))
+        guard usage(of: .init(of: record.key)).hasRoom(for: growth, slack: RecordsTable.slack) else { return .refused }
         put(record)
         return .new
     }
@@ -64,7 +75,8 @@ struct RecordsTable: Sendable {
     /// Whatever was there, and however full it is.
     mutating func put(_ record: ClusterRecord) {
         let old = records.updateValue(record, forKey: record.key)
-        bytes += record.size - (old?.size ?? 0)
+        budgets[.init(of: record.key), default: Usage()]
+            .add(count: old == nil ? 1 : 0, bytes: record.size - (old?.size ?? 0))
         recent.append((record.version, record.key))
         if recent.count >= 2 * RecordsTable.recentLimit { forgetRecent() }
         if let expiry = record.expiry { firstExpiry = min(firstExpiry, expiry) }
@@ -108,7 +120,7 @@ struct RecordsTable: Sendable {
         }
         for record in expired {
             records[record.key] = nil
-            bytes -= record.size
+            budgets[.init(of: record.key)]?.add(count: -1, bytes: -record.size)
             let kind = RecordsTable.kind(of: record.key)
             kinds[kind]?.keys.remove(record.key)
             kinds[kind]?.changes += 1

@@ -170,7 +170,7 @@ struct ClusterRecordsTests {
         for number in 0..<(ClusterRecords.maximumBytes / 4200) {
             _ = try a.set("key\(number)", to: value, expiry: nil, at: Self.at(1))
         }
-        #expect(throws: RecordsError.full) {
+        #expect(throws: RecordsError.full(.control)) {
             for number in 0..<1000 { _ = try a.set("more\(number)", to: value, expiry: nil, at: Self.at(1)) }
         }
         let count = a.count
@@ -275,7 +275,7 @@ struct ClusterRecordsTests {
         var a = Self.node(0)
         func writes(_ range: Range<Int>) -> [RecordWrite] { range.map { RecordWrite(key: "k\($0)", value: [1]) } }
         _ = try a.set(writes(0..<99_999), at: Self.at(1))
-        #expect(throws: RecordsError.full) { try a.set(writes(99_999..<100_001), at: Self.at(2)) }
+        #expect(throws: RecordsError.full(.control)) { try a.set(writes(99_999..<100_001), at: Self.at(2)) }
         #expect(a.count == 99_999 && a.record("k99999") == nil)
         #expect(throws: RecordsError.keyLength(0)) {
             try a.set([RecordWrite(key: "x", value: [1]), RecordWrite(key: "", value: [1])], at: Self.at(2))
@@ -283,7 +283,22 @@ struct ClusterRecordsTests {
         #expect(a.record("x") == nil)
         _ = try a.set([RecordWrite(key: "k1", value: [2]), RecordWrite(key: "k1", value: [3])], at: Self.at(3))
         #expect(a.value("k1", at: Self.at(3)) == [3])
-        #expect(a.fullness > 0.99)
+        #expect(a.fullness(of: .control) > 0.99)
+    }
+
+    @Test("a full suppression list leaves room for control records, also after a restart")
+    func budgets() throws {
+        var a = Self.node(0)
+        let list = (0..<ClusterRecords.maximumRecords).map { RecordWrite(key: "suppression/\($0)@b", value: [1]) }
+        _ = try a.set(list, at: Self.at(1))
+        var file: [UInt8] = []
+        store(&a, onto: &file)
+        a = try ClusterRecords(me: a.me, file: file)
+        #expect(throws: RecordsError.full(.suppressions)) {
+            try a.set("suppression/more@b", to: [1], expiry: nil, at: Self.at(2))
+        }
+        _ = try a.set("drain/a", to: [1], expiry: nil, at: Self.at(2))
+        #expect(a.fullness(of: .suppressions) == 1 && a.fullness(of: .control) < 0.01)
     }
 }
 

@@ -71,7 +71,7 @@ extension Node {
     private mutating func beginOutage(at provider: String, _ reply: Reply, _ now: Now, _ effects: inout [NodeEffect]) {
         let text = String(reply.description.prefix(Suppression.maximumReason))
         let until = now.wall + configuration.suppressions.outageDeferral
-        // If the records are full, nothing can be suppressed either, and status reports `records-full`.
+        // If the records are full, status reports `records-full`.
         guard
             (try? shared.records.set(Node.outageKey(provider), to: Array(text.utf8), expiry: until, at: now.wall))
                 != nil

@@ -162,8 +162,28 @@ extension Node {
                 record(ticket, [RecordWrite(key: RecordKey.forgotten(disk), value: value)], by: "", now, &effects)
             } else if (try? shared.records.set(RecordKey.forgotten(disk), to: value, expiry: nil, at: now.wall)) == nil
             {
-                return effects.append(.recorded(ticket, refused: RecordsError.full.description))
+                return effects.append(.recorded(ticket, refused: RecordsError.full(.control).description))
             }
+        }
+    }
+
+    var recordsProblems: [Problem] {
+        ClusterRecords.Budget.allCases.compactMap { budget in
+            let fullness = shared.records.fullness(of: budget)
+            guard fullness > 0.9 else { return nil }
+            let effect =
+                budget == .control
+                ? "no rule, key or ban can be added"
+                : "no suppression can be added, and hard bounces no longer suppress addresses"
+            return Problem(
+                .recordsFull, severity: .warning, subject: budget.name,
+                summary: "the cluster's \(budget.name) are \(Int(fullness * 100)) % full (the limit is "
+                    + "\(ClusterRecords.maximumRecords) records or \(ClusterRecords.maximumBytes >> 20) MiB)",
+                effect: fullness >= 1 ? effect : "once they are full, \(effect)",
+                baton: "deletes records 7 days after they expire or are removed",
+                you: budget == .control
+                    ? "remove the rules that you no longer need: baton queue suspend --list"
+                    : "shorten the list: baton suppressions remove --cause bounce --older-than 60d")
         }
     }
 

@@ -178,17 +178,3 @@ extension Reply {
         }
     }
 }
-
-extension Problem {
-    static func recordsFull(_ fullness: Double) -> Problem {
-        Problem(
-            .recordsFull, severity: .warning,
-            summary: "the cluster's records are \(Int(fullness * 100)) % full (the limit is "
-                + "\(ClusterRecords.maximumRecords) records or \(ClusterRecords.maximumBytes >> 20) MiB)",
-            effect: fullness >= 1
-                ? "no suppression or rule can be added, and hard bounces no longer suppress addresses"
-                : "once they are full, no suppression or rule can be added",
-            baton: "deletes records 7 days after they expire or are removed",
-            you: "shorten the list: baton suppressions remove --cause bounce --older-than 60d")
-    }
-}

@@ -45,7 +45,7 @@ extension Node {
                         + "messages (baton queue list --state held)",
                     you: "check the disk: dmesg · *.damaged files are kept in the data directory for inspection"))
         }
-        if shared.records.fullness > 0.9 { problems.append(.recordsFull(shared.records.fullness)) }
+        problems += recordsProblems
         for id in cluster.journals.keys where cluster.journals[id]?.copy.hasUnknownKinds == true {
             problems.append(
                 Problem(

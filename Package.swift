@@ -85,7 +85,9 @@ let package = Package(
             name: "MailAPI", dependencies: ["Primitives", "SMTP", "CEmbeddedFiles"],
             exclude: ["openapi.json"], swiftSettings: lesser),
         part("Feedback", ["Primitives", "SMTP", "CCrypto"], settings: lesser),
-        part("MailHistory", ["Primitives", "Journal", "Routing", "CSQLite"], settings: lesser),
+        part("SQLiteDatabase", ["Primitives", "CSQLite"], settings: lesser),
+        part("MailHistory", ["Primitives", "Journal", "Routing", "SQLiteDatabase"], settings: lesser),
+        part("Store", ["Primitives", "Platform", "SQLiteDatabase"], settings: lesser),
         part("EventLoop", ["Primitives", "CLinux", "CTLS", "CCrypto"]),
         part("DNS", ["Primitives", "EventLoop", "CUnbound"], settings: lesser),
         part("Platform", ["Primitives", "CLinux"]),
@@ -126,14 +128,14 @@ let package = Package(
             [
                 "Primitives", "SMTP", "Journal", "Cluster", "Routing", "Node", "Authentication", "Feedback",
                 "MailHistory", "Platform", "EventLoop", "DNS", "HTTP", "Configuration", "Logging", "Submission",
-                "SMTPServer", "CLinux",
+                "SMTPServer", "SQLiteDatabase", "Store", "CLinux",
             ]),
         .target(
             name: "Admin",
             dependencies: [
                 "Primitives", "SMTP", "Cluster", "Routing", "Node", "Feedback", "MailHistory", "Platform",
                 "EventLoop", "HTTP", "Configuration", "Logging", "Submission", "SMTPServer", "SendingAPI", "Relay",
-                "CEmbeddedFiles",
+                "SQLiteDatabase", "CEmbeddedFiles",
             ],
             exclude: ["Dashboard/index.html", "Dashboard/dashboard.js", "Dashboard/dashboard.css"],
             swiftSettings: lesser),
@@ -150,7 +152,9 @@ let package = Package(
         // What `ops/fuzz` feeds with hostile bytes, and the tests with what it found.
         .target(
             name: "Fuzzing",
-            dependencies: ["MailAPI", "Configuration", "Relay", "Node", "Cluster", "Journal", "SMTP", "Primitives"],
+            dependencies: [
+                "MailAPI", "Configuration", "Relay", "Store", "Node", "Cluster", "Journal", "SMTP", "Primitives",
+            ],
             path: "Tests/Fuzzing", exclude: ["Corpora", "words.txt"], swiftSettings: strict),
         tests("FuzzingTests", ["Fuzzing", "Primitives"]),
 
@@ -173,6 +177,7 @@ let package = Package(
             name: "MailAPITests", dependencies: ["MailAPI", "Primitives"], exclude: ["Samples"],
             swiftSettings: unoptimised),
         tests("MailHistoryTests", ["MailHistory", "Journal", "Routing", "Primitives"]),
+        tests("StoreTests", ["Store", "SQLiteDatabase", "Primitives"]),
         tests("FeedbackTests", ["Feedback", "SMTP", "Primitives"]),
         tests("EventLoopTests", ["EventLoop", "Primitives", "CLinux"]),
         tests("DNSTests", ["DNS", "EventLoop", "Primitives"]),

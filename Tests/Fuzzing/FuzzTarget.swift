@@ -17,6 +17,8 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
     case frames
     /// The gossip record for egress failover.
     case egress
+    /// What the store of another node says.
+    case store
     /// The scan of a journal after a crash, and what is saved of a damaged one.
     case journal
     case configuration
@@ -38,6 +40,7 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
         case .proxy: try fuzzProxyHeader(bytes)
         case .frames: try fuzzFrames(bytes)
         case .egress: try fuzzEgressReport(bytes)
+        case .store: try fuzzStoreMessage(bytes)
         case .journal: try fuzzJournal(bytes)
         case .configuration: try fuzzConfiguration(bytes)
         case .json: try fuzzJSON(bytes)

@@ -7,50 +7,58 @@ package struct DatabaseError: Error, Hashable, Sendable, CustomStringConvertible
     package var code: Int32
     package var description: String
 
+    package init(code: Int32, description: String) {
+        self.code = code
+        self.description = description
+    }
+
     /// The file is damaged, or no database at all.
     package var isDamaged: Bool { [SQLITE_CORRUPT, SQLITE_NOTADB].contains(code & 0xff) }
     /// The time was up.
-    var isInterrupted: Bool { code & 0xff == SQLITE_INTERRUPT }
+    package var isInterrupted: Bool { code & 0xff == SQLITE_INTERRUPT }
+
+    package static func damaged(_ text: String) -> DatabaseError { .init(code: SQLITE_CORRUPT, description: text) }
+    package static func invalid(_ text: String) -> DatabaseError { .init(code: SQLITE_ERROR, description: text) }
 }
 
 /// A connection to one SQLite file. Confined to whoever opened it.
-final class Database {
-    enum Value {
+package final class Database {
+    package enum Value {
         case null
         case integer(Int64)
         case text(String)
         case blob([UInt8])
 
-        static func optional(_ text: String) -> Value { text.isEmpty ? .null : .text(text) }
+        package static func optional(_ text: String) -> Value { text.isEmpty ? .null : .text(text) }
     }
 
     /// The present row of a statement that runs.
-    struct Row {
+    package struct Row {
         fileprivate let statement: OpaquePointer
 
-        func isNull(_ column: Int32) -> Bool { sqlite3_column_type(statement, column) == SQLITE_NULL }
-        func integer(_ column: Int32) -> Int64 { sqlite3_column_int64(statement, column) }
+        package func isNull(_ column: Int32) -> Bool { sqlite3_column_type(statement, column) == SQLITE_NULL }
+        package func integer(_ column: Int32) -> Int64 { sqlite3_column_int64(statement, column) }
 
         /// Empty for NULL.
-        func text(_ column: Int32) -> String {
+        package func text(_ column: Int32) -> String {
             guard let text = sqlite3_column_text(statement, column) else { return "" }
             let count = Int(sqlite3_column_bytes(statement, column))
             return String(decoding: UnsafeBufferPointer(start: text, count: count), as: UTF8.self)
         }
 
-        func blob(_ column: Int32) -> [UInt8] {
+        package func blob(_ column: Int32) -> [UInt8] {
             guard let bytes = sqlite3_column_blob(statement, column) else { return [] }
             return Array(UnsafeRawBufferPointer(start: bytes, count: Int(sqlite3_column_bytes(statement, column))))
         }
     }
 
     /// One that runs often: its user keeps it, so that it need not be found by its text.
-    struct Statement {
+    package struct Statement {
         fileprivate let handle: OpaquePointer
 
         /// To a parameter, counted from 1. It stays bound until another value is.
         @inline(__always)
-        func bind(_ index: Int32, _ value: Value) {
+        package func bind(_ index: Int32, _ value: Value) {
             switch value {
             case .null: sqlite3_bind_null(handle, index)
             case .integer(let number): sqlite3_bind_int64(handle, index, number)
@@ -61,7 +69,7 @@ final class Database {
         }
     }
 
-    enum Mode { case create, write, read }
+    package enum Mode { case create, write, read }
 
     private static let countsNoMemory = baton_sqlite_counts_no_memory() == SQLITE_OK
 
@@ -70,7 +78,7 @@ final class Database {
     /// When `limit(until:)` ends what runs; SQLite holds its address.
     private let end = UnsafeMutablePointer<Int64>.allocate(capacity: 1)
 
-    init(_ path: String, _ mode: Mode) throws(DatabaseError) {
+    package init(_ path: String, _ mode: Mode) throws(DatabaseError) {
         _ = Database.countsNoMemory
         var opened: OpaquePointer?
         let flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX | (mode == .create ? SQLITE_OPEN_CREATE : 0)
@@ -94,15 +102,15 @@ final class Database {
     }
 
     /// Runs several statements that give no rows.
-    func execute(_ script: String) throws(DatabaseError) {
+    package func execute(_ script: String) throws(DatabaseError) {
         guard sqlite3_exec(handle, script, nil, nil, nil) == SQLITE_OK else { throw failure }
     }
 
     /// Before anything is run: the same few statements run over and over, and take their memory from here.
-    func keepMemory() { _ = baton_sqlite_keep_memory(handle, 1200, 100) }
+    package func keepMemory() { _ = baton_sqlite_keep_memory(handle, 1200, 100) }
 
     /// Runs one statement, which is prepared once, and visits its rows.
-    func run(_ sql: String, _ values: [Value] = [], row visit: (Row) -> Void = { _ in }) throws(DatabaseError) {
+    package func run(_ sql: String, _ values: [Value] = [], row visit: (Row) -> Void = { _ in }) throws(DatabaseError) {
         let prepared = try statement(sql)
         assert(values.count == sqlite3_bind_parameter_count(prepared.handle), "a value for each parameter")
         for index in values.indices { prepared.bind(Int32(index + 1), values[index]) }
@@ -110,10 +118,10 @@ final class Database {
     }
 
     /// Valid as long as the database.
-    func statement(_ sql: String) throws(DatabaseError) -> Statement { Statement(handle: try prepare(sql)) }
+    package func statement(_ sql: String) throws(DatabaseError) -> Statement { Statement(handle: try prepare(sql)) }
 
     /// With the values that are bound to it.
-    func run(_ prepared: Statement, row visit: (Row) -> Void = { _ in }) throws(DatabaseError) {
+    package func run(_ prepared: Statement, row visit: (Row) -> Void = { _ in }) throws(DatabaseError) {
         let statement = prepared.handle
         defer { sqlite3_reset(statement) }
         while true {
@@ -126,7 +134,7 @@ final class Database {
     }
 
     /// All of it or nothing.
-    func transaction(_ work: () throws(DatabaseError) -> Void) throws(DatabaseError) {
+    package func transaction(_ work: () throws(DatabaseError) -> Void) throws(DatabaseError) {
         try run("BEGIN IMMEDIATE")
         do throws(DatabaseError) {
             try work()
@@ -139,11 +147,11 @@ final class Database {
     }
 
     /// How many rows the last statement changed.
-    var changes: Int { Int(sqlite3_changes(handle)) }
-    var lastKey: Int64 { sqlite3_last_insert_rowid(handle) }
+    package var changes: Int { Int(sqlite3_changes(handle)) }
+    package var lastKey: Int64 { sqlite3_last_insert_rowid(handle) }
 
     /// Whatever runs when the time is up ends with `isInterrupted`.
-    func limit(to time: Duration) {
+    package func limit(to time: Duration) {
         end.pointee = Database.clock + time.nanoseconds
         sqlite3_progress_handler(
             handle, 10_000, { $0.map { Database.clock > $0.load(as: Int64.self) ? 1 : 0 } ?? 0 }, end)

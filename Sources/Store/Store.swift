@@ -1,0 +1,300 @@
+internal import Glibc
+internal import Platform
+package import Primitives
+package import SQLiteDatabase
+internal import Synchronization
+
+/// Named collections of keys and values, on the disk of every node (`store.md`).
+///
+/// All work runs on one thread, in the order of the calls. The callbacks run there too, and must not block.
+// Sendable: the mutable state is confined to `thread`, except for `published`, which has a lock.
+package final class Store: @unchecked Sendable {
+    package struct Environment: Sendable {
+        package var now: @Sendable () -> Now
+        /// Sends a message to a node's `receive`. It may be lost.
+        package var send: @Sendable ([UInt8], String) -> Void
+        /// Entries have changed. Called before the change is acknowledged to anyone.
+        package var changed: @Sendable ([StoreEntry]) -> Void
+        /// A failure for the log. Repetitions are omitted.
+        package var failed: @Sendable (String) -> Void
+
+        package init(
+            now: @escaping @Sendable () -> Now, send: @escaping @Sendable ([UInt8], String) -> Void,
+            changed: @escaping @Sendable ([StoreEntry]) -> Void, failed: @escaping @Sendable (String) -> Void
+        ) {
+            self.now = now
+            self.send = send
+            self.changed = changed
+            self.failed = failed
+        }
+    }
+
+    package struct Status: Sendable {
+        /// The visible entries of each collection. Expiry shows within a minute.
+        package var counts: [String: Int] = [:]
+        /// The peers of which this node has everything.
+        package var caughtUp: Set<String> = []
+        /// At most how many changes remain to be fetched from peers that have been ahead for a while.
+        package var backlog: [String: Int] = [:]
+        /// Until the next read, or write, succeeds.
+        package var readFailure: DatabaseError?
+        package var writeFailure: DatabaseError?
+        /// The paths of files that were set aside, until the operator deletes them.
+        package var damaged: [String] = []
+    }
+
+    private struct Waiter {
+        let position: Int64
+        let deadline: Instant
+        let resume: @Sendable (Bool) -> Void
+    }
+
+    private static let fileName = "store.db"
+    private static let backlogDelay = Duration.seconds(10)
+
+    private let directory: String
+    private let environment: Environment
+    private let thread = WorkThread("store")
+    private let published = Mutex(Status())
+    /// Nil until the first use, and while the file cannot be opened.
+    private var replica: StoreReplica?
+    private var peers: Set<String>
+    private var waiters: [Waiter] = []
+    private var salvage: Salvage?
+    private var nextReview = Instant(nanoseconds: .min)
+    private var lastComplaint = ""
+
+    /// - Parameter peers: The names of the other known nodes, alive or not.
+    package init(directory: String, peers: Set<String>, _ environment: Environment) {
+        self.directory = directory
+        self.peers = peers
+        self.environment = environment
+    }
+
+    /// Never blocks.
+    package var status: Status { published.withLock { $0 } }
+
+    package func stop() {
+        thread.begin { [self] in
+            abandonWaiters()
+            (replica, salvage) = (nil, nil)
+        }
+        thread.stop()
+    }
+
+    // MARK: Reading and writing
+
+    package func read<Value: Sendable>(
+        _ body: @escaping @Sendable (StoreFile) throws(DatabaseError) -> Value
+    ) async -> Result<Value, DatabaseError> {
+        await thread.run { [self] in attempt { replica throws(DatabaseError) in try body(replica.file) } }
+    }
+
+    /// Writes the entries that `decide` returns, all or none; nothing changes between its reads and the write. An empty value
+    /// removes a key. `done` is called once they are on this node's disk.
+    package func update<Value: Sendable>(
+        _ decide: @escaping @Sendable (StoreFile) throws(DatabaseError) -> ([StoreEntry], Value),
+        done: @escaping @Sendable (Result<Value, DatabaseError>) -> Void
+    ) {
+        thread.begin { [self] in
+            done(
+                attempt(writing: true) { replica throws(DatabaseError) in
+                    let (entries, value) = try decide(replica.file)
+                    try replica.commit(entries, .write, at: environment.now())
+                    return value
+                })
+        }
+    }
+
+    /// Writes the entries, all or none, and returns whether a majority of the nodes stored them in time. If not, they still
+    /// spread.
+    package func write(_ entries: [StoreEntry], within timeout: Duration) async -> Result<Bool, DatabaseError> {
+        await withUnsafeContinuation { continuation in
+            thread.begin { [self] in
+                let result = attempt(writing: true) { replica throws(DatabaseError) in
+                    try replica.commit(entries, .write, at: environment.now())
+                }
+                switch result {
+                case .failure(let error): continuation.resume(returning: .failure(error))
+                case .success(let position):
+                    waiters.append(
+                        Waiter(position: position, deadline: environment.now().instant + timeout) {
+                            continuation.resume(returning: .success($0))
+                        })
+                    resumeWaiters()
+                }
+            }
+        }
+    }
+
+    /// Adds entries that were written elsewhere. They keep their times and replace only older ones, so a repetition is harmless.
+    package func merge(
+        _ entries: @escaping @Sendable () -> [StoreEntry], done: @escaping @Sendable (DatabaseError?) -> Void
+    ) {
+        thread.begin { [self] in
+            let result = attempt(writing: true) { replica throws(DatabaseError) in
+                try replica.commit(entries(), .merge, at: environment.now())
+            }
+            if case .failure(let error) = result { done(error) } else { done(nil) }
+        }
+    }
+
+    /// Copies a consistent snapshot to a new file, which can serve as any node's `store.db`. It blocks the calling thread, and
+    /// the store keeps working meanwhile.
+    package func backUp(to path: String) throws {
+        try Database(directory + "/" + Store.fileName, .write).run("VACUUM INTO ?", [.text(path)])
+        try OpenFile(path, .read).synchronize()
+    }
+
+    // MARK: Replication
+
+    package func receive(_ bytes: [UInt8], from peer: String) {
+        thread.begin { [self] in
+            do throws(MalformedBytes) {
+                let message = try StoreMessage(bytes)
+                let isPage = if case .page = message { true } else { false }
+                attempt(writing: isPage) { replica throws(DatabaseError) in
+                    try replica.receive(message, from: peer, at: environment.now())
+                }
+            } catch {
+                complain("invalid store message from \(peer): \(error.reason)")
+            }
+        }
+    }
+
+    /// Call it about twice a second.
+    package func tick(peers names: Set<String>) async {
+        await thread.run { [self] in
+            peers = names
+            let now = environment.now()
+            attempt { replica throws(DatabaseError) in
+                try replica.tick(peers: names, at: now)
+                if now.instant >= nextReview || !status.damaged.isEmpty { try review(replica, at: now) }
+            }
+        }
+    }
+
+    private func resumeWaiters() {
+        let now = environment.now().instant
+        waiters.removeAll { waiter in
+            let isHeld = replica?.replication.isHeldByMajority(waiter.position) ?? false
+            guard isHeld || now >= waiter.deadline else { return false }
+            waiter.resume(isHeld)
+            return true
+        }
+    }
+
+    private func abandonWaiters() {
+        for waiter in waiters { waiter.resume(false) }
+        waiters = []
+    }
+
+    // MARK: The file
+
+    /// Runs one operation on the open file, passes its consequences on, and deals with its failure.
+    @discardableResult
+    private func attempt<Value>(
+        writing: Bool = false, _ work: (inout StoreReplica) throws(DatabaseError) -> Value
+    ) -> Result<Value, DatabaseError> {
+        let result = Result { () throws(DatabaseError) -> Value in
+            var current = if let opened = replica.take() { opened } else { try open() }
+            defer {
+                publish(&current)
+                replica = current
+            }
+            return try work(&current)
+        }
+        var failure: DatabaseError?
+        if case .failure(let error) = result {
+            failure = error
+            complain(error.description)
+            if error.isDamaged { setFileAside() }
+        }
+        published.withLock { if writing { $0.writeFailure = failure } else { $0.readFailure = failure } }
+        resumeWaiters()
+        return result
+    }
+
+    private func open() throws(DatabaseError) -> StoreReplica {
+        try onFiles { () throws(FileError) in try makeDirectory(directory) }
+        let session = Int64(truncatingIfNeeded: randomBits()) | 1
+        var replica = StoreReplica(try StoreFile(directory + "/" + Store.fileName), session: session)
+        let now = environment.now()
+        try replica.tick(peers: peers, at: now)
+        try review(replica, at: now)
+        return replica
+    }
+
+    private func publish(_ replica: inout StoreReplica) {
+        let now = environment.now()
+        if !replica.changed.isEmpty {
+            environment.changed(replica.changed)
+            let counts = replica.file.countsAtLastChange
+            published.withLock { $0.counts = counts }
+        }
+        for (message, peer) in replica.outbox { environment.send(message.encoded, peer) }
+        (replica.changed, replica.outbox) = ([], [])
+        let caughtUp = replica.replication.caughtUp
+        let backlog = replica.replication.backlog(since: now.instant + (.zero - Store.backlogDelay))
+        published.withLock { ($0.caughtUp, $0.backlog) = (caughtUp, backlog) }
+    }
+
+    /// Counts the entries, and looks for files that were set aside.
+    private func review(_ replica: StoreReplica, at now: Now) throws(DatabaseError) {
+        nextReview = now.instant + .minutes(1)
+        let counts = try replica.file.counts(at: now.wall)
+        let paths = try onFiles { () throws(FileError) in try directoryEntries(directory) }
+            .sorted().map { directory + "/" + $0 }
+        let damaged = paths.filter { $0.hasSuffix(".salvage") || $0.hasSuffix(".damaged") }
+        published.withLock { ($0.counts, $0.damaged) = (counts, damaged) }
+        guard salvage == nil, let path = damaged.first(where: { $0.hasSuffix(".salvage") }) else { return }
+        salvage = Salvage(path)
+        thread.begin { [self] in continueSalvage() }
+    }
+
+    private func complain(_ text: String) {
+        guard text != lastComplaint else { return }
+        lastComplaint = text
+        environment.failed(text)
+    }
+
+    private func onFiles<Value>(_ work: () throws(FileError) -> Value) throws(DatabaseError) -> Value {
+        do { return try work() } catch { throw .invalid(error.description) }
+    }
+
+    // MARK: Damage
+
+    /// The next operation starts an empty file, which is filled from the peers and from what is readable in the damaged one.
+    private func setFileAside() {
+        replica = nil
+        abandonWaiters()
+        published.withLock { $0.caughtUp = [] }
+        let path = directory + "/" + Store.fileName
+        let aside = "\(directory)/\(environment.now().wall.milliseconds).salvage"
+        // The database moves last, so that a new one never meets the old write-ahead log.
+        for suffix in ["-shm", "-wal", ""] where rename(path + suffix, aside + suffix) != 0 && errno != ENOENT {
+            return complain(FileError("rename", path + suffix).description)
+        }
+    }
+
+    /// One step at a time, so that lookups are served in between. After a failure or a crash, `review` starts it again.
+    private func continueSalvage() {
+        guard var current = salvage.take() else { return }
+        let result = attempt(writing: true) { replica throws(DatabaseError) -> Bool in
+            guard let entries = try current.next() else { return false }
+            try replica.commit(entries, .merge, at: environment.now())
+            return true
+        }
+        guard case .success(let hasMore) = result else { return }
+        if hasMore {
+            salvage = current
+            return thread.begin { [self] in continueSalvage() }
+        }
+        let path = current.path
+        // Closes the file, which removes its write-ahead log.
+        current = Salvage(path)
+        if rename(path, path.dropLast("salvage".count) + "damaged") != 0 {
+            complain(FileError("rename", path).description)
+        }
+    }
+}

@@ -1,0 +1,8 @@
+internal import Primitives
+internal import Store
+
+/// A message that can be read survives being written and read again.
+func fuzzStoreMessage(_ bytes: [UInt8]) throws(Broken) {
+    guard case .success(let message) = Result(catching: { try StoreMessage(bytes) }) else { return }
+    try expect((try? StoreMessage(message.encoded)) == message, "\(message) changes when it is written")
+}

@@ -97,6 +97,11 @@ package struct ClusterRecords: Sendable {
         }
     }
 
+    /// Including markers and expired records, in no order.
+    package func all(ofKind kind: String) -> [ClusterRecord] {
+        current.kinds[kind]?.keys.compactMap { current.records[$0] } ?? []
+    }
+
     /// How many of this kind (`suppression`) have a value now. Looks at each.
     package func count(ofKind kind: String, at now: WallTime) -> Int {
         current.kinds[kind]?.keys.count { current.records[$0]?.isVisible(at: now) ?? false } ?? 0
@@ -167,6 +172,17 @@ package struct ClusterRecords: Sendable {
         let before = now + (.zero - ClusterRecords.retention)
         _ = durable.forget(expiredBefore: before)
         if current.forget(expiredBefore: before) { isChanged = true }
+    }
+
+    /// Forgets records that are now durable elsewhere, unless they have been replaced since.
+    package mutating func drop(_ records: [ClusterRecord]) {
+        for record in records {
+            current.remove(record)
+            durable.remove(record)
+        }
+        // Only a whole file can omit records, so it is written after the last of a kind.
+        guard let last = records.last, !has(kind: RecordsTable.kind(of: last.key)) else { return }
+        (fileEnd, isChanged) = (0, true)
     }
 
     // MARK: The disk

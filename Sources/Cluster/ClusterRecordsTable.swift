@@ -118,14 +118,18 @@ struct RecordsTable: Sendable {
             guard let expiry = record.expiry else { continue }
             if expiry < limit { expired.append(record) } else { firstExpiry = min(firstExpiry, expiry) }
         }
-        for record in expired {
-            records[record.key] = nil
-            budgets[.init(of: record.key)]?.add(count: -1, bytes: -record.size)
-            let kind = RecordsTable.kind(of: record.key)
-            kinds[kind]?.keys.remove(record.key)
-            kinds[kind]?.changes += 1
-        }
+        for record in expired { remove(record) }
         return !expired.isEmpty
+    }
+
+    /// Leaves no marker. Does nothing if the record has been replaced.
+    mutating func remove(_ record: ClusterRecord) {
+        guard records[record.key]?.version == record.version else { return }
+        records[record.key] = nil
+        budgets[.init(of: record.key)]?.add(count: -1, bytes: -record.size)
+        let kind = RecordsTable.kind(of: record.key)
+        kinds[kind]?.keys.remove(record.key)
+        kinds[kind]?.changes += 1
     }
 
     // MARK: The exchange

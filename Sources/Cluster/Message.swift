@@ -31,6 +31,8 @@ package enum Message: Hashable, Sendable {
     case recordsDigest(RecordsDigest)
     /// Cluster records that the receiver lacks.
     case recordsDelta(RecordsDelta)
+    /// An encoded `StoreMessage`; from cluster version 2 on.
+    case store([UInt8])
     /// What came was meant for another disk of this node.
     case notHere
 }

@@ -80,6 +80,7 @@ extension Message {
                     what: try reader.readBytes()))
         case .recordsDigest: self = .recordsDigest(try RecordsDigest(from: &reader))
         case .recordsDelta: self = .recordsDelta(try RecordsDelta(from: &reader))
+        case .store: self = .store(try reader.readBytes())
         case .notHere: self = .notHere
         }
     }

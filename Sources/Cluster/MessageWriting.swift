@@ -88,6 +88,7 @@ extension Message {
             writer.writeString(answer.what)
         case .recordsDigest(let digest): digest.write(to: &writer)
         case .recordsDelta(let delta): delta.write(to: &writer)
+        case .store(let bytes): writer.writeString(bytes)
         case .notHere: break
         }
     }

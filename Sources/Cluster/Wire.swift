@@ -62,6 +62,7 @@ enum MessageKind: UInt8, CaseIterable {
     case recordsDelta = 20
     case maybeTaken = 21
     case taken = 22
+    case store = 30
 }
 
 extension Message {
@@ -88,6 +89,7 @@ extension Message {
         case .answer: .answer
         case .recordsDigest: .recordsDigest
         case .recordsDelta: .recordsDelta
+        case .store: .store
         case .notHere: .notHere
         }
     }

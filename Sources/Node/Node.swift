@@ -132,6 +132,7 @@ package struct Node: ~Copyable, Sendable {
         case .connectionClosed(let connection): connectionClosed(connection, now, &effects)
         case .connectionSilent(let connection): connectionSilent(connection, now, &effects)
         case .feedback(let event): feedbackCame(event, now, &effects)
+        case .suppressions(let event): handle(event, now, &effects)
         case .command(let ticket, let command): self.command(ticket, command, now, &effects)
         case .record(let ticket, let key, let value, let expiry):
             record(ticket, [RecordWrite(key: key, value: value, expiry: expiry)], by: "", now, &effects)

@@ -11,6 +11,8 @@ package enum NodeEffect: Sendable {
     indirect case readContent(Ticket, ContentReference, limit: Int)
     /// Greet with these versions from now on: first all of these peers, on the connections that there are. Those with others end.
     case versionActive(ClosedRange<UInt32>, with: Set<ReplicaID>)
+    /// For the store that holds the suppression list.
+    indirect case suppressions(SuppressionRequest)
 
     // Clients.
     case answer(Ticket, SubmissionAnswer)

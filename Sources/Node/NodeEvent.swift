@@ -94,6 +94,8 @@ package enum NodeEvent: Sendable {
 
     /// What was said of a message after the upstream's 250.
     indirect case feedback(FeedbackEvent)
+    /// From the store that holds the suppression list.
+    indirect case suppressions(SuppressionEvent)
 
     // People.
     indirect case command(Ticket, Command)
@@ -155,12 +157,14 @@ package final class Submission: Sendable {
     package let tls: String
     /// A hash of the `From` address; 0 without one.
     package let author: UInt32
+    /// The result of looking up `Node.keysToCheck(atAcceptanceOf:)`.
+    package let suppressions: StoredSuppressions
 
     package init(
         id: MessageID, envelope: Envelope, prefix: [UInt8], content: Content, size: UInt64, hasEightBit: Bool,
         messageIDField: [UInt8] = [], headerFields: [[UInt8]] = [], fingerprint: Fingerprint? = nil,
         clientAddress: String = "", helo: [UInt8] = [], user: String = "",
-        tls: String = "", author: UInt32 = 0
+        tls: String = "", author: UInt32 = 0, suppressions: StoredSuppressions = StoredSuppressions()
     ) {
         self.id = id
         self.envelope = envelope
@@ -176,15 +180,19 @@ package final class Submission: Sendable {
         self.user = user
         self.tls = tls
         self.author = author
+        self.suppressions = suppressions
     }
 
-    /// The same with other bytes.
-    package func replacing(prefix: [UInt8]? = nil, content: Content? = nil) -> Submission {
+    /// A copy with these parts replaced.
+    package func replacing(
+        prefix: [UInt8]? = nil, content: Content? = nil, suppressions: StoredSuppressions? = nil
+    ) -> Submission {
         Submission(
             id: id, envelope: envelope, prefix: prefix ?? self.prefix, content: content ?? self.content, size: size,
             hasEightBit: hasEightBit,
             messageIDField: messageIDField, headerFields: headerFields, fingerprint: fingerprint,
-            clientAddress: clientAddress, helo: helo, user: user, tls: tls, author: author)
+            clientAddress: clientAddress, helo: helo, user: user, tls: tls, author: author,
+            suppressions: suppressions ?? self.suppressions)
     }
 }
 

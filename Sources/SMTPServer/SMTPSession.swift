@@ -37,6 +37,9 @@ final class SMTPSession {
     var pause: UnsafeContinuation<Void, Never>?
     /// Named in this transaction, as `server.memory` counts them.
     private var recipients = 0
+    /// A RCPT command stays in the input while these keys are looked up in the store, and is then handled with the result.
+    private var keysToLookUp: [String] = []
+    private var lookedUp: StoredSuppressions?
     let listener: Configuration.Listener
     /// The other end speaks for another client: its own certificate gives that one no right.
     var isProxy = false
@@ -177,6 +180,8 @@ final class SMTPSession {
                     recipientRefusal: { recipientReply(for: $0) },
                     reportRefusal: { server.node.reportAddressReply(for: $0) })
             }
+            guard keysToLookUp.isEmpty else { return nil }
+            lookedUp = nil
             if action.isRejection {
                 rejectedPath = connection.input.withUnreadBytes { SMTPSession.path(in: $0[range]) }
             }
@@ -205,7 +210,13 @@ final class SMTPSession {
 
     private func recipientReply(for address: Address) -> Reply? {
         guard server.memory.recipients < SessionMemory.maximumRecipients else { return .tooManyRecipientsOfAll }
-        if let refusal = server.node.blockedRecipientReply(for: address) ?? server.recipientLimitReply(for: identity) {
+        if lookedUp == nil {
+            keysToLookUp = server.node.suppressionKeys(of: address)
+            if !keysToLookUp.isEmpty { return ServerSession.undecided }
+        }
+        if let refusal = server.node.blockedRecipientReply(for: address, stored: lookedUp ?? StoredSuppressions())
+            ?? server.recipientLimitReply(for: identity)
+        {
             return refusal
         }
         recipients += 1
@@ -218,7 +229,13 @@ final class SMTPSession {
         recipients = 0
     }
 
+    /// Waits until `presentAction` can make progress.
     private func readCommand() async throws {
+        if !keysToLookUp.isEmpty {
+            lookedUp = await server.node.lookUpSuppressions(keysToLookUp)
+            keysToLookUp = []
+            return
+        }
         if session.isIdle, let ending { try close(ending) }
         isWaitingForCommand = true
         defer { isWaitingForCommand = false }

@@ -22,7 +22,7 @@ extension Simulation {
         case .close(let connection): close(connection, machine)
         case .commandAnswer(let ticket, let answer): commandAnswered(ticket, answer, machine)
         case .recorded(let ticket, let refused): recorded(ticket, refused, machine)
-        case .forgotten, .asked, .answered: break
+        case .forgotten, .asked, .answered, .suppressions: break
         case .note(let note): noted(note, machine)
         case .drainSessions: drainSessions(machine)
         case .admitSessions: break

@@ -35,6 +35,7 @@ extension NodeEvent {
                 + result.recipients.map { "\($0.words)" }.joined(separator: ", ")
                 + (result.connectionUsable ? "" : "; not usable") + (result.staleConnection ? "; stale" : "")
         case .connectionClosed(let connection): "connection \(connection.number) closed while idle"
+        case .suppressions: "response of the store"
         case .feedback(let event):
             "feedback: \(event.message?.short ?? "a message nobody knows") to \(event.recipient) by \(event.upstream) \(event.kind)"
         case .command(_, let command): "command \(command.verb) \(command.message.short)"
@@ -91,6 +92,7 @@ extension NodeEffect {
         case .commandAnswer(_, let answer): "command: \(answer.rawValue)"
         case .recorded(let ticket, let refused): "recorded (ticket \(ticket.number))\(refused.map { ": \($0)" } ?? "")"
         case .forgotten(let replica): "\(replica) forgotten"
+        case .suppressions: "request to the store"
         case .asked(let peer, _): "asked by \(peer)"
         case .answered(let peer, _): "answered by \(peer)"
         case .note(let note): "note: \(note.summary)"
@@ -117,7 +119,7 @@ extension NodeEffect {
         case .close(let connection): 15 ^ connection.number << 8
         case .commandAnswer(let ticket, _): 16 ^ ticket.number << 8
         case .recorded(let ticket, _): 17 ^ ticket.number << 8
-        case .forgotten, .asked, .answered: 18
+        case .forgotten, .asked, .answered, .suppressions: 18
         case .note: 19
         case .drainSessions: 20
         case .admitSessions: 21
@@ -252,6 +254,7 @@ extension Message {
         case .recordsDigest: "records digest"
         case .recordsDelta: "records delta"
         case .ask, .answer: "question or answer"
+        case .store: "store"
         case .notHere: "not here"
         }
     }

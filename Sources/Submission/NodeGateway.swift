@@ -12,7 +12,13 @@ package protocol NodeGateway: AnyObject {
     /// Whether the node can accept mail now.
     func admission() -> Reply?
     func suspensionReply(forSender sender: Address?, user: String) -> Reply?
-    func blockedRecipientReply(for address: Address) -> Reply?
+    /// - Parameter stored: The result of looking up the address's `suppressionKeys`.
+    func blockedRecipientReply(for address: Address, stored: StoredSuppressions) -> Reply?
+
+    // The suppression list on disk.
+    /// The entries that may apply to this address; nearly always none.
+    func suppressionKeys(of address: Address) -> [String]
+    func lookUpSuppressions(_ keys: [String]) async -> StoredSuppressions
 
     // The queue.
     func allotMessageID() -> MessageID

@@ -15,7 +15,7 @@ package struct RequestedMailAnswer: Sendable {
 /// The entry points for mail submitted over HTTP. They can be called from any thread.
 extension Pipeline {
     /// The rejection that the message would get now, if any. Nothing is queued or counted.
-    package func refusal(of mail: RequestedMail) async -> Reply? { await loop.perform { self.check(mail) } }
+    package func refusal(of mail: RequestedMail) async -> Reply? { await loop.perform { await self.check(mail) } }
 
     /// For a request whose messages are accepted all or none. Checks them and counts them against their key's quota.
     package func admit(_ mails: inout [RequestedMail]) async -> Reply? {
@@ -46,8 +46,10 @@ extension Pipeline {
     // MARK: On the loop
 
     /// The checks that an SMTP session makes at MAIL and RCPT.
-    private func check(_ mail: RequestedMail) -> Reply? {
+    private func check(_ mail: RequestedMail) async -> Reply? {
         if mail.original != nil { return nil }
+        let keys = mail.envelope.recipients.prefix(settings.maximumRecipients).flatMap { node.suppressionKeys(of: $0) }
+        let stored = keys.isEmpty ? StoredSuppressions() : await node.lookUpSuppressions(keys)
         if isDraining { return .shuttingDown }
         if let refusal = node.admission() { return refusal }
         let (sender, senders) = (mail.envelope.reversePath, PermittedSenders(mail.key.senders))
@@ -62,7 +64,7 @@ extension Pipeline {
             return Reply(550, 5, 5, 3, "A message can have at most \(settings.maximumRecipients) recipients")
         }
         for recipient in mail.envelope.recipients {
-            if let refusal = node.blockedRecipientReply(for: recipient) { return refusal }
+            if let refusal = node.blockedRecipientReply(for: recipient, stored: stored) { return refusal }
         }
         let (now, longest) = (Clock.wall(), settings.maximumHold ?? .zero)
         guard let release = mail.envelope.options.release(accepted: now), release > now + longest else { return nil }
@@ -83,7 +85,7 @@ extension Pipeline {
         var mails = mails
         for index in mails.indices {
             mails[index] = await markingRetry(mails[index])
-            if let refusal = check(mails[index]) { return (mails, refusal) }
+            if let refusal = await check(mails[index]) { return (mails, refusal) }
         }
         let new = mails.filter { !$0.isCounted }
         let recipients = new.reduce(0) { $0 + $1.envelope.recipients.count }
@@ -96,7 +98,7 @@ extension Pipeline {
 
     private func receive(_ mail: RequestedMail, startingWith first: [UInt8]) async -> RequestedMailAnswer {
         let mail = await markingRetry(mail)
-        if let refusal = check(mail) { return RequestedMailAnswer(answer: .refused(refusal)) }
+        if let refusal = await check(mail) { return RequestedMailAnswer(answer: .refused(refusal)) }
         let envelope = mail.envelope
         let rewrite = rewrites.first(
             user: mail.key.name, sender: envelope.reversePath, client: mail.client, recipients: envelope.recipients)

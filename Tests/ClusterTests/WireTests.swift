@@ -77,6 +77,7 @@ struct WireTests {
                             key: "drain/b", value: [], version: RecordVersion(wall: WallTime(milliseconds: 8), node: b),
                             expiry: nil),
                     ])),
+            .store([1, 2, 3]),
             .notHere,
         ]
     }()

@@ -43,6 +43,7 @@ final class NodeProbe {
     private(set) var closed: Set<ConnectionID> = []
     private(set) var isDrained = false
     private(set) var refusedRecords: [String] = []
+    var storeRequests: [SuppressionRequest] = []
     /// Every frame that was appended, in order.
     private(set) var frames: [(journal: JournalID, epoch: UInt64, record: Record)] = []
 
@@ -391,6 +392,7 @@ final class NodeProbe {
         case .close(let id): closed.insert(id)
         case .commandAnswer(_, let answer): commandAnswers.append(answer)
         case .recorded(_, let refused): if let refused { refusedRecords.append(refused) }
+        case .suppressions(let request): storeRequests.append(request)
         case .forgotten, .asked, .answered: break
         case .note(let note): notes.append(note)
         // No session is in the middle of anything.

@@ -9,49 +9,67 @@ internal import SMTP
 extension AdminAPI {
     /// In one request; the records are written at once, all or none.
     static let maximumSuppressions = 10_000
-
-    private func entries() async -> [Suppression] {
-        await services.records.records(prefix: Suppression.prefix).compactMap { Suppression($0) }
-    }
+    /// With `count=false`, a page ends after this many steps of a scan, so that it arrives in time however few entries match.
+    private static let scansPerPage = 100
 
     func suppressions(_ request: HTTPRequest) async throws(BadRequest) -> SuppressionsAnswer {
-        var wanted = await entries()
         let now = await services.state.time()
-        var after = ""
+        var filter = SuppressionFilter(now: now)
+        var (after, isCounted) = ("", true)
         for (name, value) in request.query {
             switch name {
-            case "match":
-                let pattern = SearchPattern(address: value)
-                wanted.removeAll { !pattern.matches($0.address) }
-            case "cause":
-                let cause = try AdminAPI.cause(value)
-                wanted.removeAll { $0.cause != cause }
+            case "match": filter.match(value)
+            case "cause": filter.causes.append(try AdminAPI.cause(value))
             case "olderThan":
                 guard let age = Duration(text: value) else {
                     throw BadRequest("olderThan: expected a duration such as 60d, got \(value)")
                 }
-                wanted.removeAll { now - $0.at < age }
+                filter.ages.append(age)
             case "after": after = value.lowercased()
+            case "count":
+                guard let flag = Bool(value) else { throw BadRequest("count: expected true or false, got \(value)") }
+                isCounted = flag
             case "limit", "scope": break
             default: throw BadRequest("unknown parameter \(name)")
             }
         }
-        let matched = wanted.count
-        var rest = wanted.map { (key: $0.address.lowercased(), entry: $0) }
-        if !after.isEmpty { rest.removeAll { $0.key <= after } }
-        rest.sort { $0.key < $1.key }
-        let page = try rest.prefix(limit(request, otherwise: 100))
-        return SuppressionsAnswer(
-            matched: matched, suppressions: page.map { SuppressionAnswer($0.entry) },
-            next: page.count < rest.count ? page.last?.key : nil)
+        let (source, limit) = (await SuppressionSource(services), try limit(request, otherwise: 100))
+        // Counting the matches of a filter takes a scan of the whole list.
+        let scansAll = isCounted && !filter.isEmpty
+        var answer = SuppressionsAnswer(matched: 0, suppressions: [], next: nil)
+        var cursor: String? = scansAll ? "" : after
+        var isPast = !scansAll || after.isEmpty
+        var steps = 0
+        while let start = cursor, scansAll || answer.next == nil {
+            if !isCounted, steps == AdminAPI.scansPerPage {
+                answer.next = start
+                break
+            }
+            steps += 1
+            let found = try await source.scan(after: start, containing: filter.part, at: now)
+            cursor = found.next
+            for record in found.records where scansAll || answer.next == nil {
+                guard let entry = Suppression(record), filter.matches(entry) else { continue }
+                answer.matched += 1
+                isPast = isPast || (Suppression.prefix + after).utf8.lexicographicallyPrecedes(record.key.utf8)
+                guard isPast, answer.next == nil else { continue }
+                if answer.suppressions.count < limit {
+                    answer.suppressions.append(SuppressionAnswer(entry))
+                } else {
+                    answer.next = answer.suppressions.last?.address.lowercased()
+                }
+            }
+        }
+        if !scansAll { answer.matched = isCounted ? try await source.count(at: now) : answer.suppressions.count }
+        return answer
     }
 
     /// Whether mail to this address is suppressed, by itself or by its domain.
     func suppression(_ address: String) async throws(BadRequest) -> SuppressionAnswer {
-        let lower = address.lowercased()
-        let domain = lower.split(atLast: "@").map { "@" + $0.after } ?? lower
-        let found = await entries().filter { [lower, domain].contains($0.address.lowercased()) }
-        guard let entry = found.max(by: { $0.address.count < $1.address.count }) else {
+        let domain = address.split(atLast: "@").map { "@" + $0.after } ?? address
+        let found = try await SuppressionSource(services)
+            .find([Suppression.key(address), Suppression.key(domain)], at: services.state.time())
+        guard let entry = found.max(by: { $0.key.count < $1.key.count }).flatMap({ Suppression($0) }) else {
             throw BadRequest("\(address) is not on the suppression list", status: 404)
         }
         return SuppressionAnswer(entry)
@@ -61,7 +79,6 @@ extension AdminAPI {
         let asked = try AdminAPI.list(request)
         let now = await services.state.time()
         let end = try AdminAPI.end(asked.until, from: now)
-        let known = Set(await entries().map { Suppression.key($0.address) })
         var change = SuppressionsChange(dryRun: asked.dryRun ?? false, added: 0, changed: 0, removed: 0, refused: [])
         var writes: [String: RecordWrite] = [:]
         for (index, entry) in asked.suppressions.enumerated() {
@@ -72,19 +89,22 @@ extension AdminAPI {
                 change.refused.append(.init(index: index, address: entry.address, text: error.text))
             }
         }
-        change.changed = writes.keys.count { known.contains($0) }
+        let source = await SuppressionSource(services)
+        change.changed = try await source.find(Set(writes.keys), at: now).count
         change.added = writes.count - change.changed
         guard !change.dryRun, !writes.isEmpty else { return change }
         let sorted = writes.values.sorted { $0.key < $1.key }
         try await confirm(
-            services.records.write(sorted, by: request.person(asked.by)),
+            source.write(sorted, by: request.person(asked.by)),
             as: .init(listing: AdminAPI.addresses(of: sorted)), request)
         return change
     }
 
     func removeSuppressions(_ request: HTTPRequest) async throws(BadRequest) -> SuppressionsChange {
         let asked = try AdminAPI.list(request)
-        let known = Set(await entries().map { Suppression.key($0.address) })
+        let source = await SuppressionSource(services)
+        let wanted = Set(asked.suppressions.map { Suppression.key($0.address) })
+        let known = Set(try await source.find(wanted, at: services.state.time()).map(\.key))
         var change = SuppressionsChange(dryRun: asked.dryRun ?? false, added: 0, changed: 0, removed: 0, refused: [])
         var keys: Set<String> = []
         for (index, entry) in asked.suppressions.enumerated() {
@@ -99,7 +119,7 @@ extension AdminAPI {
         guard !change.dryRun, !keys.isEmpty else { return change }
         let writes = keys.sorted().map { RecordWrite(key: $0, value: nil) }
         try await confirm(
-            services.records.write(writes, by: request.person(asked.by)),
+            source.write(writes, by: request.person(asked.by)),
             as: .init(listing: AdminAPI.addresses(of: writes)), request)
         return change
     }
@@ -147,5 +167,30 @@ extension AdminAPI {
             throw BadRequest("cause: expected one of \(names), got \(text)")
         }
         return cause
+    }
+}
+
+/// The conditions of a listing. All must hold.
+private struct SuppressionFilter {
+    let now: WallTime
+    var causes: [Suppression.Cause] = []
+    var ages: [Duration] = []
+    private var patterns: [SearchPattern] = []
+    /// A part of every matching address, in lower case, which the store finds in its index.
+    private(set) var part = ""
+
+    init(now: WallTime) { self.now = now }
+
+    var isEmpty: Bool { causes.isEmpty && ages.isEmpty && patterns.isEmpty }
+
+    mutating func match(_ text: String) {
+        patterns.append(SearchPattern(address: text))
+        // An international domain also matches in its ASCII form.
+        if text.utf8.allSatisfy({ $0 < 0x80 }) { part = text.lowercased() }
+    }
+
+    func matches(_ entry: Suppression) -> Bool {
+        causes.allSatisfy { $0 == entry.cause } && ages.allSatisfy { now - entry.at >= $0 }
+            && patterns.allSatisfy { $0.matches(entry.address) }
     }
 }

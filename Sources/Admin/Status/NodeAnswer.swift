@@ -16,6 +16,8 @@ extension StatusAnswer {
         package var journals: Int
         /// By how much its copies of other nodes' journals lag.
         package var copyLagBytes: UInt64?
+        /// Whether its store has all that the other live nodes have; absent before cluster version 2.
+        package var storeCurrent: Bool?
         package var syncP99Seconds: Double?
         package var diskFreeBytes: UInt64?
         package var diskTotalBytes: UInt64?
@@ -57,6 +59,7 @@ extension StatusAnswer.NodeAnswer {
         acceptedPerSecond = status.acceptedPerSecond
         sentPerSecond = status.sentPerSecond
         journals = status.journals.count { $0.role == .owner || $0.role == .takingOver }
+        storeCurrent = status.isStoreCurrent
         syncP99Seconds = facts.syncTime.count > 0 ? facts.syncTime.quantile(0.99).inSeconds : nil
         diskFreeBytes = status.diskFree.bytes
         diskTotalBytes = status.diskTotal.bytes

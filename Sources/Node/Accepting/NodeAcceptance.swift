@@ -105,7 +105,7 @@ extension Node {
             guard let current = journals.current else { preconditionFailure("admission was given without a journal") }
             key = accept(&record, prefix: submission.prefix, content: content, in: current, now)
             if mayBounceSuppressed() {
-                bounceSuppressed(of: key, prefix: submission.prefix, content: content, now, &effects)
+                bounceSuppressed(of: key, submission, content: content, now, &effects)
             }
         case .streamed(let stream):
             guard let arriving = inbound.arrivals.end(stream) else {
@@ -114,7 +114,7 @@ extension Node {
             }
             key = acceptStream(&record, arriving, stream, prefix: submission.prefix, now, &effects)
             if mayBounceSuppressed() {
-                bounceSuppressed(of: key, prefix: submission.prefix, content: arriving.header, now, &effects)
+                bounceSuppressed(of: key, submission, content: arriving.header, now, &effects)
             }
             endStream(in: arriving.journal, now, &effects)
         }

@@ -169,7 +169,8 @@ extension Node {
                 waitForOpening(&due, of: key, now)
                 queue.schedule(key)
             }
-            guard isActive, !due.isEmpty else {
+            // After a lookup they are forced, because they would otherwise be parked again.
+            guard isActive, !due.isEmpty, !awaitsLookup(key, forcing: due, &effects) else {
                 waits.destinations.ended(parked.destination, hadEvidence: true, at: now.instant)
                 continue
             }

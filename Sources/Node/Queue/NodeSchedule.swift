@@ -19,7 +19,12 @@ extension Node {
     }
 
     /// Makes jobs of the due recipients; those in `forced` ignore delivery windows and the back-off of destinations.
-    mutating func beginTry(_ key: MessageKey, forcing forced: [Int] = [], _ now: Now, _ effects: inout [NodeEffect]) {
+    ///
+    /// - Parameter stored: The result of the lookup for which this try has waited.
+    mutating func beginTry(
+        _ key: MessageKey, forcing forced: [Int] = [], stored: StoredSuppressions? = nil, _ now: Now,
+        _ effects: inout [NodeEffect]
+    ) {
         guard queue[key].isCommitted, queue[key].pendingCommand == nil,
             isActive(queue[key].journal), !egress.isPaused(queue[key].journal)
         else { return }
@@ -29,7 +34,8 @@ extension Node {
         }
         if queue[key].isScheduled, queue.isHeldBack(key, now) { return queue.schedule(key) }
         decideWhatIsOpen(key, now, &effects)
-        applyRules(to: key, now, &effects)
+        if stored == nil, awaitsLookup(key, forcing: forced, &effects) { return }
+        applyRules(to: key, stored: stored ?? StoredSuppressions(), now, &effects)
         var due = queue[key].recipients.due(at: now.instant)
         var urgent: [Int] = []
         if !forced.isEmpty {

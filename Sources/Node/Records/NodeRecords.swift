@@ -36,7 +36,7 @@ extension Node {
         do throws(RecordsError) {
             let version = try shared.records.set(writes, at: now.wall)
             shared.exchange.askers.append(RecordsExchange.Asker(ticket: ticket, version: version))
-            noteSuppressions(writes, by: by, &effects)
+            if let note = Note(suppressionsIn: writes, by: by) { effects.append(.note(note)) }
             recordsChanged(now, &effects)
         } catch {
             effects.append(.recorded(ticket, refused: error.description))
@@ -183,7 +183,7 @@ extension Node {
                 baton: "deletes records 7 days after they expire or are removed",
                 you: budget == .control
                     ? "remove the rules that you no longer need: baton queue suspend --list"
-                    : "shorten the list: baton suppressions remove --cause bounce --older-than 60d")
+                    : "once all nodes are upgraded, lift the limit: baton cluster finalize 2")
         }
     }
 

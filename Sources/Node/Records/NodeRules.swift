@@ -62,9 +62,10 @@ extension Node {
     // MARK: At a try
 
     /// Holds and fails those due recipients that rules and suppressions keep from being tried.
-    mutating func applyRules(to key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]) {
-        let looksForSuppressions =
-            configuration.suppressions.check == .routing && shared.records.has(kind: Suppression.kind)
+    mutating func applyRules(
+        to key: MessageKey, stored: StoredSuppressions = StoredSuppressions(), _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        let looksForSuppressions = configuration.suppressions.check == .routing && maySuppress(stored)
         guard !shared.rules.isEmpty || looksForSuppressions else { return }
         var held: [(reason: String, recipients: [Int])] = []
         var suppressed: [(recipient: UInt32, verdict: Verdict)] = []
@@ -79,7 +80,7 @@ extension Node {
                 } else {
                     held.append((reason, [position]))
                 }
-            } else if looksForSuppressions, let entry = suppression(of: recipient.address, at: now) {
+            } else if looksForSuppressions, let entry = suppression(of: recipient.address, stored: stored, at: now) {
                 suppressed.append((UInt32(position), .suppressed(entry.refusal)))
             }
         }

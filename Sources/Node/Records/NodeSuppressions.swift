@@ -9,6 +9,7 @@ struct SuppressionNotes: Sendable {
     var count = 0
     var countedAt: Instant
     var changes: UInt64 = 0
+    var index = SuppressionIndex()
 
     init(countedAt: Instant) { self.countedAt = countedAt }
 }
@@ -19,16 +20,26 @@ extension Node {
     static let bouncedOnceLimit = 10_000
 
     /// The entry of this address or of its whole domain. An operator's entry takes precedence over an automatic one.
-    package mutating func suppression(of address: Address, at now: Now) -> Suppression? {
-        guard shared.records.has(kind: Suppression.kind) else { return nil }
-        let entry = suppression(key: Suppression.key(address.description), at: now)
+    package mutating func suppression(
+        of address: Address, stored: StoredSuppressions = StoredSuppressions(), at now: Now
+    ) -> Suppression? {
+        guard maySuppress(stored) else { return nil }
+        let entry = suppression(key: Suppression.key(address.description), stored, at: now)
         if entry?.isAutomatic == false { return entry }
-        return suppression(key: Suppression.key("@" + address.domainKey), at: now) ?? entry
+        return suppression(key: Suppression.key("@" + address.domainKey), stored, at: now) ?? entry
     }
 
-    private mutating func suppression(key: String, at now: Now) -> Suppression? {
-        guard shared.records.value(key, at: now.wall) != nil else { return nil }
-        return shared.records.record(key).flatMap { Suppression($0) }
+    mutating func maySuppress(_ stored: StoredSuppressions) -> Bool {
+        !stored.isEmpty || shared.records.has(kind: Suppression.kind)
+    }
+
+    /// While the list moves to the store, an entry can be in both places, and the later one counts.
+    private mutating func suppression(key: String, _ stored: StoredSuppressions, at now: Now) -> Suppression? {
+        var record = shared.records.record(key)
+        if let found = stored.records[key], record.map({ $0.version.wall <= found.version.wall }) ?? true {
+            record = found
+        }
+        return record.flatMap { $0.isVisible(at: now.wall) ? Suppression($0) : nil }
     }
 
     /// An upstream refused this recipient for good, and the reply is of the class `bad-recipient`.
@@ -63,36 +74,32 @@ extension Node {
             !address.domain.isEmpty
         else { return }
         let until = now.wall + (expiry ?? configuration.suppressions.expiry)
-        var entry = Suppression(
+        let entry = Suppression(
             address: address.description, cause: cause, reason: reason, by: Node.ownName, upstream: upstream,
             at: now.wall, until: until)
-        if let existing = suppression(key: Suppression.key(address.description), at: now) {
-            // A day more is not worth a write to every disk of the cluster.
-            guard let end = existing.until, end + .days(1) < until else { return }
-            // An operator's entry is only extended, so that it is still rejected at RCPT.
-            if !existing.isAutomatic {
-                entry = existing
-                entry.until = until
-            }
+        if shared.suppressions.index.state != .unused {
+            // The next message for this address is then looked up, behind the write.
+            shared.suppressions.index.filter.insert(KeyFilter.Hash(Suppression.key(entry.address)))
         }
-        guard (try? shared.records.set([entry.write], at: now.wall)) != nil else { return }
-        effects.append(.note(.suppressed(entry)))
-        recordsChanged(now, &effects)
+        apply(.add(entry), now, &effects)
     }
 
-    /// Removes the entries that bounces caused for these addresses. Complaints and an operator's entries remain.
+    /// Removes the entries that bounces caused for these addresses.
     mutating func withdrawSuppressions(of addresses: [Address], _ now: Now, _ effects: inout [NodeEffect]) {
-        var writes: [RecordWrite] = []
-        for key in addresses.map({ Suppression.key($0.description) }).sorted() {
-            shared.suppressions.bouncedOnce.remove(key)
-            guard let entry = suppression(key: key, at: now), entry.isAutomatic, entry.cause == .bounce else {
-                continue
-            }
-            writes.append(RecordWrite(key: key, value: nil))
+        guard !addresses.isEmpty else { return }
+        let keys = addresses.map { Suppression.key($0.description) }.sorted()
+        shared.suppressions.bouncedOnce.subtract(keys)
+        apply(.withdraw(keys), now, &effects)
+    }
+
+    private mutating func apply(_ change: SuppressionChange, _ now: Now, _ effects: inout [NodeEffect]) {
+        guard shared.suppressions.index.state == .unused else { return effects.append(.suppressions(.change(change))) }
+        guard let (writes, note) = change.effect(on: { suppression(key: $0, StoredSuppressions(), at: now) }) else {
+            return
         }
-        // A removal needs no room, so it is not refused.
-        guard !writes.isEmpty, (try? shared.records.set(writes, at: now.wall)) != nil else { return }
-        noteSuppressions(writes, by: Node.ownName, &effects)
+        // If there is no room, status reports `records-full`.
+        guard (try? shared.records.set(writes, at: now.wall)) != nil else { return }
+        effects.append(.note(note))
         recordsChanged(now, &effects)
     }
 
@@ -106,16 +113,6 @@ extension Node {
         (shared.suppressions.countedAt, shared.suppressions.changes) = (now.instant, changes)
     }
 
-    /// What people change is told in one line.
-    func noteSuppressions(_ writes: [RecordWrite], by: String, _ effects: inout [NodeEffect]) {
-        let mine = writes.filter { $0.key.hasPrefix(bytes: Suppression.prefix) }
-        guard let first = mine.first else { return }
-        let added = mine.count { !$0.value.isEmpty }
-        let address = mine.count == 1 ? first.key.removing(prefix: Suppression.prefix) ?? "" : ""
-        effects.append(
-            .note(.suppressionsChanged(added: added, removed: mine.count - added, address: address, by: by)))
-    }
-
     /// All records of this kind that have a value, in no order: a long list is sorted elsewhere.
     package func records(prefix: String, at now: Now) -> [ClusterRecord] {
         shared.records.unsorted(prefix: prefix, at: now.wall)
@@ -125,10 +122,12 @@ extension Node {
     package func recordChanges(ofKind kind: String) -> UInt64 { shared.records.changes(ofKind: kind) }
 
     /// What a client hears at RCPT; nil: it may be accepted.
-    package mutating func blockedRecipientReply(for address: Address, at now: Now) -> Reply? {
+    package mutating func blockedRecipientReply(
+        for address: Address, stored: StoredSuppressions = StoredSuppressions(), at now: Now
+    ) -> Reply? {
         if let refusal = shared.rules.suspensionReply(to: address, at: now.wall) { return refusal }
         let check = configuration.suppressions.check
-        guard check == .rcpt || check == .auto, let entry = suppression(of: address, at: now),
+        guard check == .rcpt || check == .auto, let entry = suppression(of: address, stored: stored, at: now),
             check == .rcpt || !entry.isAutomatic
         else { return nil }
         statistics.counters.suppressed += 1
@@ -139,7 +138,8 @@ extension Node {
 
     /// Whether new messages have to be checked for automatically suppressed recipients.
     mutating func mayBounceSuppressed() -> Bool {
-        configuration.suppressions.check == .auto && shared.records.has(kind: Suppression.kind)
+        configuration.suppressions.check == .auto
+            && (shared.suppressions.index.mayHaveEntries || shared.records.has(kind: Suppression.kind))
     }
 
     /// Bounces the automatically suppressed recipients of a message whose accept frame was just appended. Rejecting them at
@@ -147,16 +147,17 @@ extension Node {
     ///
     /// The outcome is committed before the client's 250, so every later owner of the journal obeys it, whatever its version.
     ///
-    /// - Parameter content: What follows `prefix`; of a streamed message, only the header.
+    /// - Parameter content: What follows the submission's prefix; of a streamed message, only the header.
     mutating func bounceSuppressed(
-        of key: MessageKey, prefix: [UInt8], content: [UInt8], _ now: Now, _ effects: inout [NodeEffect]
+        of key: MessageKey, _ submission: Submission, content: [UInt8], _ now: Now, _ effects: inout [NodeEffect]
     ) {
+        let (prefix, stored) = (submission.prefix, submission.suppressions)
+        guard maySuppress(stored) else { return }
         var settlement = Settlement(message: key, verdicts: [])
         for position in queue[key].recipients.indices {
             let address = queue[key].recipients[position].address
-            guard let entry = suppression(key: Suppression.key(address.description), at: now), entry.isAutomatic else {
-                continue
-            }
+            guard let entry = suppression(key: Suppression.key(address.description), stored, at: now), entry.isAutomatic
+            else { continue }
             settlement.verdicts.append((UInt32(position), .suppressed(entry.refusal)))
         }
         guard !settlement.verdicts.isEmpty else { return }

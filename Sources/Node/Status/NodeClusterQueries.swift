@@ -3,6 +3,8 @@ package import Primitives
 
 /// What this node sees of the cluster: journals, other nodes, who holds what.
 extension Node {
+    package var replica: ReplicaID { configuration.replica }
+
     /// The journals whose messages are this node's to tell of: it owns them, or nobody who is alive does.
     func listedJournals(at now: Now) -> Set<JournalID> { Set(journals.all.filter { isListed($0, at: now) }) }
 

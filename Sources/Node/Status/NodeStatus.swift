@@ -118,6 +118,8 @@ package struct NodeStatus: Sendable {
     package var disabledUpstreams: [String]
     package var rules: [MailRule] = []
     package var suppressions = 0
+    /// Whether the store has all that the live nodes have; nil before cluster version 2.
+    package var isStoreCurrent: Bool?
     package var versions = VersionGate()
     /// Addresses from which no login is taken.
     package var bans = 0

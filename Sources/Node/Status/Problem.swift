@@ -16,6 +16,8 @@ package struct Problem: Hashable, Sendable {
         case deliveryStalled = "delivery-stalled"
         case noneMayFail = "none-may-fail"
         case databaseFailed = "database-failed"
+        case storeBehind = "store-behind"
+        case storeDamaged = "store-damaged"
         case descriptorsExhausted = "descriptors-exhausted"
         case logBlocked = "log-blocked"
         case queueFull = "queue-full"

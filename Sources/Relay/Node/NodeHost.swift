@@ -24,6 +24,7 @@ package final class NodeHost: @unchecked Sendable {
         var loginWorker: WorkThread
         var log: LogWriter
         var events: EventRing
+        var storePath: String
         /// How long what is under way may take when the node drains.
         var drainTimeout: Duration
         /// The node says that going on would break a promise. Does not return in the product.
@@ -48,6 +49,9 @@ package final class NodeHost: @unchecked Sendable {
     /// What became of mail.
     var mail: HistoryFollower?
     var hourly: HourlyLimits?
+    /// Nil until cluster version 2 is active.
+    var store: StoreHost?
+    let storePath: String
     /// Of applications that send over HTTP.
     let keys = SendingKeys()
     lazy var questions = PeerQuestions(self)
@@ -81,6 +85,7 @@ package final class NodeHost: @unchecked Sendable {
         loginWorker = surroundings.loginWorker
         log = surroundings.log
         events = surroundings.events
+        storePath = surroundings.storePath
         mustEnd = surroundings.mustEnd
         draining = Draining(timeout: surroundings.drainTimeout)
     }
@@ -89,6 +94,7 @@ package final class NodeHost: @unchecked Sendable {
     func start() {
         loop.addTurnHook { [weak self] in self?.endTurn() }
         ticks = DeadlineTimer(on: loop) { [weak self] in self?.feed(.tick) }
+        openStoreIfActive(isNew: false)
         isRunning = true
         node.start(at: Clock.now(), into: &effects)
         carryOut()
@@ -159,6 +165,7 @@ package final class NodeHost: @unchecked Sendable {
         switch effect {
         case .cluster(let request): carryOut(request)
         case .versionActive(let versions, let peers): versionActive(versions, with: peers)
+        case .suppressions(let request): store?.suppressions.carryOut(request)
         case .readContent(let ticket, let content, let limit): readContent(ticket, content, limit)
         case .answer(let ticket, let answer):
             submissions.removeValue(forKey: ticket.number)?.resume(returning: answer)
@@ -181,8 +188,7 @@ package final class NodeHost: @unchecked Sendable {
         case .answered(let peer, let answer): questions.answered(by: peer, answer)
         case .note(let note):
             if case .result(let result) = note { feedback?.sent(result) }
-            logEntries.append(.note(note, Clock.wall()))
-            events.add(note)
+            publish(note)
         case .drainSessions: drainSessions()
         case .admitSessions: admitSessions()
         case .drained: drained()
@@ -253,6 +259,12 @@ package final class NodeHost: @unchecked Sendable {
         events.add(event, fields)
     }
 
+    @inline(__always)
+    func publish(_ note: Note) {
+        logEntries.append(.note(note, Clock.wall()))
+        events.add(note)
+    }
+
     func takeTicket() -> Ticket {
         nextTicket += 1
         return Ticket(nextTicket)
@@ -263,6 +275,9 @@ package final class NodeHost: @unchecked Sendable {
 
 extension NodeHost {
     package func submit(_ submission: Submission, from client: Connection?) async -> SubmissionAnswer {
+        var submission = submission
+        let keys = borrow { $0.keysToCheck(atAcceptanceOf: submission) }
+        if !keys.isEmpty { submission = submission.replacing(suppressions: await lookUpSuppressions(keys)) }
         guard !isStopped else { return .refused(.shuttingDown) }
         let ticket = takeTicket()
         let id = submission.id

@@ -2,6 +2,7 @@ internal import Cluster
 internal import EventLoop
 internal import Node
 internal import Primitives
+internal import Store
 
 /// How a wish for the whole cluster ended.
 package enum RecordOutcome: Hashable, Sendable {
@@ -31,6 +32,7 @@ extension NodeHost {
     func versionActive(_ versions: ClosedRange<UInt32>, with ready: Set<ReplicaID>) {
         peers?.speak(versions, with: ready)
         log("version-active", .info, [.init("version", String(versions.lowerBound))])
+        openStoreIfActive(isNew: true)
     }
 
     // MARK: Acquaintances
@@ -47,6 +49,10 @@ extension NodeHost {
 
     /// What the transport saw. A peer may have moved since it was met, or have taken back a disk that it had before.
     func feed(fromPeers event: ClusterEvent) {
+        if case .received(.store(let bytes), from: let peer, _) = event {
+            store?.store.receive(bytes, from: peer.node)
+            return
+        }
         if case .greeted(let peer, let incarnation) = event,
             let place = acquainted.firstIndex(where: { $0.replica == peer })
         {

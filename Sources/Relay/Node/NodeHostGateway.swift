@@ -14,8 +14,14 @@ extension NodeHost: NodeGateway {
         borrow { $0.suspensionReply(forSender: sender, user: user, at: Clock.now()) }
     }
 
-    package func blockedRecipientReply(for address: Address) -> Reply? {
-        borrow { $0.blockedRecipientReply(for: address, at: Clock.now()) }
+    package func blockedRecipientReply(for address: Address, stored: StoredSuppressions) -> Reply? {
+        borrow { $0.blockedRecipientReply(for: address, stored: stored, at: Clock.now()) }
+    }
+
+    package func suppressionKeys(of address: Address) -> [String] { borrow { $0.keysToCheck(atRCPT: address) } }
+
+    package func lookUpSuppressions(_ keys: [String]) async -> StoredSuppressions {
+        await store?.suppressions.lookUp(keys) ?? StoredSuppressions()
     }
 
     package func allotMessageID() -> MessageID { borrow { $0.allotMessageID(at: Clock.now()) } }

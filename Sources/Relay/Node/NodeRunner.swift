@@ -9,6 +9,7 @@ package import Primitives
 internal import Routing
 internal import SMTP
 internal import SMTPServer
+internal import Store
 internal import Submission
 internal import Synchronization
 
@@ -81,7 +82,7 @@ package final class NodeRunner: Sendable {
             node: node, loop: loop,
             in: NodeHost.Surroundings(
                 disk: disk, reader: reader, loginWorker: loginWorker, log: log,
-                events: EventRing(node: configuration.node.name),
+                events: EventRing(node: configuration.node.name), storePath: directory.storePath,
                 drainTimeout: configuration.delivery.drainTimeout, mustEnd: options.mustEnd))
         relay.value = host
         let resolver = try Resolver(on: loop)
@@ -224,6 +225,7 @@ package final class NodeRunner: Sendable {
         handle.pipeline.stop()
         handle.feedback.stop()
         mail.stop()
+        handle.host.store?.store.stop()
         log.stop()
         directory.unlock()
     }

@@ -102,7 +102,11 @@ package final class RelayHandle: @unchecked Sendable {
     // MARK: Questions
 
     package func status() async -> NodeStatus {
-        var status = await onLoopAsync { await $0.status() }
+        var status = await onLoopAsync { host -> NodeStatus in
+            var status = await host.status()
+            host.store?.describe(in: &status)
+            return status
+        }
         if let failure = directory.writeFailure {
             status.isReady = false
             status.problems.append(.diskBroken(failure))

@@ -6,7 +6,7 @@ package import Primitives
 /// What concerns the whole cluster: other nodes, its records, draining.
 extension RelayHandle {
     /// How long a wish for the whole cluster waits for a majority.
-    private static let timeout = Duration.seconds(20)
+    static let timeout = Duration.seconds(20)
 
     // MARK: Other nodes
 
@@ -53,6 +53,9 @@ extension RelayHandle {
             await host.record(within: RelayHandle.timeout) { .records($0, records, by: by) }
         }
     }
+
+    /// Nil while the suppression list is in the cluster's records.
+    package func suppressionStore() async -> SuppressionStore? { await onLoop { [host] in host.store?.suppressions } }
 
     /// This node is gone for good.
     package func forget(_ node: String) async -> RecordOutcome {

@@ -81,6 +81,9 @@ package struct ServerSession: ~Copyable, Sendable {
         self.client = client
     }
 
+    /// What `recipientRefusal` returns if it cannot decide yet. The session does not change, and gets the same line again later.
+    package static let undecided = Reply(451, 4, 3, 0, "The recipient has not been checked yet")
+
     /// The first reply, before any command (§3.1).
     package var greeting: Reply { Reply(220, text: policy.hostname + Array(" ESMTP Baton".utf8)) }
 
@@ -367,7 +370,9 @@ extension ServerSession {
                 return forgive(.tooManyForReport)
             }
             // No error of the client's within a bound: it can't know the list.
-            if let refusal = refusal(address) { return forgive(refusal) }
+            if let refusal = refusal(address) {
+                return refusal == ServerSession.undecided ? .reply(refusal, mayWait: true) : forgive(refusal)
+            }
         }
         envelope.recipients.append(address)
         envelope.options.set(options, of: envelope.recipients.count - 1)

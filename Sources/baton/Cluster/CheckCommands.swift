@@ -105,6 +105,8 @@ enum WaitGoal: String, CaseIterable {
             let copies = status.copies
             let absent = status.nodes.filter { !$0.alive || $0.state == "no answer" }.map(\.name)
             if !absent.isEmpty { return "\(listed(absent)) \(absent.count == 1 ? "is" : "are") not responding" }
+            let behind = status.nodes.filter { $0.storeCurrent == false }.map(\.name)
+            if !behind.isEmpty { return "the store is still being copied to \(listed(behind))" }
             if copies.mayFail > 0, status.ready { return nil }
             return
                 "every message is on at least \(copies.fewest) of \(counted(copies.wanted, "disk")), and \(copies.mayFail) nodes may fail"

@@ -11,11 +11,11 @@ let clusterCommands = [
             The CLOCK column is each node's offset from the clock of the responding node. Exit 1: a node is down or does
             not respond.
             JSON: time, from (the responding node), silent[] (unreachable nodes), nodes[{name, state, alive, version,
-            upSeconds, acceptedPerSecond, sentPerSecond, journals, copyLagBytes, syncP99Seconds, diskFreeBytes,
-            diskTotalBytes, clientConnections, seenBy[], silentSeconds, provedDead, clockOffsetSeconds, address, zone,
-            disk, protocols, configuration}]. In nodes, seenBy lists the nodes that consider the node alive, provedDead
-            means that its port refuses connections, disk is the ID of its data directory, and configuration is a
-            checksum of the settings that should match on all nodes.
+            upSeconds, acceptedPerSecond, sentPerSecond, journals, copyLagBytes, storeCurrent, syncP99Seconds,
+            diskFreeBytes, diskTotalBytes, clientConnections, seenBy[], silentSeconds, provedDead, clockOffsetSeconds,
+            address, zone, disk, protocols, configuration}]. In nodes, seenBy lists the nodes that consider the node
+            alive, provedDead means that its port refuses connections, disk is the ID of its data directory, and
+            configuration is a checksum of the settings that should match on all nodes.
             """,
         run: nodes),
     CommandSpec(

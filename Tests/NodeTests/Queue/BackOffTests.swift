@@ -59,6 +59,19 @@ struct BackOffTests {
         #expect(parked.allSatisfy { probe.message($0)?.recipients.first?.tries == 0 }, "they were not tried")
     }
 
+    @Test("parked mail is looked up in the store when it is released, and goes on if it is not suppressed")
+    func lookedUpOnRelease() throws {
+        let (probe, _, parked) = try closed(messages: 6) { $0.suppressions.check = .routing }
+        probe.feed(.suppressions(.storeOpened))
+        probe.feed(.suppressions(.keys([KeyFilter.Hash(Suppression.key("r5@dead.example"))])))
+        probe.feed(.suppressions(.keysLoaded))
+        #expect(try !run(probe, for: .minutes(1), dead).contains(parked[0]))
+        try #require(probe.storeRequests.count == 1)
+        guard case .find(let ticket, _) = probe.storeRequests[0] else { throw CancellationError() }
+        probe.feed(.suppressions(.found(ticket, StoredSuppressions())))
+        #expect(try run(probe, for: .zero, dead) == parked)
+    }
+
     @Test("one goes as the probe, the oldest, and each that is deferred makes the next one wait longer")
     func probes() throws {
         let (probe, _, parked) = try closed()

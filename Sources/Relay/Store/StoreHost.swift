@@ -1,0 +1,100 @@
+internal import Cluster
+internal import EventLoop
+internal import Logging
+internal import Node
+internal import Primitives
+internal import Store
+
+/// Connects the store to the node's peers, log and status, once cluster version 2 is active. Confined to the loop.
+final class StoreHost {
+    static let version: UInt32 = 2
+    static let tickInterval = Duration.milliseconds(500)
+
+    let store: Store
+    let suppressions: SuppressionStore
+    private unowned let host: NodeHost
+
+    init(_ host: NodeHost, directory: String) {
+        self.host = host
+        let (loop, log) = (host.loop, host.log)
+        let environment = Store.Environment(
+            now: { Clock.now() },
+            send: { [weak host] bytes, name in loop.post { [weak host] _ in host?.store?.send(bytes, to: name) } },
+            changed: { [weak host] entries in
+                let hashes = entries.filter { $0.collection == SuppressionStore.collection }
+                    .map { KeyFilter.Hash(Suppression.prefix + $0.key) }
+                loop.post { [weak host] _ in host?.feed(.suppressions(.keys(hashes))) }
+            },
+            failed: { log.log("store-failed", .error, [.init("reason", $0)]) })
+        store = Store(directory: directory, peers: host.peerNames, environment)
+        suppressions = SuppressionStore(store, host)
+    }
+
+    func start(isNew: Bool) {
+        suppressions.start(isNew: isNew)
+        let (host, store) = (host, store)
+        host.loop.spawnLocal {
+            repeat { await store.tick(peers: host.peerNames) } while await host.pause(StoreHost.tickInterval)
+        }
+    }
+
+    private func send(_ bytes: [UInt8], to name: String) {
+        guard let peer = host.acquainted.last(where: { $0.replica.node == name }) else { return }
+        host.peers?.send(.store(bytes), to: peer.replica)
+    }
+
+    func describe(in status: inout NodeStatus) {
+        let stored = store.status
+        // The records count until their move is complete.
+        status.suppressions = max(status.suppressions, stored.counts[SuppressionStore.collection] ?? 0)
+        let live = Set(status.peers.filter { $0.isAlive || $0.isConnected }.map(\.replica.node))
+            .intersection(host.peerNames)
+        status.isStoreCurrent = live.isSubset(of: stored.caughtUp) && stored.readFailure == nil
+        if let backlog = stored.backlog.filter({ live.contains($0.key) }).values.max() {
+            status.problems.append(
+                Problem(
+                    .storeBehind, severity: .warning,
+                    summary: "the store has up to \(backlog) changes left to fetch from other nodes",
+                    effect: "this node may still send mail to addresses that it does not know to be suppressed",
+                    baton: "keeps fetching them", you: "before stopping another node: baton wait --for can-lose-one"))
+        }
+        if let failure = stored.readFailure ?? stored.writeFailure {
+            status.problems.append(
+                Problem(
+                    .databaseFailed, severity: .warning, summary: failure.description,
+                    effect: stored.readFailure == nil
+                        ? "this node cannot store changes to the suppression list"
+                        : "this node cannot check the suppression list, and sends mail to addresses on it",
+                    baton: "accepts and delivers mail as usual, and keeps trying",
+                    you: "check the file's permissions and the free space: df -h"))
+        }
+        for path in stored.damaged {
+            status.problems.append(
+                Problem(
+                    .storeDamaged, severity: .warning,
+                    summary: "the store's file was damaged, and was moved to \(path)",
+                    effect: "entries in the damaged part are lost unless another node has them",
+                    baton: "fills a new file from the readable entries and from the other nodes",
+                    you: "check the disk: dmesg · once its name ends in .damaged, delete the file"))
+        }
+    }
+}
+
+extension NodeHost {
+    /// - Parameter isNew: The version was not active when the process started, so there is no file yet.
+    func openStoreIfActive(isNew: Bool) {
+        guard store == nil, borrow({ $0.mayWrite(StoreHost.version) }) else { return }
+        store = StoreHost(self, directory: storePath)
+        store?.start(isNew: isNew)
+    }
+
+    fileprivate var peerNames: Set<String> {
+        Set(acquainted.map(\.replica.node)).subtracting([borrow { $0.replica.node }])
+    }
+
+    /// Returns false if the node has stopped, which ends the calling task's loop.
+    func pause(_ time: Duration) async -> Bool {
+        do { try await loop.sleep(until: Clock.instant() + time) } catch { return false }
+        return !isStopped
+    }
+}

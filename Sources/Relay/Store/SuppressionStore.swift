@@ -1,0 +1,230 @@
+package import Cluster
+internal import EventLoop
+internal import Logging
+internal import Node
+package import Primitives
+package import SQLiteDatabase
+internal import Store
+
+/// The suppression list in the store (`store.md`). Entries are presented as cluster records, as they were before version 2.
+// Sendable: the mutable state is confined to the loop. The `package` methods, which any task may call, reach it through `perform`.
+package final class SuppressionStore: @unchecked Sendable {
+    static let collection = "suppressions"
+    /// The keys or records that one turn of the loop handles.
+    private static let batch = 2000
+    /// While the store cannot be written, this many automatic changes wait in memory.
+    private static let maximumPending = 10_000
+    private static let retry = Duration.seconds(2)
+
+    private let store: Store
+    private unowned let host: NodeHost
+    private let loop: Loop
+    private let replica: ReplicaID
+    private var pending: [SuppressionChange] = []
+    private var isWriting = false
+    private var moveFailure: DatabaseError?
+
+    init(_ store: Store, _ host: NodeHost) {
+        self.store = store
+        self.host = host
+        loop = host.loop
+        replica = host.borrow { $0.replica }
+    }
+
+    func start(isNew: Bool) {
+        host.feed(.suppressions(.storeOpened))
+        moveRecords()
+        // Otherwise every recipient would wait for the syncs that create the file.
+        guard !isNew else { return host.feed(.suppressions(.keysLoaded)) }
+        let host = host
+        loop.spawnLocal { await self.loadKeys(for: host) }
+    }
+
+    private func loadKeys(for host: NodeHost) async {
+        var next: String? = ""
+        while let after = next, !host.isStopped {
+            let result = await store.read { file throws(DatabaseError) -> ([KeyFilter.Hash], String?) in
+                let keys = try file.keys(in: SuppressionStore.collection, after: after, limit: SuppressionStore.batch)
+                return (keys.map { KeyFilter.Hash(Suppression.prefix + $0) }, keys.last)
+            }
+            if case .success(let (hashes, last)) = result {
+                host.feed(.suppressions(.keys(hashes)))
+                next = last
+            } else if await !host.pause(SuppressionStore.retry) {
+                return
+            }
+        }
+        host.feed(.suppressions(.keysLoaded))
+    }
+
+    // MARK: The migration
+
+    /// Copies the suppressions in the cluster records to the store, and only then drops them there. The first pass precedes
+    /// every other operation on the store. Later ones find what a node wrote before it learned of version 2.
+    private func moveRecords() {
+        let host = host
+        let records = host.borrow { $0.suppressionRecords() }
+        guard !records.isEmpty else { return moveRecords(after: StoreHost.tickInterval) }
+        store.merge {
+            records.map { StoreEntry($0.key, $0.value, $0.expiry, time: $0.version.wall) }
+        } done: { [self] failure in
+            loop.post { [self] _ in
+                moveFailure = failure
+                guard failure == nil else { return moveRecords(after: SuppressionStore.retry) }
+                loop.spawnLocal { await self.drop(records, in: host) }
+            }
+        }
+    }
+
+    private func moveRecords(after delay: Duration) {
+        loop.timer(at: Clock.instant() + delay) { [weak self, weak host] in
+            if host?.isStopped == false { self?.moveRecords() }
+        }
+    }
+
+    private func drop(_ records: [ClusterRecord], in host: NodeHost) async {
+        for start in stride(from: 0, to: records.count, by: SuppressionStore.batch) {
+            host.feed(.suppressions(.moved(Array(records[start...].prefix(SuppressionStore.batch)))))
+            guard await host.pause(.zero) else { return }
+        }
+        host.log("suppressions-moved", .info, [.init("records", String(records.count))])
+        moveRecords(after: StoreHost.tickInterval)
+    }
+
+    // MARK: For the node
+
+    /// Finds nothing if the store cannot be read: mail does not depend on it. The store logs the failure, and `status` shows it.
+    func lookUp(_ keys: [String]) async -> StoredSuppressions {
+        guard case .success(let records) = await records(keys) else { return StoredSuppressions() }
+        return StoredSuppressions(records)
+    }
+
+    private func records(_ keys: [String]) async -> Result<[ClusterRecord], DatabaseError> {
+        await store.read { [self] file throws(DatabaseError) in try records(keys, in: file) }
+    }
+
+    private func records(_ keys: [String], in file: StoreFile) throws(DatabaseError) -> [ClusterRecord] {
+        var found: [ClusterRecord] = []
+        for key in keys {
+            if let entry = try file.entry(StoreEntry.key(key), in: SuppressionStore.collection) {
+                found.append(record(entry))
+            }
+        }
+        return found
+    }
+
+    func carryOut(_ request: SuppressionRequest) {
+        switch request {
+        case .find(let ticket, let keys):
+            let host = host
+            loop.spawnLocal { host.feed(.suppressions(.found(ticket, await self.lookUp(keys)))) }
+        case .change(let change):
+            guard pending.count < SuppressionStore.maximumPending else {
+                let reason = "too many changes wait for the store; dropped that of \(change.keys.first ?? "")"
+                return host.log("store-failed", .error, [.init("reason", reason)])
+            }
+            pending.append(change)
+            if !isWriting { writePending() }
+        }
+    }
+
+    /// The changes that accumulate during one write share the next transaction.
+    private func writePending() {
+        let (changes, host) = (pending, host)
+        isWriting = !changes.isEmpty
+        guard isWriting else { return }
+        store.update { [self] file throws(DatabaseError) in
+            try evaluate(changes, in: file)
+        } done: { [self] (result: Result<[Note], DatabaseError>) in
+            loop.post { [self] _ in
+                guard !host.isStopped else { return }
+                guard case .success(let notes) = result else {
+                    loop.spawnLocal { if await host.pause(SuppressionStore.retry) { self.writePending() } }
+                    return
+                }
+                for note in notes { host.publish(note) }
+                pending.removeFirst(changes.count)
+                writePending()
+            }
+        }
+    }
+
+    private func evaluate(
+        _ changes: [SuppressionChange], in file: StoreFile
+    ) throws(DatabaseError) -> ([StoreEntry], [Note]) {
+        let now = Clock.wall()
+        var inForce: [String: Suppression] = [:]
+        for record in try records(changes.flatMap(\.keys), in: file) where record.isVisible(at: now) {
+            inForce[record.key] = Suppression(record)
+        }
+        var (entries, notes): ([StoreEntry], [Note]) = ([], [])
+        for change in changes {
+            guard let (writes, note) = change.effect(on: { inForce[$0] }) else { continue }
+            notes.append(note)
+            for write in writes {
+                let entry = StoreEntry(write.key, write.value, write.expiry)
+                entries.append(entry)
+                inForce[write.key] = Suppression(record(entry))
+            }
+        }
+        return (entries, notes)
+    }
+
+    private func record(_ entry: StoreEntry) -> ClusterRecord {
+        ClusterRecord(
+            key: Suppression.prefix + entry.key, value: entry.value,
+            version: RecordVersion(wall: entry.time, node: replica), expiry: entry.expiry)
+    }
+
+    // MARK: For the admin API
+
+    /// Those in force among these keys.
+    package func find(_ keys: [String], at now: WallTime) async -> Result<[ClusterRecord], DatabaseError> {
+        await ifComplete(records(keys)).map { $0.filter { $0.isVisible(at: now) } }
+    }
+
+    /// The next entries in force, by address in lower case. There may be few or none, even if `next` is not nil.
+    package func scan(
+        after: String, containing part: String, at now: WallTime
+    ) async -> Result<(records: [ClusterRecord], next: String?), DatabaseError> {
+        await ifComplete(
+            store.read { [self] file throws(DatabaseError) -> (records: [ClusterRecord], next: String?) in
+                let found = try file.scan(
+                    SuppressionStore.collection, after: after, containing: part, limit: SuppressionStore.batch, at: now)
+                return (found.entries.map(record), found.next)
+            })
+    }
+
+    package func count(at now: WallTime) async -> Result<Int, DatabaseError> {
+        await ifComplete(
+            store.read { file throws(DatabaseError) in try file.counts(at: now)[SuppressionStore.collection] ?? 0 })
+    }
+
+    package func write(_ writes: [RecordWrite], by: String) async -> Result<RecordOutcome, DatabaseError> {
+        let entries = writes.map { StoreEntry($0.key, $0.value, $0.expiry) }
+        let result = await store.write(entries, within: RelayHandle.timeout)
+        if case .success = result, let note = Note(suppressionsIn: writes, by: by) {
+            await loop.perform { [self] in host.publish(note) }
+        }
+        return result.map { $0 ? .done : .unanswered }
+    }
+
+    /// While the records cannot be moved, the store has only a part of the list.
+    private func ifComplete<Value>(_ result: Result<Value, DatabaseError>) async -> Result<Value, DatabaseError> {
+        await loop.perform { [self] in moveFailure }.map { .failure($0) } ?? result
+    }
+}
+
+extension StoreEntry {
+    fileprivate static func key(_ recordKey: String) -> String {
+        String(decoding: recordKey.utf8.dropFirst(Suppression.prefix.utf8.count), as: UTF8.self)
+    }
+
+    fileprivate init(
+        _ recordKey: String, _ value: [UInt8], _ expiry: WallTime?, time: WallTime = WallTime(milliseconds: 0)
+    ) {
+        self.init(
+            collection: SuppressionStore.collection, key: StoreEntry.key(recordKey), value: value, expiry: expiry,
+            time: time)
+    }
+}

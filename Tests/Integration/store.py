@@ -1,0 +1,229 @@
+#!/usr/bin/env python3
+"""The suppression list in the replicated store: its migration, its size, and failures of nodes and disks."""
+
+import errno
+import glob
+import json
+import os
+import runpy
+import shutil
+import subprocess
+from pathlib import Path
+
+from support import BATON, ROOT, Stage, Upstream, check, connect, equal, main, submit, until, write_file
+
+SLOW = bool(os.environ.get("BATON_SLOW_TESTS"))
+
+
+def run(node, *words, program=BATON):
+    return subprocess.run(
+        [program, *words, "--config", node.path], capture_output=True, text=True, timeout=900, check=False)
+
+
+def succeed(node, *words, program=BATON):
+    done = run(node, *words, program=program)
+    check(done.returncode == 0, f"{' '.join(words)} on {node.name}: {done.stdout}{done.stderr}")
+    return done.stdout
+
+
+def addresses(count, name="user"):
+    return [f"{name}{number}@example.net" for number in range(count)]
+
+
+def import_list(node, listed, program=BATON):
+    succeed(node, "suppressions", "import", write_file(node.stage, "list", "\n".join(listed)), "--yes", program=program)
+
+
+def exported(node, *filters):
+    done = run(node, "suppressions", "export", "--json", *filters)
+    return [entry["address"] for entry in json.loads(done.stdout)] if done.returncode == 0 else None
+
+
+def await_list(nodes, listed):
+    for node in nodes:
+        until(lambda node=node: exported(node) == sorted(listed), f"{node.name} has the {len(listed)} addresses", 120)
+
+
+def rcpt(node, *recipients):
+    """The reply codes for pipelined RCPT commands."""
+    with connect(node) as client:
+        client.ehlo()
+        equal(client.mail("app@example.com")[0], 250, "reply to MAIL")
+        client.send("".join(f"RCPT TO:<{address}>\r\n" for address in recipients))
+        return [client.getreply()[0] for _ in recipients]
+
+
+def finalize(nodes):
+    until(lambda: run(nodes[0], "cluster", "finalize", "2", "--yes").returncode == 0, "version 2 is finalized", 60)
+    for node in nodes:
+        until(lambda node=node: os.path.exists(f"{node.data}/store/store.db"), f"{node.name} opens its store", 60)
+
+
+def control_commands(node):
+    succeed(node, "queue", "suspend", "--user", "shop", "--reason", "test", "--yes")
+    succeed(node, "key", "add", "app", "--sender", "app@example.com")
+    succeed(node, "drain", node.name, "--yes", "--no-wait")
+    succeed(node, "resume", node.name)
+
+
+def released_programs(stage):
+    return dict(runpy.run_path(f"{ROOT}/Tests/Integration/upgrade")["programs"](stage))
+
+
+def start_released(nodes, program):
+    for node in nodes:
+        node.process = node.stage.spawn([program, "serve", "--config", node.path], node.log_path)
+    for node in nodes:
+        node.await_ready()
+
+
+def long_list():
+    """A list that filled a released node leaves commands working, and grows beyond 100,000 after finalization"""
+    with Stage() as stage:
+        program = released_programs(stage)["eaf190e"]
+        node = stage.node([Upstream(stage).port])
+        start_released([node], program)
+        listed = addresses(100_000)
+        # The node has a few records of its own, so the last batch may be refused.
+        run(node, "suppressions", "import", write_file(stage, "list", "\n".join(listed)), "--yes", program=program)
+        node.stop()
+        node.launch()
+        until(lambda: node.get("/readyz")[0] == 200, "the node is ready", 120)
+        count = int(succeed(node, "suppressions", "list", "--count"))
+        import_list(node, listed[count:])
+        more = run(node, "suppressions", "add", "more@example.net")
+        check("suppression records are full" in more.stderr, f"a full list accepts more: {more.stdout}{more.stderr}")
+        control_commands(node)
+
+        finalize([node])
+        until(lambda: "suppressions-moved" in node.log(), "the records are moved", 120)
+        extra = addresses(900_000 if SLOW else 6000, "extra")
+        import_list(node, extra)
+        equal(int(succeed(node, "suppressions", "list", "--count")), len(listed) + len(extra), "entries")
+        equal(exported(node, "--match", "user9999"), sorted(one for one in listed if "user9999" in one), "matches")
+        equal(rcpt(node, listed[-1], "ann@example.net", extra[-1]), [550, 250, 550], "replies")
+        check("records-full" not in node.problems(), "the records are still full")
+        succeed(node, "key", "add", "other", "--sender", "app@example.com")
+
+
+def migration():
+    """Released nodes' suppressions move to the store despite an absent node, changes and SIGKILL during the move"""
+    with Stage() as stage:
+        faults = runpy.run_path(f"{ROOT}/Tests/Integration/disks")["Faults"](stage)
+        program = released_programs(stage)["eaf190e"]
+        a, b, c = nodes = stage.cluster([Upstream(stage).port]).nodes
+        start_released(nodes, program)
+        listed = addresses(3000)
+        import_list(a, listed, program)
+        for node in nodes:
+            node.kill()
+            with faults.under():
+                node.start()
+            # Released nodes and new ones share the list.
+            listed.append(f"from-{node.name}@example.net")
+            succeed(node, "suppressions", "add", listed[-1])
+            await_list([c], listed)
+        check(not glob.glob(f"{stage.directory}/?/store"), "a store exists before finalization")
+        until(lambda: all(node["protocols"] == "1-2" for node in a.status()["nodes"]), "all nodes are upgraded")
+        c.kill()
+        succeed(a, "suppressions", "remove", listed.pop(0))
+
+        # The store of b hangs in its first sync, so that b is killed before its move is complete.
+        faults.set(f"delay {b.data}/store/ 0 1 600000")
+        finalize([a, b])
+        equal(rcpt(b, listed[0], "user0@example.net"), [550, 250], "replies during the move")
+        b.kill()
+        faults.set()
+        b.start()
+        equal(rcpt(b, listed[0], "user0@example.net"), [550, 250], "replies right after the restart")
+        succeed(b, "suppressions", "remove", listed.pop(0))
+        c.start()
+        await_list(nodes, listed)
+        for node in nodes:
+            records = Path(node.data, "records")
+            until(lambda records=records: b"suppression/" not in records.read_bytes(), f"{node.name} drops the records")
+            node.kill()
+        for node in nodes:
+            node.launch()
+        await_list(nodes, listed)
+
+
+def replacement():
+    """The list survives the death and replacement of every machine, and removals reach a node that was away"""
+    with Stage() as stage:
+        a, b, c = nodes = stage.cluster([Upstream(stage).port]).start().nodes
+        finalize(nodes)
+        listed = addresses(6000)
+        import_list(a, listed)
+        a.kill()
+        await_list([b, c], listed)
+        succeed(b, "suppressions", "remove", "--match", "user1", "--yes")
+        listed = [address for address in listed if "user1" not in address]
+        a.start()
+        for node, other in (b, c), (c, a), (a, b):
+            succeed(other, "wait", "--for", "can-lose-one", "--timeout", "3m")
+            node.kill()
+            shutil.rmtree(node.data)
+            until(lambda node=node, other=other: run(other, "node", "forget", node.name, "--yes").returncode == 0,
+                  f"the old disk of {node.name} is forgotten", 60)
+            node.start()
+        succeed(a, "wait", "--for", "can-lose-one", "--timeout", "3m")
+        for node in nodes:
+            equal(exported(node), sorted(listed), f"the list of {node.name}")
+            equal(rcpt(node, "user1@example.net", "user2@example.net"), [250, 550], f"replies of {node.name}")
+
+
+def bad_disks():
+    """A full disk refuses changes and keeps checking; a damaged file is set aside and fetched again"""
+    with Stage() as stage:
+        faults = runpy.run_path(f"{ROOT}/Tests/Integration/disks")["Faults"](stage)
+        upstream = Upstream(stage, lambda _, step, to: "550 5.1.1 unknown" if to == "gone@example.net" else None)
+        with faults.under():
+            a, b, _ = nodes = stage.cluster([upstream.port]).start().nodes
+        finalize(nodes)
+        listed = addresses(1000)
+        import_list(a, listed)
+
+        faults.set(f"write {a.data}/store/ 0 {1 << 40} {errno.ENOSPC}")
+        refused = run(a, "suppressions", "add", "refused@example.net")
+        check(refused.returncode != 0 and "disk is full" in refused.stderr, f"on a full disk: {refused.stderr}")
+        check("database-failed" in a.problems(), "status does not report the full disk")
+        listed += ["elsewhere@example.net", "gone@example.net"]
+        succeed(b, "suppressions", "add", listed[-2])
+        equal(rcpt(a, listed[0], "ann@example.net"), [550, 250], "replies on a full disk")
+        submit(a, b"Subject: first\r\n\r\nHello\r\n", to=[listed[-1]])
+        upstream.find(b"Subject: first", bounce=True)
+        faults.set()
+        await_list(nodes, listed)
+        until(lambda: "database-failed" not in a.problems(), "the problem ends")
+
+        a.stop()
+        with open(f"{a.data}/store/store.db", "r+b") as file:
+            file.write(b"x" * 8192)
+        a.start()
+        await_list([a], listed)
+        equal(rcpt(a, listed[0]), [550], "reply after the repair")
+        check("store-damaged" in a.problems(), "status does not report the damage")
+        os.remove(until(lambda: glob.glob(f"{a.data}/store/*.damaged"), "the damaged file is kept")[0])
+        until(lambda: "store-damaged" not in a.problems(), "the problem ends with the file")
+
+
+def at_delivery():
+    """With `check: routing`, queued mail bounces once its recipient is in the store, also after a restart"""
+    with Stage() as stage:
+        upstream = Upstream(stage)
+        node = stage.node([upstream.port], suppressions={"check": "routing"}).start()
+        finalize([node])
+        succeed(node, "upstreams", "disable", "up1")
+        submit(node, b"Subject: queued\r\n\r\nHello\r\n", to=["ann@example.net", "bob@example.net"])
+        succeed(node, "suppressions", "add", "Bob@example.net")
+        node.kill()
+        node.start()
+        succeed(node, "upstreams", "enable", "up1")
+        equal(upstream.find(b"Subject: queued").recipients, ["ann@example.net"], "recipients")
+        bounce = upstream.find(b"Subject: queued", bounce=True)
+        check(b"suppression list" in bounce.content, "the bounce gives no reason")
+
+
+if __name__ == "__main__":
+    main(long_list, migration, replacement, bad_disks, at_delivery)

@@ -32,13 +32,19 @@ struct SeparatedTable {
 
     /// The columns' names with small letters and without blanks and signs; nil when no row is a header.
     private(set) var header: Row?
-    /// Those below the header, without blank ones.
+    /// The present batch of those below the header, without blank ones.
     private(set) var rows: [Row] = []
+    private let text: [UInt8]
+    private let separator: UInt8
+    private let batch: Int
+    /// Where the next batch starts.
+    private var cursor = (index: 0, line: 1)
 
     /// The header is among the first rows that are not blank.
     private static let searched = 10
 
-    init(_ bytes: [UInt8], isHeader: ([String]) -> Bool) throws(Malformed) {
+    /// - Parameter batch: The number of rows to read at a time.
+    init(_ bytes: [UInt8], batch: Int = .max, isHeader: ([String]) -> Bool) throws(Malformed) {
         var text: [UInt8]
         do throws(TextEncoding.Unknown) { text = try TextEncoding.utf8(bytes) } catch {
             throw Malformed(line: error.line, text: error.text)
@@ -52,38 +58,59 @@ struct SeparatedTable {
         }
         var best: (separator: UInt8, index: Int, names: [String])?
         for separator in separators {
-            let beginning = SeparatedTable.rows(text, separator, limit: SeparatedTable.searched).rows
+            var start = (index: 0, line: 1)
+            let beginning = SeparatedTable.rows(text, separator, from: &start, limit: SeparatedTable.searched).rows
             for (index, row) in beginning.enumerated() {
                 let names = row.fields.map(SeparatedTable.name)
                 guard isHeader(names), names.count > best?.names.count ?? 0 else { continue }
                 best = (separator, index, names)
             }
         }
-        let (all, unfinished) = SeparatedTable.rows(text, best?.separator ?? separators[0])
-        if let unfinished { throw Malformed(line: unfinished, text: "a quoted field has no closing quote") }
-        guard var best else {
+        self.text = text
+        self.batch = batch
+        separator = best?.separator ?? separators[0]
+        if var best {
+            let top = SeparatedTable.rows(text, separator, from: &cursor, limit: best.index + 1)
+            if let line = top.unfinished { throw SeparatedTable.unclosedQuote(line) }
+            while best.names.count > 1, best.names.last == "" { best.names.removeLast() }
+            header = Row(line: top.rows[best.index].line, fields: best.names)
+        }
+        try readNext()
+    }
+
+    var isAtEnd: Bool { cursor.index >= text.count }
+
+    /// Replaces `rows` with the next batch.
+    mutating func readNext() throws(Malformed) {
+        let (all, unfinished) = SeparatedTable.rows(text, separator, from: &cursor, limit: batch)
+        if let unfinished { throw SeparatedTable.unclosedQuote(unfinished) }
+        guard let width = header?.fields.count else {
             rows = all.filter { !$0.fields[0].hasPrefix(bytes: "#") }
             return
         }
-        while best.names.count > 1, best.names.last == "" { best.names.removeLast() }
-        header = Row(line: all[best.index].line, fields: best.names)
-        rows = all[(best.index + 1)...].map { row in
+        rows = all.map { row in
             // Spreadsheets fill rows up to the widest.
             var row = row
-            while row.fields.count > best.names.count, row.fields.last == "" { row.fields.removeLast() }
+            while row.fields.count > width, row.fields.last == "" { row.fields.removeLast() }
             return row
         }
+    }
+
+    private static func unclosedQuote(_ line: Int) -> Malformed {
+        Malformed(line: line, text: "a quoted field has no closing quote")
     }
 
     private static func name(_ text: String) -> String { text.lowercased().filter { $0.isLetter || $0.isNumber } }
 
     /// Those that are not blank, and the line of a quotation that does not end.
-    private static func rows(_ text: [UInt8], _ separator: UInt8, limit: Int = .max) -> (rows: [Row], unfinished: Int?)
-    {
+    private static func rows(
+        _ text: [UInt8], _ separator: UInt8, from cursor: inout (index: Int, line: Int), limit: Int
+    ) -> (rows: [Row], unfinished: Int?) {
         var rows: [Row] = []
         var fields: [String] = []
         var field: [UInt8] = []
-        var (line, begun, index) = (1, 1, 0)
+        var (line, begun, index) = (cursor.line, cursor.line, cursor.index)
+        defer { cursor = (index, line) }
         var isQuoted = false
         func isEnd(_ index: Int) -> Bool { index >= text.count || [separator, 0x0a, 0x0d].contains(text[index]) }
         /// Of text between tabs a quotation mark is often a part: then it begins no quotation.

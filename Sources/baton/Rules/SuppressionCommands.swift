@@ -126,38 +126,60 @@ private func list(_ arguments: Arguments) async throws -> Int32 {
     return 0
 }
 
-/// All that match, page by page.
-private func all(_ client: AdminClient, _ query: [(String, String)]) throws -> [SuppressionAnswer] {
-    var found: [SuppressionAnswer] = []
-    var after: String?
-    repeat {
-        let items = query + [("limit", "10000")] + (after.map { [("after", $0)] } ?? [])
-        let page: SuppressionsAnswer = try client.get(path(items))
-        found += page.suppressions
+/// Visits all that match, page by page.
+private func forEachPage(
+    _ client: AdminClient, _ query: [(String, String)], _ visit: ([SuppressionAnswer]) throws -> Void
+) throws {
+    var options = [("count", "false")]
+    var after: String? = ""
+    while let start = after {
+        let page: SuppressionsAnswer
+        do {
+            page = try client.get(path(query + options + [("limit", "10000"), ("after", start)]))
+        } catch let failure as CommandFailure where !options.isEmpty && failure.text.contains("unknown parameter count")
+        {
+            // Older nodes always count, and their lists are short.
+            options = []
+            continue
+        }
+        try visit(page.suppressions)
         after = page.next
-    } while after != nil
-    return found
+    }
 }
 
 private func export(_ arguments: Arguments) async throws -> Int32 {
-    let files = try arguments.plain(0...1, "one file at most")
-    let client = try AdminClient(arguments)
-    let found = try all(client, try query(arguments))
-    var bytes: [UInt8] = []
-    if arguments.has("json") {
-        bytes = try JSONText.bytes(found)
-    } else {
-        bytes += Array("\(columns)\n".utf8)
-        for entry in found { bytes += Array((SuppressionText.csv(entry) + "\n").utf8) }
+    let file = try arguments.plain(0...1, "one file at most").first.flatMap { $0 == "-" ? nil : $0 }
+    let (client, isJSON) = (try AdminClient(arguments), arguments.has("json"))
+    var descriptor: Int32?
+    defer { if let descriptor { close(descriptor) } }
+    func emit(_ bytes: [UInt8]) throws {
+        guard let file else { return isJSON ? Output.write(bytes) : Output.export(bytes) }
+        // Opened after the first response, so that an earlier export survives if the node is unreachable.
+        if descriptor == nil { descriptor = open(file, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600) }
+        guard let descriptor, descriptor >= 0, FileContent.write(bytes, to: descriptor) else {
+            throw CommandFailure("\(file): \(String(cString: strerror(errno)))")
+        }
     }
-    guard let file = files.first, file != "-" else {
-        if arguments.has("json") { Output.write(bytes) } else { Output.export(bytes) }
-        return 0
+    var bytes = Array((isJSON ? "[" : "\(columns)\n").utf8)
+    var count = 0
+    do {
+        try forEachPage(client, try query(arguments)) { page in
+            if !isJSON {
+                for entry in page { bytes += Array((SuppressionText.csv(entry) + "\n").utf8) }
+            } else if !page.isEmpty {
+                if count > 0 { bytes.append(UInt8(ascii: ",")) }
+                // Without the brackets and the line end.
+                bytes += try JSONText.bytes(page).dropFirst().dropLast(2)
+            }
+            try emit(bytes)
+            bytes = []
+            count += page.count
+        }
+    } catch let failure as CommandFailure where count > 0 {
+        throw CommandFailure("\(failure.text); the export is incomplete", code: failure.code)
     }
-    guard FileContent.write(bytes, to: file) else {
-        throw CommandFailure("\(file): \(String(cString: strerror(errno)))")
-    }
-    Output.error("\(counted(found.count, "address", "addresses")) written to \(file)")
+    if isJSON { try emit(Array("]\n".utf8)) }
+    if let file { Output.error("\(counted(count, "address", "addresses")) written to \(file)") }
     return 0
 }
 
@@ -181,11 +203,13 @@ private func remove(_ arguments: Arguments) async throws -> Int32 {
     guard addresses.isEmpty != query.isEmpty else {
         throw UsageError("expected addresses, or filters such as --match @example.net")
     }
-    if !query.isEmpty { addresses = try all(client, query).map(\.address) }
+    if !query.isEmpty { try forEachPage(client, query) { addresses += $0.map(\.address) } }
     if !query.isEmpty || arguments.has("dry-run") {
-        guard try mayGoOn("remove", addresses, arguments) else { return 1 }
+        guard try mayGoOn("remove", addresses.count, addresses, arguments) else { return 1 }
     }
-    return try inBatches(addresses.map { .init(address: $0) }, "/api/v1/suppressions/remove", client, arguments)
+    var batches = Batches("/api/v1/suppressions/remove", client, arguments, total: addresses.count)
+    try batches.send(addresses.lazy.map { .init(address: $0) })
+    return try batches.report(withLines: false)
 }
 
 private func importList(_ arguments: Arguments) async throws -> Int32 {
@@ -193,34 +217,45 @@ private func importList(_ arguments: Arguments) async throws -> Int32 {
     guard let bytes = FileContent.read(file) else {
         throw CommandFailure("\(file): \(String(cString: strerror(errno)))")
     }
-    let table: SuppressionList
-    do throws(SuppressionList.Malformed) {
-        table = try SuppressionList(bytes)
-    } catch {
-        throw CommandFailure("\(file): \(error.text)")
+    func forEachBatch(_ visit: (SuppressionList) throws -> Void) throws {
+        do {
+            var list = try SuppressionList(bytes, batch: SuppressionText.batch)
+            repeat { try visit(list) } while try list.readNext()
+        } catch let error as SuppressionList.Malformed {
+            throw CommandFailure("\(file): \(error.text)")
+        }
+    }
+    // The first pass finds a malformed file before anything is changed.
+    var (total, samples) = (0, [String]())
+    try forEachBatch { list in
+        total += list.entries.count
+        samples += list.entries.prefix(3 - samples.count).map(\.entry.address)
     }
     let client = try AdminClient(arguments)
-    guard try mayGoOn("import", table.entries.map(\.entry.address), arguments) else { return 1 }
-    return try inBatches(
-        table.entries.map(\.entry), "/api/v1/suppressions", client, arguments, lines: table.entries.map(\.line),
-        bad: table.bad)
+    guard try mayGoOn("import", total, samples, arguments) else { return 1 }
+    var batches = Batches("/api/v1/suppressions", client, arguments, total: total)
+    try forEachBatch { list in
+        batches.told.refused += list.bad.map { Told.Refused(line: $0.line, address: $0.address, text: $0.text) }
+        try batches.send(list.entries.map(\.entry), lines: list.entries.map(\.line))
+    }
+    return try batches.report(withLines: true)
 }
 
 /// Prints the count and three samples, and asks for confirmation unless this is a dry run.
-private func mayGoOn(_ verb: String, _ addresses: [String], _ arguments: Arguments) throws -> Bool {
+private func mayGoOn(_ verb: String, _ count: Int, _ samples: [String], _ arguments: Arguments) throws -> Bool {
     let text =
-        "\(verb): \(counted(addresses.count, "address", "addresses"))\(addresses.isEmpty ? "" : ", such as")\n"
-        + addresses.prefix(3).map { "  \($0)\n" }.joined()
+        "\(verb): \(counted(count, "address", "addresses"))\(count == 0 ? "" : ", such as")\n"
+        + samples.prefix(3).map { "  \($0)\n" }.joined()
     if arguments.has("dry-run") {
         if !arguments.has("json") { Output.write(text) }
         return true
     }
-    guard !addresses.isEmpty, !arguments.has("yes") else { return true }
+    guard count > 0, !arguments.has("yes") else { return true }
     guard isatty(STDIN_FILENO) == 1 else {
         throw UsageError("cannot ask for confirmation without a terminal; add --yes, or --dry-run for a preview")
     }
     Output.error(text + "")
-    guard Output.confirm("\(verb) \(counted(addresses.count, "address", "addresses"))?") else {
+    guard Output.confirm("\(verb) \(counted(count, "address", "addresses"))?") else {
         Output.error("nothing was done")
         return false
     }
@@ -241,51 +276,64 @@ private struct Told: Codable {
     var refused: [Refused] = []
 }
 
-/// Each batch is written at once and waits for a majority of the nodes; what came before one that failed stays.
-private func inBatches(
-    _ entries: [SuppressionsRequest.Entry], _ path: String, _ client: AdminClient, _ arguments: Arguments,
-    lines: [Int]? = nil, bad: [SuppressionList.Bad] = []
-) throws -> Int32 {
-    var told = Told(dryRun: arguments.has("dry-run"))
-    told.refused = bad.map { Told.Refused(line: $0.line, address: $0.address, text: $0.text) }
-    var begin = 0
-    while begin < entries.count {
-        let end = min(entries.count, begin + SuppressionText.batch)
-        var request = SuppressionsRequest(Array(entries[begin..<end]))
-        request.reason = arguments.text("reason")
-        request.until = arguments.text("until")
-        request.by = invoker
-        request.dryRun = told.dryRun
-        do {
-            let change: SuppressionsChange = try client.post(path, request)
-            told.added += change.added
-            told.changed += change.changed
-            told.removed += change.removed
-            for refused in change.refused {
-                let line = lines.map { $0[begin + refused.index] } ?? begin + refused.index + 1
-                told.refused.append(.init(line: line, address: refused.address, text: refused.text))
+/// Sends a long list in several requests. Each waits for a majority of the nodes; those before a failure stay in effect.
+private struct Batches {
+    private let path: String
+    private let client: AdminClient
+    private let arguments: Arguments
+    private let total: Int
+    private var done = 0
+    var told: Told
+
+    init(_ path: String, _ client: AdminClient, _ arguments: Arguments, total: Int) {
+        self.path = path
+        self.client = client
+        self.arguments = arguments
+        self.total = total
+        told = Told(dryRun: arguments.has("dry-run"))
+    }
+
+    mutating func send(_ entries: some RandomAccessCollection<SuppressionsRequest.Entry>, lines: [Int]? = nil) throws {
+        for begin in stride(from: 0, to: entries.count, by: SuppressionText.batch) {
+            var request = SuppressionsRequest(Array(entries.dropFirst(begin).prefix(SuppressionText.batch)))
+            request.reason = arguments.text("reason")
+            request.until = arguments.text("until")
+            request.by = invoker
+            request.dryRun = told.dryRun
+            do {
+                let change: SuppressionsChange = try client.post(path, request)
+                told.added += change.added
+                told.changed += change.changed
+                told.removed += change.removed
+                for refused in change.refused {
+                    let line = lines.map { $0[begin + refused.index] } ?? done + refused.index + 1
+                    told.refused.append(.init(line: line, address: refused.address, text: refused.text))
+                }
+            } catch let failure as CommandFailure where done > 0 && !told.dryRun {
+                let next = lines.map { "from line \($0[begin])" } ?? "after the first \(grouped(done))"
+                throw CommandFailure(
+                    "\(failure.text); the earlier entries were applied, so continue \(next)", code: failure.code)
             }
-        } catch let failure as CommandFailure where begin > 0 && !told.dryRun {
-            let next = lines.map { "from line \($0[begin])" } ?? "after the first \(grouped(begin))"
-            throw CommandFailure(
-                "\(failure.text); the earlier entries were applied, so continue \(next)", code: failure.code)
+            done += request.suppressions.count
+            if total > SuppressionText.batch { Output.progress(done, of: total) }
         }
-        begin = end
-        if entries.count > SuppressionText.batch { Output.progress(end, of: entries.count) }
     }
-    told.refused.sort { $0.line < $1.line }
-    if arguments.has("json") {
-        Output.write(try JSONText.bytes(told))
-    } else {
-        for refused in told.refused {
-            let place = lines == nil ? "" : "line \(refused.line): "
-            let name = refused.text.contains(refused.address) ? "" : "\(refused.address): "
-            Output.error("\(place)\(name)\(refused.text)")
+
+    mutating func report(withLines: Bool) throws -> Int32 {
+        told.refused.sort { $0.line < $1.line }
+        if arguments.has("json") {
+            Output.write(try JSONText.bytes(told))
+        } else {
+            for refused in told.refused {
+                let place = withLines ? "line \(refused.line): " : ""
+                let name = refused.text.contains(refused.address) ? "" : "\(refused.address): "
+                Output.error("\(place)\(name)\(refused.text)")
+            }
+            let totals = SuppressionText.words(told.added, told.changed, told.removed, told.refused.count)
+            Output.line(told.dryRun ? "dry run, nothing was changed; the result would be: \(totals)" : totals)
         }
-        let totals = SuppressionText.words(told.added, told.changed, told.removed, told.refused.count)
-        Output.line(told.dryRun ? "dry run, nothing was changed; the result would be: \(totals)" : totals)
+        return told.refused.isEmpty ? 0 : 1
     }
-    return told.refused.isEmpty ? 0 : 1
 }
 
 private func report(_ change: SuppressionsChange, _ arguments: Arguments) throws -> Int32 {

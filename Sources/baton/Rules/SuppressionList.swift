@@ -13,8 +13,10 @@ struct SuppressionList {
         var text: String
     }
 
+    /// Of the present batch: a table of millions is never parsed all at once.
     private(set) var entries: [(line: Int, entry: SuppressionsRequest.Entry)] = []
     private(set) var bad: [Bad] = []
+    private var table: SeparatedTable?
 
     /// What each column is called, by us and by others.
     private static let columns = [
@@ -22,26 +24,39 @@ struct SuppressionList {
         "upstream": ["upstream"], "at": ["at", "created", "createdat", "lastupdatetime"], "until": ["until"],
     ]
 
-    init(_ bytes: [UInt8]) throws(Malformed) {
+    init(_ bytes: [UInt8], batch: Int = .max) throws(Malformed) {
         if let first = bytes.first(where: { $0 > 0x20 }), first == UInt8(ascii: "{") || first == UInt8(ascii: "[") {
             try readJSON(bytes)
             return
         }
         let table: SeparatedTable
         do throws(SeparatedTable.Malformed) {
-            table = try SeparatedTable(bytes) { names in
+            table = try SeparatedTable(bytes, batch: batch) { names in
                 names.contains { SuppressionList.columns["address"]?.contains($0) == true }
             }
         } catch {
             throw Malformed(text: "line \(error.line): \(error.text)")
         }
+        if table.header == nil, let first = table.rows.first, !first.fields.contains(where: { $0.contains(bytes: "@") })
+        {
+            throw Malformed(
+                text: "line \(first.line): expected a header row with a column named address, or one address per line")
+        }
+        self.table = table
+        add(table)
+    }
+
+    /// Replaces `entries` and `bad` with those of the next batch; false at the end.
+    mutating func readNext() throws(Malformed) -> Bool {
+        guard var table, !table.isAtEnd else { return false }
+        do { try table.readNext() } catch { throw Malformed(text: "line \(error.line): \(error.text)") }
+        (self.table, entries, bad) = (table, [], [])
+        add(table)
+        return true
+    }
+
+    private mutating func add(_ table: SeparatedTable) {
         guard let header = table.header else {
-            if let first = table.rows.first, !first.fields.contains(where: { $0.contains(bytes: "@") }) {
-                throw Malformed(
-                    text:
-                        "line \(first.line): expected a header row with a column named address, or one address per line"
-                )
-            }
             for row in table.rows { add(["address": row.fields[0]], width: 1, row) }
             return
         }

@@ -60,7 +60,7 @@ extension AdminAPI {
     private static let history: Routes = [
         .get("mail", .read) { try await $0.findMail($1) },
         .get("report", .read) { try await $0.report($1) },
-        .get("history", .read) { await $0.historyHere($1) },
+        .get("history", .read) { try await $0.historyHere($1) },
         .get("audit", .read) { try await $0.auditEntries($1) },
         .post("mail/erase", .administer, audit: "erase") { try await $0.eraseMail($1) },
     ]
@@ -86,6 +86,7 @@ extension AdminAPI {
 
     private static let replication: Routes = [
         .peer("POST", "audit") { try await $0.storeAudit($1) },
+        .peer("GET", "history/{part}") { try await $0.services.exportHistory($1) },
         .peer("GET", "requests") { try await $0.services.listRequests($1) },
         .peer("POST", "requests") { try await $0.services.storeRequests($1) },
         .peer("POST", "feedback") { try await $0.services.answerFeedback($1) },

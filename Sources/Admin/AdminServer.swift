@@ -14,6 +14,7 @@ package struct AdminServer: Sendable {
     private let users: AdminUsers
     /// Periodically fetches the audit and idempotency entries that this node missed.
     private let catchUp: Task<Void, Never>
+    private let historyCopying: Task<Void, Never>
 
     /// A quarter of the connections that a server takes.
     private static let connectionsOfAddress: UInt32 = 64
@@ -44,6 +45,7 @@ package struct AdminServer: Sendable {
             for stop in stops { await stop() }
             throw error
         }
+        historyCopying = Task(executorPreference: TaskPool.shared) { await services.replicator?.run(services) }
         catchUp = Task(executorPreference: TaskPool.shared) {
             // At first the node is still connecting to its peers.
             var pause = Duration.seconds(10)
@@ -130,6 +132,7 @@ package struct AdminServer: Sendable {
     /// Completes the requests in flight, then closes all sockets.
     package func stop() async {
         catchUp.cancel()
+        historyCopying.cancel()
         await local.stop()
         await remote.stop()
         await health.stop()

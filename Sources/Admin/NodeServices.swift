@@ -17,6 +17,7 @@ package struct NodeServices: Sendable {
     package let idempotencyLog: IdempotencyLog
     var feedback: FeedbackDesk?
     var follower: HistoryFollower?
+    var replicator: HistoryReplicator?
     /// Nil while the suppression list is in the cluster's records.
     var suppressionStore: @Sendable () async -> SuppressionStore? = { nil }
     /// How late the event loop is. Never blocks.

@@ -16,7 +16,8 @@ extension NodeServices {
             state: source, queue: source, routing: source, records: source, peers: source,
             audit: AuditStore(path: directory + "/audit.db", log: relay.log),
             idempotencyLog: IdempotencyLog(path: directory + "/requests.db", log: relay.log), feedback: relay.feedback,
-            follower: relay.mail, suppressionStore: { await relay.suppressionStore() },
+            follower: relay.mail, replicator: HistoryReplicator(log: relay.log),
+            suppressionStore: { await relay.suppressionStore() },
             loopDelay: { [health = relay.health] in health.loopDelay })
     }
 }

@@ -88,7 +88,7 @@ final class DayFile {
             PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA secure_delete = ON;
             PRAGMA cache_size = -8192; PRAGMA wal_autocheckpoint = 4000;
             """)
-        try database.execute(DayFile.schema)
+        try database.execute("BEGIN IMMEDIATE; \(DayFile.schema) COMMIT;")
         insert = try database.statement(DayFile.insertion)
         update = try database.statement(DayFile.alteration)
         select = try database.statement("SELECT \(MailRow.columns) FROM mail WHERE key = ?")
@@ -111,9 +111,15 @@ final class DayFile {
         CREATE TABLE IF NOT EXISTS complaints (
             hour INTEGER NOT NULL, provider TEXT NOT NULL, upstream TEXT NOT NULL, user TEXT NOT NULL,
             count INTEGER NOT NULL, PRIMARY KEY (hour, provider, upstream, user)) WITHOUT ROWID;
+        CREATE TABLE IF NOT EXISTS complaint_copies (
+            journal INTEGER NOT NULL, hour INTEGER NOT NULL, provider TEXT NOT NULL, upstream TEXT NOT NULL,
+            user TEXT NOT NULL, count INTEGER NOT NULL,
+            PRIMARY KEY (journal, hour, provider, upstream, user)) WITHOUT ROWID;
         """
 
-    private static let schema =
+    /// `complaints` and `mail.is_complaint` are about complaints that this node received. `complaint_copies` and
+    /// `complaint_marks` hold those of other nodes, separately, because released builds would count them again.
+    static let schema =
         sumsSchema + """
             CREATE TABLE IF NOT EXISTS names (key INTEGER PRIMARY KEY, text TEXT NOT NULL UNIQUE);
             CREATE TABLE IF NOT EXISTS mail (
@@ -127,6 +133,8 @@ final class DayFile {
             CREATE INDEX IF NOT EXISTS by_user ON mail (user) WHERE user IS NOT NULL;
             CREATE INDEX IF NOT EXISTS by_message_id ON mail (message_hash) WHERE message_hash IS NOT NULL;
             CREATE INDEX IF NOT EXISTS by_failure ON mail (state) WHERE state <> 1;
+            CREATE INDEX IF NOT EXISTS by_other_script ON mail (key) WHERE \(SubjectSearch.hasOtherScript);
+            CREATE TABLE IF NOT EXISTS complaint_marks (key INTEGER PRIMARY KEY, journal INTEGER NOT NULL);
             CREATE VIRTUAL TABLE IF NOT EXISTS subjects
                 USING fts5 (subject, content = 'mail', content_rowid = 'key', detail = 'none');
             """
@@ -135,17 +143,21 @@ final class DayFile {
 
     /// Whether this frame is still to be read into this file; if so, it is counted as read, and what follows is of its journal.
     func begin(frame number: UInt64, of id: JournalID, nodes: [String]) throws(DatabaseError) -> Bool {
-        if !isInTransaction {
-            try database.run("BEGIN IMMEDIATE")
-            isInTransaction = true
-        }
-        if present?.id != id { present = (id, try entry(of: id)) }
+        try enter(id)
         guard let entry = present?.entry else { return false }
         guard number > entry.frames else { return false }
         entry.frames = number
         entry.isChanged = true
         if entry.nodes.isEmpty { entry.nodes = nodes }
         return true
+    }
+
+    private func enter(_ journal: JournalID) throws(DatabaseError) {
+        if !isInTransaction {
+            try database.run("BEGIN IMMEDIATE")
+            isInTransaction = true
+        }
+        if present?.id != journal { present = (journal, try entry(of: journal)) }
     }
 
     private func entry(of journal: JournalID) throws(DatabaseError) -> JournalEntry {
@@ -181,9 +193,10 @@ final class DayFile {
                 isOther = row.blob(0) != id.ulid.bytes
                 if !isOther { found = MailRow(row, recipient: recipient) }
             }
-            if var found {
-                found.resolve { self.text(of: $0) }
-                return found
+            if let found {
+                var rows = [found]
+                try database.resolveNames(in: &rows)
+                return rows[0]
             }
             guard isOther else { return nil }
         }
@@ -198,6 +211,39 @@ final class DayFile {
         var entry = rows[RowID(id: id, recipient: recipient)]
         if entry == nil, let stored = try row(id, recipient) { entry = keep(stored, isNew: false) }
         if let entry, body(&entry.row) { noteChange(of: entry) }
+    }
+
+    /// Stores a row from another node, unless this file has a later state of it. Counts nothing.
+    ///
+    /// - Parameter complaint: The segment with a complaint about the row.
+    func merge(_ copy: MailRow, journal: JournalID, complaint: JournalID?) throws(DatabaseError) {
+        try enter(journal)
+        if try row(copy.id, copy.recipient) == nil {
+            add(copy)
+        } else if journal != complaint {
+            try change(copy.id, copy.recipient) { row in
+                guard (copy.changed, copy.tries) >= (row.changed, row.tries),
+                    copy.state.isFinal || !row.state.isFinal
+                        || row.state == .cancelled
+                else { return false }
+                (row.state, row.upstream, row.changed, row.code) = (copy.state, copy.upstream, copy.changed, copy.code)
+                (row.reply, row.tries, row.wasDeferred) = (row.isErased ? "" : copy.reply, copy.tries, copy.wasDeferred)
+                return true
+            }
+        }
+        guard let complaint else { return }
+        // The row's key is known once it is written.
+        try commit()
+        try enter(complaint)
+        for place in 0..<RowKey.places {
+            try database.run(
+                "INSERT OR REPLACE INTO complaint_marks SELECT key, ? FROM mail WHERE key = ? AND id = ?",
+                [
+                    .integer(try entry(of: complaint).key),
+                    .integer(RowKey(copy.id, copy.recipient, place: place).value),
+                    .blob(copy.id.ulid.bytes),
+                ])
+        }
     }
 
     private func keep(_ row: MailRow, isNew: Bool) -> Entry {
@@ -235,7 +281,7 @@ final class DayFile {
         for (_, entry) in changed { try write(entry) }
         if let last = changed.last { newest = max(newest, last.key) }
         for entry in journals.values where entry.isChanged {
-            for (key, sums) in entry.sums { try write(sums, key, entry.key) }
+            for (key, sums) in entry.sums { try database.add(sums, key, journal: entry.key) }
             entry.sums = [:]
             entry.isChanged = false
             try database.run(
@@ -257,6 +303,7 @@ final class DayFile {
 
     private func write(_ entry: Entry) throws(DatabaseError) {
         defer { (entry.isNew, entry.isChanged) = (false, false) }
+        if entry.row.isErased, entry.row.state.isFinal { return try delete(entry.row) }
         let statement = entry.isNew ? insert : update
         // As both statements number them.
         statement.bind(2, .blob(entry.row.id.ulid.bytes))
@@ -275,6 +322,14 @@ final class DayFile {
                     "INSERT INTO subjects (rowid, subject) VALUES (?, ?)", [.integer(key), .text(entry.row.subject)])
             }
             return
+        }
+    }
+
+    private func delete(_ row: MailRow) throws(DatabaseError) {
+        for place in 0..<RowKey.places {
+            try database.run(
+                "DELETE FROM mail WHERE key = ? AND id = ?",
+                [.integer(RowKey(row.id, row.recipient, place: place).value), .blob(row.id.ulid.bytes)])
         }
     }
 
@@ -313,25 +368,6 @@ final class DayFile {
             was_deferred = ?10, is_complaint = ?11
         WHERE key = ?1 AND id = ?2
         """
-
-    private func write(_ added: Sums, _ key: SumKey, _ journal: Int64) throws(DatabaseError) {
-        let place: [Database.Value] = [
-            .integer(journal), .integer(Int64(key.hour)), .text(key.provider), .text(key.upstream), .text(key.user),
-            .text(key.cause),
-        ]
-        var sums = Sums()
-        try database.run(
-            """
-            SELECT \(Sums.columns) FROM sums
-            WHERE journal = ? AND hour = ? AND provider = ? AND upstream = ? AND user = ? AND cause = ?
-            """, place
-        ) { sums = Sums($0, from: 0) }
-        sums.add(added)
-        let counts = [sums.accepted, sums.delivered, sums.deferred, sums.bounced, sums.suppressed, sums.cancelled]
-        try database.run(
-            "INSERT OR REPLACE INTO sums VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
-            place + counts.map { .integer(Int64($0)) } + [.blob(sums.delays.encoded), .optional(sums.example)])
-    }
 
     /// A recipient complained. Only one node gets the report, so it is not counted under a journal.
     func complained(_ message: MessageID, _ address: String, provider: (String) -> String) throws(DatabaseError) {
@@ -374,13 +410,6 @@ final class DayFile {
         }
         names[text] = key
         return .integer(key)
-    }
-
-    private func text(of key: Int64) -> String {
-        var text = ""
-        // Its row was just read from the same file: if this one can't be, the next write says so.
-        try? database.run("SELECT text FROM names WHERE key = ?", [.integer(key)]) { text = $0.text(0) }
-        return text
     }
 }
 

@@ -1,3 +1,4 @@
+internal import Glibc
 package import Journal
 package import Primitives
 package import Routing
@@ -21,6 +22,8 @@ package final class HistoryWriter {
         package init() {}
     }
 
+    /// The file with the positions.
+    static let fileName = "mail.db"
     /// Days whose files are open at once.
     private static let openDays = 16
     /// One that so many commits had nothing for is closed: some minutes.
@@ -28,6 +31,7 @@ package final class HistoryWriter {
 
     private let directory: String
     private let classifier: ReplyClassifier
+    private let erasures: Erasures
     private let positions: Database
     private var days: [Int: DayFile] = [:]
     /// Caches: the cause that the classifier found for a reply, and the provider of a domain.
@@ -36,10 +40,12 @@ package final class HistoryWriter {
     /// Earlier days are gone, or about to go.
     package var firstDay = 0
 
-    package init(directory: String, classifier: ReplyClassifier) throws(DatabaseError) {
-        self.directory = directory
+    package init(_ history: MailHistory, classifier: ReplyClassifier) throws(DatabaseError) {
+        directory = history.directory
+        erasures = history.erasures
+        try erasures.load()
         self.classifier = classifier
-        positions = try Database(directory + "/mail.db", .create)
+        positions = try Database("\(directory)/\(HistoryWriter.fileName)", .create)
         try positions.execute(
             """
             PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;
@@ -102,6 +108,28 @@ package final class HistoryWriter {
         }
     }
 
+    /// Nil until a writer has created the file.
+    private static func openPositions(in directory: String, _ mode: Database.Mode) throws(DatabaseError) -> Database? {
+        guard access("\(directory)/\(fileName)", F_OK) == 0 else { return nil }
+        let database = try Database("\(directory)/\(fileName)", mode)
+        return try database.has(table: "journals") ? database : nil
+    }
+
+    /// Makes the next writer read the journals from their start. Intact days skip the frames that they have.
+    static func rewind(in directory: String, includingRetired: Bool) throws(DatabaseError) {
+        try openPositions(in: directory, .write)?
+            .run("DELETE FROM journals WHERE ? OR NOT is_done", [.integer(includingRetired ? 1 : 0)])
+    }
+
+    static func progress(of journals: Set<JournalID>, in directory: String) throws(DatabaseError) -> [String: Int] {
+        var progress = Dictionary(uniqueKeysWithValues: journals.map { ($0.ulid.description, 0) })
+        try openPositions(in: directory, .read)?.run("SELECT id, frames, is_done FROM journals") { row in
+            let id = ULID(bytes: row.blob(0)).description
+            if progress[id] != nil { progress[id] = row.integer(2) == 1 ? nil : Int(row.integer(1)) }
+        }
+        return progress
+    }
+
     /// Records since when the history is complete. Only the first call counts.
     package func begin(at time: WallTime) throws(DatabaseError) {
         try positions.run("INSERT OR IGNORE INTO facts VALUES ('since', ?)", [.integer(time.milliseconds)])
@@ -109,7 +137,7 @@ package final class HistoryWriter {
 
     package var pendingRows: Int { days.values.reduce(0) { $0 + $1.pendingRows } }
 
-    /// To be called when the day's file was deleted.
+    /// To be called after `commit`, before anything else changes the day's file.
     package func close(day: Int) { days[day] = nil }
     /// To be called before anything else writes to the days' files.
     package func closeDays() { days = [:] }
@@ -149,13 +177,15 @@ package final class HistoryWriter {
         of message: MessageID, _ number: UInt64, _ journal: JournalID, _ nodes: [String]
     ) throws(DatabaseError) -> DayFile? {
         let day = RowKey.day(of: message.ulid.time)
-        guard day >= firstDay else { return nil }
-        let file = try open(day)
+        guard let file = try open(day) else { return nil }
         return try file.begin(frame: number, of: journal, nodes: nodes) ? file : nil
     }
 
-    private func open(_ day: Int) throws(DatabaseError) -> DayFile {
+    /// Nil if the day has expired.
+    private func open(_ day: Int) throws(DatabaseError) -> DayFile? {
+        guard day >= firstDay else { return nil }
         if let known = days[day] { return known }
+        guard !HistoryFile(day: day, hasMessages: false, in: directory).exists else { return nil }
         let file = try DayFile("\(directory)/\(DayFile.name(of: day))", day: day)
         days[day] = file
         return file
@@ -173,11 +203,12 @@ package final class HistoryWriter {
                 continue
             }
             let at = recipient.lastIndex(of: 0x40) ?? recipient.endIndex
-            let row = MailRow(
+            var row = MailRow(
                 id: accept.id, recipient: UInt32(index), local: String(lowercasing: recipient[..<at]),
                 domain: String(lowercasing: recipient[at...].dropFirst()), sender: sender,
                 user: accept.user, size: accept.size, messageID: messageID, subject: subject,
                 changed: accept.id.ulid.time, isReport: accept.concerns != nil)
+            erasures.redact(&row)
             day.add(row)
             if !row.isReport { day.count(key(row)) { $0.accepted += 1 } }
         }
@@ -192,7 +223,7 @@ package final class HistoryWriter {
             row.code = Int(result.code)
             row.tries = max(row.tries, result.tries)
             // Replies quote the address, and this one was erased.
-            let text = row.local == MailHistory.erased ? [] : result.reply.prefix(300)
+            let text = row.isErased ? [] : result.reply.prefix(300)
             row.reply = String(unsafeUninitializedCapacity: result.enhanced.utf8.count + 1 + text.count) { reply in
                 let start = result.enhanced.isEmpty ? 0 : reply.initialize(fromContentsOf: result.enhanced.utf8) + 1
                 if start > 0 { reply[start - 1] = 0x20 }
@@ -206,6 +237,7 @@ package final class HistoryWriter {
                 row.state = result.isHeld ? .held : .deferred
                 row.wasDeferred = true
             }
+            row.reply = erasures.redacted(row.reply, at: row.accepted)
             count(row, isFirstDeferral: isFirstDeferral, in: day)
             return true
         }
@@ -231,6 +263,7 @@ package final class HistoryWriter {
                 if state != .waiting {
                     row.reply = command.reason.isEmpty ? "by \(command.by)" : "by \(command.by): \(command.reason)"
                 }
+                row.reply = erasures.redacted(row.reply, at: row.accepted)
                 if state == .cancelled { count(row, isFirstDeferral: false, in: day) }
                 return true
             }
@@ -292,8 +325,28 @@ package final class HistoryWriter {
 
     /// Somebody complained of a message.
     package func complained(_ message: MessageID, by address: String) throws(DatabaseError) {
-        let number = RowKey.day(of: message.ulid.time)
-        guard number >= firstDay else { return }
-        try open(number).complained(message, address.lowercased()) { provider(of: $0) }
+        try open(RowKey.day(of: message.ulid.time))?.complained(message, address.lowercased()) { provider(of: $0) }
+    }
+
+    /// Stores and commits rows from another node, without those of erased addresses.
+    package func store(_ page: SegmentRows, day: Int, withSubjects: Bool) throws(DatabaseError) {
+        guard let file = try open(day) else { return }
+        do throws(DatabaseError) {
+            for copy in page.rows {
+                guard var row = copy.mailRow, RowKey.day(of: row.accepted) == day,
+                    let journal = ULID(text: copy.journal)
+                else { throw .malformed("the row of \(copy.id)") }
+                if !withSubjects { row.subject = "" }
+                erasures.redact(&row)
+                try file.merge(
+                    row, journal: JournalID(journal),
+                    complaint: copy.complaint.flatMap { ULID(text: $0) }.map(JournalID.init))
+            }
+            try file.commit()
+        } catch {
+            // Closing the file rolls its transaction back.
+            days[day] = nil
+            throw error
+        }
     }
 }

@@ -36,43 +36,29 @@ package struct MailFindings: Hashable, Sendable {
 /// Searches one day's file.
 struct DaySearch {
     let day: Int
-    private let database: Database
+    let database: Database
 
-    init(_ path: String, day: Int, within time: Duration) throws(DatabaseError) {
-        self.day = day
-        database = try Database(path, .read)
-        database.limit(to: time)
-    }
-
-    /// Nil when something that is asked for does not occur on that day at all.
     func find(_ query: MailQuery, limit: Int) throws(DatabaseError) -> [MailRow] {
-        guard let (conditions, values) = try conditions(query) else { return [] }
+        let isComplaint =
+            try database.has(table: "complaint_marks")
+            ? "(is_complaint = 1 OR key IN (SELECT key FROM complaint_marks))" : "is_complaint = 1"
+        guard var (conditions, values) = try conditions(query) else { return [] }
+        if query.isComplaint { conditions.append(isComplaint) }
+        values.append(.integer(Int64(limit)))
         let text = conditions.isEmpty ? "" : "WHERE " + conditions.joined(separator: " AND ")
         var rows: [MailRow] = []
         try database.run(
-            "SELECT \(MailRow.columns), key FROM mail \(text) ORDER BY key DESC LIMIT \(limit)", values
+            "SELECT \(MailRow.columns), key, \(isComplaint) FROM mail \(text) ORDER BY key DESC LIMIT ?", values
         ) { row in
-            rows.append(MailRow(row, recipient: UInt32(truncatingIfNeeded: row.integer(17) & 0xffff)))
+            var found = MailRow(row, recipient: UInt32(truncatingIfNeeded: row.integer(17) & 0xffff))
+            found.isComplaint = row.integer(18) == 1
+            rows.append(found)
         }
-        var names: [Int64: String] = [:]
-        var failure: DatabaseError?
-        for index in rows.indices {
-            rows[index].resolve { key in
-                if let known = names[key] { return known }
-                var text = ""
-                do throws(DatabaseError) {
-                    try database.run("SELECT text FROM names WHERE key = ?", [.integer(key)]) { text = $0.text(0) }
-                } catch {
-                    failure = error
-                }
-                names[key] = text
-                return text
-            }
-        }
-        if let failure { throw failure }
+        try database.resolveNames(in: &rows)
         return rows
     }
 
+    /// Nil if nothing on this day can match.
     private func conditions(_ query: MailQuery) throws(DatabaseError) -> ([String], [Database.Value])? {
         var conditions: [String] = []
         var values: [Database.Value] = []
@@ -122,12 +108,11 @@ struct DaySearch {
             add("(code || ' ' || reply) LIKE ? ESCAPE '\\'", .text(pattern(reply)))
             if query.state == nil { add("state <> 1") }
         }
-        if query.isComplaint { add("is_complaint = 1") }
         if let least = query.laterThan { add("delay > ?", .integer(least.milliseconds)) }
         if let subject = query.subject {
-            let words = words(subject)
-            guard !words.isEmpty else { return nil }
-            add("key IN (SELECT rowid FROM subjects WHERE subjects MATCH ?)", .text(words))
+            guard let words = SubjectSearch.condition(subject) else { return nil }
+            conditions.append(words.sql)
+            values += words.values
         }
         if let ids = query.ids {
             add("id BETWEEN ? AND ?", .blob(ids.lowerBound.bytes), .blob(ids.upperBound.bytes))
@@ -153,18 +138,5 @@ struct DaySearch {
     /// What contains the text, whatever characters are in it.
     private func pattern(_ text: String) -> String {
         "%" + text.backslashEscaping("%_") + "%"
-    }
-
-    /// Every word, each as it stands or longer. Quoted, nothing in them is an operator of the search. Divided as SQLite divides the
-    /// subjects (FTS5, 'Unicode61 Tokenizer').
-    private func words(_ text: String) -> String {
-        text.unicodeScalars.split { scalar in
-            switch scalar.properties.generalCategory {
-            case .uppercaseLetter, .lowercaseLetter, .titlecaseLetter, .modifierLetter, .otherLetter, .decimalNumber,
-                .letterNumber, .otherNumber, .privateUse, .nonspacingMark:
-                false
-            default: true
-            }
-        }.map { "\"\(String($0))\"*" }.joined(separator: " ")
     }
 }

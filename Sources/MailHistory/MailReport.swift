@@ -22,6 +22,27 @@ package struct ReportQuery: Hashable, Sendable {
         self.since = since
         self.until = until
     }
+
+    /// Of a key of `counters`.
+    package static func day(ofSegment key: String) -> Int { Int(key.prefix { $0 != "." }) ?? 0 }
+
+    /// Divides the period at midnights, so that a part has at most this many counters, or a single day's.
+    package func split(maximumCounters: Int) -> [ReportQuery] {
+        let days = RowKey.day(of: since)...RowKey.day(of: max(since, until + .milliseconds(-1)))
+        let byDay = Dictionary(grouping: counters) { ReportQuery.day(ofSegment: $0.key) }
+        var parts: [ReportQuery] = []
+        var part = self
+        part.counters = [:]
+        for (day, added) in byDay.sorted(by: { $0.key < $1.key }) where days.contains(day) {
+            if !part.counters.isEmpty, part.counters.count + added.count > maximumCounters {
+                part.until = MailHistory.start(of: day)
+                parts.append(part)
+                (part.since, part.until, part.counters) = (part.until, until, [:])
+            }
+            for (segment, node) in added { part.counters[segment] = node }
+        }
+        return parts + [part]
+    }
 }
 
 /// Sums by what was asked for, and all refusals and deferrals by their cause.
@@ -31,37 +52,39 @@ package struct ReportSums: Hashable, Sendable {
 
     package init() {}
 
-    mutating func add(_ sums: Sums, to group: String, cause: String) {
-        groups[group, default: Sums()].add(sums)
-        if !cause.isEmpty { causes[cause, default: Sums()].add(sums) }
+    package mutating func add(_ other: ReportSums) {
+        for (name, sums) in other.groups { groups[name, default: Sums()].add(sums) }
+        for (name, sums) in other.causes { causes[name, default: Sums()].add(sums) }
     }
 }
 
 /// Reads one day's sums.
 struct DayReport {
-    private let database: Database
-    private let day: Int
-    private let hasMessages: Bool
+    let database: Database
+    let day: Int
+    let hasMessages: Bool
 
-    init(_ path: String, day: Int, hasMessages: Bool) throws(DatabaseError) {
-        database = try Database(path, .read)
-        self.day = day
-        self.hasMessages = hasMessages
-    }
-
-    /// - Parameter me: This node: it counts the journals of which it is the first among those that are asked.
-    func add(_ query: ReportQuery, me: String, to report: inout ReportSums) throws(DatabaseError) {
+    /// - Parameter me: This node. It counts the segments that `query.counters` assigns to it, and the unassigned ones for which
+    ///   it is the first replica among `query.nodes`.
+    func sums(_ query: ReportQuery, me: String) throws(DatabaseError) -> ReportSums {
+        // The node that each counted segment comes from. Until a file has a segment for its own complaints, no copy exists.
         var own: [Int64: String] = [:]
+        var ownComplaints = [MailHistory.ownComplaints: me]
         try database.run("SELECT key, nodes, id FROM journals") { row in
             let nodes = row.text(1).split(separator: " ").map(String.init)
-            let furthest = query.counters.isEmpty ? nil : query.counters[MailHistory.position(day, row.blob(2))]
-            let counting = query.nodes.isEmpty ? me : furthest ?? nodes.first { query.nodes.contains($0) }
-            if counting == me { own[row.integer(0)] = nodes.first ?? "" }
+            let assigned = query.counters.isEmpty ? nil : query.counters["\(day).\(ULID(bytes: row.blob(2)))"]
+            let counting = query.nodes.isEmpty ? me : assigned ?? nodes.first { query.nodes.contains($0) }
+            let origin = counting == me ? nodes.first ?? "" : nil
+            if nodes.last == MailHistory.complaintsMark {
+                ownComplaints[row.integer(0)] = origin
+            } else {
+                own[row.integer(0)] = origin
+            }
         }
         let hours: [Database.Value] = [
             .integer(query.since.milliseconds / 3_600_000), .integer((query.until.milliseconds - 1) / 3_600_000),
         ]
-        var sums = report
+        var sums = ReportSums()
         let isListed = query.by == .domain || query.by == .sender
         try database.run(
             "SELECT journal, hour, provider, upstream, user, cause, \(Sums.columns) FROM sums WHERE hour BETWEEN ? AND ?",
@@ -76,22 +99,25 @@ struct DayReport {
             if !key.cause.isEmpty { sums.causes[key.cause, default: Sums()].add(found) }
             if !isListed { sums.groups[query.group(key, origin), default: Sums()].add(found) }
         }
-        try database.run(
-            "SELECT hour, provider, upstream, user, count FROM complaints WHERE hour BETWEEN ? AND ?", hours
-        ) {
-            row in
+        var complaints = "SELECT hour, provider, upstream, user, count, \(MailHistory.ownComplaints) FROM complaints"
+        if try database.has(table: "complaint_copies") {
+            complaints += " UNION ALL SELECT hour, provider, upstream, user, count, journal FROM complaint_copies"
+        }
+        try database.run("SELECT * FROM (\(complaints)) WHERE hour BETWEEN ? AND ?", hours) { row in
             let key = SumKey(
                 hour: Int(row.integer(0)), provider: row.text(1), upstream: row.text(2), user: row.text(3))
-            guard query.takes(key), !isListed, query.by != .cause else { return }
-            sums.groups[query.group(key, me), default: Sums()].complained += Int(row.integer(4))
+            guard let origin = ownComplaints[row.integer(5)], query.takes(key), !isListed, query.by != .cause else {
+                return
+            }
+            sums.groups[query.group(key, origin), default: Sums()].complained += Int(row.integer(4))
         }
-        report = sums
-        if isListed, hasMessages { try addListed(query, own, to: &report) }
+        if isListed, hasMessages { try addListed(query, own, complaints: Set(ownComplaints.keys), to: &sums) }
+        return sums
     }
 
     /// By what has too many values to be summed up in advance: counted among the messages themselves, of the same hours.
     private func addListed(
-        _ query: ReportQuery, _ own: [Int64: String], to report: inout ReportSums
+        _ query: ReportQuery, _ own: [Int64: String], complaints: Set<Int64>, to report: inout ReportSums
     ) throws(DatabaseError) {
         let column = query.by == .domain ? "domain" : "sender"
         let hour: Int64 = 3_600_000
@@ -111,12 +137,17 @@ struct DayReport {
             conditions.append("mail.key < ?")
             values.append(.integer(RowKey.first(at: end)))
         }
+        var isComplaint = complaints.contains(MailHistory.ownComplaints) ? "is_complaint" : "0"
+        if try database.has(table: "complaint_marks") {
+            let keys = complaints.map(String.init).joined(separator: ",")
+            isComplaint += " OR mail.key IN (SELECT key FROM complaint_marks WHERE journal IN (\(keys)))"
+        }
         var groups: [String: Sums] = [:]
         try database.run(
             """
             WITH own AS (SELECT value FROM json_each(?))
             SELECT (SELECT text FROM names WHERE key = mail.\(column)), (SELECT text FROM names WHERE key = mail.domain),
-                state, mail.journal IN own, count(*), total(was_deferred), total(is_complaint)
+                state, mail.journal IN own, count(*), total(was_deferred), total(\(isComplaint))
             FROM mail WHERE \(conditions.joined(separator: " AND "))
             GROUP BY mail.\(column), \(query.provider == nil ? "" : "mail.domain,") state, mail.journal IN own
             """, values
@@ -125,7 +156,7 @@ struct DayReport {
                 return
             }
             var sums = Sums()
-            // Complaints are stored on the node that got the report, whichever node counts the journal.
+            // Complaints are segments of their own, whichever node counts the row's journal.
             sums.complained = Int(row.integer(6))
             let count = Int(row.integer(4))
             if row.integer(3) == 1 {

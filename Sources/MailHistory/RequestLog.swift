@@ -37,7 +37,7 @@ package final class RequestLog: @unchecked Sendable {
         let new = try Database(path, .create)
         try new.execute(
             """
-            PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;
+            PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA secure_delete = ON;
             CREATE TABLE IF NOT EXISTS requests (
                 name TEXT PRIMARY KEY, digest TEXT NOT NULL, answer TEXT NOT NULL, at INTEGER NOT NULL) WITHOUT ROWID;
             CREATE INDEX IF NOT EXISTS requests_at ON requests (at);
@@ -68,6 +68,23 @@ package final class RequestLog: @unchecked Sendable {
                     at: WallTime(milliseconds: row.integer(3))))
         }
         return found
+    }
+
+    /// Offers `change` the answers that contain this lower-case text. Of those that it replaces, no byte remains in the files.
+    package func redact(containing text: String, _ change: (String) -> String?) throws(DatabaseError) {
+        let database = try open()
+        var changed: [(name: String, answer: String)] = []
+        try database.run("SELECT name, answer FROM requests WHERE answer GLOB ?", [.containing(text)]) { row in
+            if let answer = change(row.text(1)) { changed.append((row.text(0), answer)) }
+        }
+        try database.transaction { () throws(DatabaseError) in
+            for (name, answer) in changed {
+                try database.run("UPDATE requests SET answer = ? WHERE name = ?", [.text(answer), .text(name)])
+            }
+        }
+        // Pages can keep stale copies of a row in their unused space.
+        if !changed.isEmpty { try database.execute("VACUUM;") }
+        try database.execute("PRAGMA wal_checkpoint(TRUNCATE);")
     }
 
     /// The first answer stays.

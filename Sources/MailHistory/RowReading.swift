@@ -1,13 +1,13 @@
 internal import Primitives
 
-/// How rows and sums are read back from a day's file.
+/// Converts between a day's tables and rows or totals.
 extension MailRow {
     static let columns = """
         id, domain, local, sender, user, size, message_id, subject, state, upstream, delay, code, reply, tries, was_deferred,
         is_complaint, is_report
         """
 
-    /// Texts that stand in `names` are their keys until `resolve`.
+    /// Texts from the table `names` are their keys until `Database.resolveNames`.
     init(_ row: Database.Row, recipient: UInt32) {
         let id = MessageID(ULID(bytes: row.blob(0)))
         self.init(
@@ -25,12 +25,6 @@ extension MailRow {
         isComplaint = row.integer(15) == 1
         isReport = row.integer(16) == 1
     }
-
-    mutating func resolve(_ text: (Int64) -> String) {
-        for path in [\MailRow.domain, \.sender, \.user, \.upstream] as [WritableKeyPath<MailRow, String>] {
-            if let key = Int64(self[keyPath: path]) { self[keyPath: path] = text(key) }
-        }
-    }
 }
 
 extension Sums {
@@ -47,5 +41,41 @@ extension Sums {
         cancelled = Int(row.integer(first + 5))
         delays.add(encoded: row.blob(first + 6))
         example = row.text(first + 7)
+    }
+}
+
+extension Database {
+    /// Replaces the keys of names in rows that were just read by their texts.
+    func resolveNames(in rows: inout [MailRow]) throws(DatabaseError) {
+        var names: [Int64: String] = [:]
+        for index in rows.indices {
+            for path in [\MailRow.domain, \.sender, \.user, \.upstream] as [WritableKeyPath<MailRow, String>] {
+                guard let key = Int64(rows[index][keyPath: path]) else { continue }
+                if names[key] == nil {
+                    try run("SELECT text FROM names WHERE key = ?", [.integer(key)]) { names[key] = $0.text(0) }
+                }
+                rows[index][keyPath: path] = names[key] ?? ""
+            }
+        }
+    }
+
+    /// Adds to a segment's totals.
+    func add(_ added: Sums, _ key: SumKey, journal: Int64) throws(DatabaseError) {
+        let place: [Database.Value] = [
+            .integer(journal), .integer(Int64(key.hour)), .text(key.provider), .text(key.upstream), .text(key.user),
+            .text(key.cause),
+        ]
+        var sums = Sums()
+        try run(
+            """
+            SELECT \(Sums.columns) FROM sums
+            WHERE journal = ? AND hour = ? AND provider = ? AND upstream = ? AND user = ? AND cause = ?
+            """, place
+        ) { sums = Sums($0, from: 0) }
+        sums.add(added)
+        let counts = [sums.accepted, sums.delivered, sums.deferred, sums.bounced, sums.suppressed, sums.cancelled]
+        try run(
+            "INSERT OR REPLACE INTO sums VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+            place + counts.map { .integer(Int64($0)) } + [.blob(sums.delays.encoded), .optional(sums.example)])
     }
 }

@@ -1,7 +1,7 @@
 package import Primitives
 
 /// What mail is counted by. All of it is counted at the hour in which the message was accepted.
-package struct SumKey: Hashable, Sendable {
+package struct SumKey: Codable, Hashable, Sendable {
     /// Hours since 1970.
     package var hour: Int
     /// Of the recipient's mailbox: `google`, …, `other`.

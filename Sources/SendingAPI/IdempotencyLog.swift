@@ -43,6 +43,20 @@ package final class IdempotencyLog: Sendable {
         await run { database throws(DatabaseError) in try database.add(entries, now: Clock.wall()) }
     }
 
+    /// Removes an address from the stored responses. Returns the failure, if any.
+    package func erase(_ address: String) async -> DatabaseError? {
+        let address = address.lowercased()
+        // JSON may escape characters of the local part.
+        let domain = "@" + (address.split(atLast: "@")?.after ?? "")
+        return await thread.run { [database, health] in
+            let result = health.observe { () throws(DatabaseError) in
+                try database.redact(containing: domain) { StoredAnswer.erasing(address, in: $0) }
+            }
+            if case .failure(let error) = result { return error }
+            return nil
+        }
+    }
+
     private func run<Value: Sendable>(
         _ work: @escaping @Sendable (RequestLog) throws(DatabaseError) -> Value
     ) async -> Value? {

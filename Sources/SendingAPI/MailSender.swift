@@ -72,7 +72,13 @@ struct MailSender: Sendable {
     private func submitOnce(_ order: Order, name: String, digest: String) async throws(RequestError) -> Results {
         if let entry = await idempotencyLog.find(name) {
             guard entry.digest == digest else { throw MailSender.conflict }
-            if let results = StoredAnswer.results(entry.answer) { return results }
+            if let results = StoredAnswer.results(entry.answer) {
+                return zip(results, order.call.messages).map { result, message in
+                    guard case .success(var accepted) = result, case .success(let mail) = message else { return result }
+                    accepted.to = mail.toText
+                    return .success(accepted)
+                }
+            }
         }
         let results = try await submit(order)
         guard !results.contains(where: { $0.failure?.isTransient == true }) else { return results }

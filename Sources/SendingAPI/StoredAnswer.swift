@@ -1,7 +1,9 @@
 internal import FoundationEssentials
 internal import MailAPI
+internal import Primitives
 
-/// The results of a request with an idempotency key, in the form that `RequestLog` stores.
+/// The results of a request with an idempotency key, in the form that `RequestLog` stores. Recipients are left out:
+/// a retry has the same ones.
 enum StoredAnswer {
     private struct One: Codable {
         var taken: AcceptedMail?
@@ -11,12 +13,32 @@ enum StoredAnswer {
     static func text(_ results: [Result<AcceptedMail, RequestError>]) -> String {
         let all = results.map { result in
             switch result {
-            case .success(let mail): One(taken: mail)
+            case .success(let mail): One(taken: AcceptedMail(id: mail.id, messageID: mail.messageID, to: ""))
             case .failure(let error): One(error: error)
             }
         }
         // Strings and numbers always encode.
         return (try? JSONEncoder().encode(all)).map { String(decoding: $0, as: UTF8.self) } ?? ""
+    }
+
+    /// The stored text without this lower-case address; nil if it does not occur. Errors can quote an address, and released
+    /// builds stored the recipients.
+    static func erasing(_ address: String, in text: String) -> String? {
+        func isQuoted(_ text: String) -> Bool { text.lowercased().contains(bytes: address) }
+        guard let results = results(text) else { return nil }
+        var isFound = false
+        func cleaned(_ text: String, _ replacement: String) -> String {
+            guard isQuoted(text) else { return text }
+            isFound = true
+            return replacement
+        }
+        let erased = results.map { result in
+            result.map { AcceptedMail(id: $0.id, messageID: cleaned($0.messageID, "<erased>"), to: cleaned($0.to, "")) }
+                .mapError {
+                    RequestError($0.kind, cleaned($0.field ?? "", ""), cleaned($0.text, "the message was rejected"))
+                }
+        }
+        return isFound ? StoredAnswer.text(erased) : nil
     }
 
     /// Nil if this version cannot read it.

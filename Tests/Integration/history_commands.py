@@ -127,7 +127,7 @@ def erase():
         c.start()
         equal(query(c, "find", "--to", ANN)["mail"], [], "the erased address after a restart")
         until(lambda: not query(a, "find")["silent"], "node c is back")
-        equal(query(a, "erase", BOB, "--yes")["removed"], 1, "records that only node c still had")
+        until(lambda: BOB not in [row["recipient"] for row in stored(c)["mail"]], "node c applies the erasure that it missed")
         equal([row["recipient"] for row in query(c, "find")["mail"]], [f"jo{ANN}"], "the remaining history")
 
 

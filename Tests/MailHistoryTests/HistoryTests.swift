@@ -7,8 +7,9 @@ import Testing
 @testable import MailHistory
 
 /// A folder of the test's own, with journals made by hand.
-private final class Bench {
+final class Bench {
     let path: String
+    let history: MailHistory
     let journal = JournalID(ULID(high: 1, low: 1))
     let start = WallTime(milliseconds: 1_790_000_000_000)
     private(set) var frames: [ScannedFrame] = []
@@ -18,6 +19,7 @@ private final class Bench {
         let url = FileManager.default.temporaryDirectory.appending(path: "baton-\(UUID().uuidString.prefix(13))")
         try FileManager.default.createDirectory(at: url, withIntermediateDirectories: true)
         path = url.path
+        history = MailHistory(directory: path, node: "a")
     }
 
     deinit { try? FileManager.default.removeItem(atPath: path) }
@@ -59,7 +61,7 @@ private final class Bench {
 
     /// Reads the frames from this one on, as a process does that has forgotten all since.
     func read(from first: Int = 1, subject: String = "") throws {
-        let writer = try HistoryWriter(directory: path, classifier: .standard)
+        let writer = try HistoryWriter(history, classifier: .standard)
         for (index, frame) in frames.enumerated() where index + 1 >= first {
             try writer.read(frame, UInt64(index + 1), of: journal, nodes: ["a", "b", "c"]) { _ in subject }
         }
@@ -152,7 +154,7 @@ struct HistoryTests {
     func moved() throws {
         let bench = try bench()
         try bench.read()
-        let writer = try HistoryWriter(directory: bench.path, classifier: .standard)
+        let writer = try HistoryWriter(bench.history, classifier: .standard)
         let other = JournalID(ULID(high: 2, low: 2))
         // What was deferred is accepted again, and sent: each is committed before the next is read.
         for (number, frame) in [bench.frames[0], bench.frames[2]].enumerated() {
@@ -219,7 +221,8 @@ struct HistoryTests {
     func erase() throws {
         let bench = try bench()
         try bench.read(subject: "words")
-        #expect(try MailHistory(directory: bench.path, node: "a").erase("Ann@example.net") == 2)
+        #expect(try bench.history.erase("Ann@example.net", at: bench.start) == 2)
+        try bench.history.scrub(RowKey.day(of: bench.start))
         #expect(try bench.find().map(\.address) == ["bob@gmail.com"])
         #expect(try bench.find { $0.subject = "words" }.count == 1)
         #expect(try bench.report(.cause).causes["bad-recipient"]?.example == "")
@@ -229,20 +232,60 @@ struct HistoryTests {
         }
     }
 
-    @Test("old days go, and their sums stay; a full disk takes all")
-    func bound() throws {
+    private func bound(
+        _ bench: Bench, _ limits: MailHistory.Limits = .init(), after days: Int, pressure: () -> MailHistory.Pressure
+    ) throws -> [MailHistory.DropReason] {
+        var reasons: [MailHistory.DropReason] = []
+        try bench.history.bound(
+            limits, now: bench.start + .days(days), pressure: pressure, close: { _ in }, dropped: { reasons.append($1) }
+        )
+        return reasons
+    }
+
+    @Test("expired days keep their totals for 13 months, also on a full disk")
+    func expiry() throws {
         let bench = try bench()
         try bench.read()
-        let history = MailHistory(directory: bench.path, node: "a")
-        let now = bench.start + .days(2)
         var limits = MailHistory.Limits()
-        #expect(try history.bound(limits, now: now, isTight: { false }).isEmpty)
+        #expect(try bound(bench, after: 2) { .none }.isEmpty)
         limits.retention = .days(1)
-        #expect(try history.bound(limits, now: now, isTight: { false }).count == 1)
+        #expect(try bound(bench, limits, after: 2) { .none } == [.retention])
         #expect(try bench.find().isEmpty)
+        #expect(try bound(bench, limits, after: 397) { .critical }.isEmpty)
         #expect(try bench.report(.provider).groups["other"]?.accepted == 2)
-        #expect(try history.bound(limits, now: now, isTight: { true }).isEmpty)
+        #expect(try bound(bench, limits, after: 398) { .none }.isEmpty)
         #expect(try bench.report(.provider).groups.isEmpty)
+    }
+
+    @Test("disk pressure drops the oldest finished messages first, and later outcomes still count")
+    func pressure() throws {
+        let bench = try bench()
+        for day in 1...2 {
+            bench.accept(bench.id(3, after: .days(day)), to: ["day\(day)@example.net"])
+            bench.end(bench.id(3, after: .days(day)), 0, .delivered)
+        }
+        try bench.read()
+        func left() throws -> [String] { try bench.find().map(\.local) }
+        #expect(try bound(bench, after: 2) { (try? left().contains("ann")) == true ? .tight : .none } == [.disk])
+        #expect(try left() == ["day2", "day1", "bob"])
+        #expect(try bound(bench, after: 2) { .tight } == [.disk])
+        #expect(try left() == ["day2", "bob"])
+        #expect(try bound(bench, after: 2) { .critical } == [.disk])
+        bench.end(bench.id(1), 1, .delivered)
+        try bench.read()
+        let total = try bench.report(.provider).groups.values.reduce(into: Sums()) { $0.add($1) }
+        #expect(total.accepted == 5 && total.delivered == 4 && total.bounced == 1)
+    }
+
+    @Test("a day counts once if the process ended while it expired")
+    func interruptedExpiry() throws {
+        let bench = try bench()
+        try bench.read()
+        let path = "\(bench.path)/\(DayFile.name(of: RowKey.day(of: bench.start)))"
+        let bytes = try Data(contentsOf: URL(filePath: path))
+        #expect(try bound(bench, after: 40) { .none } == [.retention])
+        try bytes.write(to: URL(filePath: path))
+        #expect(try bench.report(.provider).groups["other"]?.accepted == 2)
     }
 
     @Test("two messages with the same key stand beside each other")
@@ -264,7 +307,7 @@ struct HistoryTests {
     func complaint() throws {
         let bench = try bench()
         try bench.read()
-        let writer = try HistoryWriter(directory: bench.path, classifier: .standard)
+        let writer = try HistoryWriter(bench.history, classifier: .standard)
         for _ in 0..<2 { try writer.complained(bench.id(1), by: "ANN@example.net") }
         #expect(try bench.find { $0.isComplaint = true }.map(\.address) == ["ann@example.net"])
         #expect(try bench.report(.provider).groups["other"]?.complained == 1)

@@ -53,6 +53,8 @@ package struct FindAnswer: Codable, Hashable, Sendable {
     /// There was no time to look further back than this.
     package var endedAt: String?
     package var silent: [String]
+    /// Dates that may be incomplete, because a node's file is damaged and not replaced yet.
+    package var damaged: [String]?
 }
 
 /// `GET /api/v1/history`: what this node remembers.
@@ -60,6 +62,8 @@ package struct HistoryAnswer: Codable, Hashable, Sendable {
     package var node: String
     package var since: String?
     package var bytes: UInt64
+    /// As in `FindAnswer`.
+    package var damaged: [String]?
     /// Between nodes: how far each journal was read.
     var positions: [String: MailHistory.Position]?
 }

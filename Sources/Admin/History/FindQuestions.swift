@@ -1,4 +1,3 @@
-internal import FoundationEssentials
 internal import HTTP
 internal import MailHistory
 internal import Node
@@ -19,6 +18,11 @@ extension Result where Failure == DatabaseError {
     func fromHistory() throws(BadRequest) -> Success {
         try mapError { BadRequest("cannot read the message history: \($0)", status: 500) }.get()
     }
+
+    /// The same for a change.
+    func intoHistory() throws(BadRequest) -> Success {
+        try mapError { BadRequest("cannot update the message history: \($0)", status: 500) }.get()
+    }
 }
 
 extension ClusterQueries {
@@ -34,14 +38,17 @@ extension ClusterQueries {
     func mail(_ query: MailQuery, parameters: [(name: String, value: String)]) async throws(BadRequest) -> FindAnswer {
         let history = try services.requireHistory()
         let own = try await history.find(query).fromHistory()
-        let begin = await history.extent().begin?.rfc3339
+        let extent = try await history.extent().fromHistory()
         var answer = FindAnswer(
-            mail: own.rows.map { FindAnswer.Mail($0) }, since: begin, endedAt: own.endedAt?.rfc3339, silent: [])
+            mail: own.rows.map { FindAnswer.Mail($0) }, since: extent.begin?.rfc3339, endedAt: own.endedAt?.rfc3339,
+            silent: [])
+        answer.damaged = FindAnswer.union([extent.damaged])
         guard reach == .cluster else { return answer }
         let request = HTTPRequest(method: "GET", path: "/api/v1/mail", query: parameters)
         var peers = await services.askPeers(request, timeout: PeerTimeout.command)
         for (_, other) in peers.decoded(as: FindAnswer.self) {
             answer.mail += other.mail
+            answer.damaged = FindAnswer.union([answer.damaged, other.damaged])
             answer.since = [answer.since, other.since].compactMap { $0 }.min()
             answer.endedAt = [answer.endedAt, other.endedAt].compactMap { $0 }.max()
         }
@@ -100,7 +107,11 @@ extension AdminAPI {
             switch name {
             case "to": query.to = value
             case "from": query.from = value
-            case "subject": query.subject = value
+            case "subject":
+                guard value.utf8.count <= 1000 else {
+                    throw BadRequest("subject: longer than 1000 bytes; give fewer words")
+                }
+                query.subject = value
             case "messageId": query.messageID = value
             case "user": query.user = value
             case "upstream": query.upstream = value
@@ -146,64 +157,28 @@ extension AdminAPI {
         return ids.first.flatMap { ULID(text: $0) }
     }
 
-    func historyHere(_ request: HTTPRequest) async -> HistoryAnswer {
-        let extent = await services.history?.extent()
-        var answer = HistoryAnswer(
-            node: await services.state.facts().name, since: extent?.begin?.rfc3339, bytes: extent?.size.bytes ?? 0)
+    func historyHere(_ request: HTTPRequest) async throws(BadRequest) -> HistoryAnswer {
+        var answer = HistoryAnswer(node: await services.state.facts().name, bytes: 0)
+        guard let history = services.history else { return answer }
         if let since = request.value("since").flatMap({ WallTime(rfc3339: $0) }),
             let until = request.value("until").flatMap({ WallTime(rfc3339: $0) })
         {
-            // Without positions the report still works; it then relies on the order of the nodes.
-            answer.positions = (try? await services.history?.positions(since: since, until: until).get()) ?? [:]
+            answer.positions = try await history.positions(since: since, until: until).fromHistory()
         }
+        let extent = try await history.extent().fromHistory()
+        (answer.since, answer.bytes) = (extent.begin?.rfc3339, extent.size.bytes)
+        answer.damaged = FindAnswer.union([extent.damaged])
         return answer
-    }
-
-    // MARK: Erasing
-
-    func eraseMail(_ request: HTTPRequest) async throws(BadRequest) -> EraseAnswer {
-        guard let asked = try? JSONDecoder().decode(EraseRequest.self, from: Data(request.body)) else {
-            throw BadRequest("expected JSON such as {\"address\": \"ann@example.net\"}")
-        }
-        let address = try AdminAPI.mailbox(asked.address, "address")
-        var answer = EraseAnswer(removed: 0, remains: [], silent: [])
-        switch await services.history?.erase(address) {
-        case nil: break
-        case .success(let count): answer.removed = count
-        case .failure(let error): throw BadRequest("cannot update the message history: \(error)", status: 500)
-        }
-        if !isLocal(request) {
-            var peers = await services.askPeers(request, timeout: PeerTimeout.command)
-            for (_, other) in peers.decoded(as: EraseAnswer.self) {
-                answer.removed = max(answer.removed, other.removed)
-            }
-            answer.silent = peers.silent
-            answer.remains = await remains(of: address)
-        }
-        // The audit log must not keep the erased address.
-        let domain = address.utf8.split(separator: UInt8(ascii: "@")).last.map { String(decoding: $0, as: UTF8.self) }
-        await audit(.init("an address @\(domain ?? "")", count: answer.removed), request)
-        return answer
-    }
-
-    private func remains(of address: String) async -> [String] {
-        var remains: [String] = []
-        var question = HTTPRequest(method: "GET", path: "/api/v1/queue")
-        for (name, command) in [("to", "baton queue list --to"), ("from", "baton queue list --from")] {
-            question.query = [(name: name, value: address), (name: "limit", value: "1")]
-            guard let matched = try? await list(question).matched, matched > 0 else { continue }
-            remains.append("\(matched) queued messages \(name) this address: \(command) \(address)")
-        }
-        if (try? await suppression(address)) != nil {
-            remains.append("a suppression list entry: baton suppressions remove \(address.shellQuoted)")
-        }
-        remains.append("the records that baton trace reads (no message content), kept for at most 7 days")
-        remains.append("the log, wherever it is stored")
-        return remains
     }
 }
 
 extension FindAnswer {
+    /// Nil instead of an empty list.
+    static func union(_ dates: [[String]?]) -> [String]? {
+        let all = Set(dates.compactMap(\.self).joined())
+        return all.isEmpty ? nil : all.sorted()
+    }
+
     /// Each node tells what its copies hold: of the same recipient the latest word counts.
     static func merged(_ mail: [Mail], limit: Int) -> [Mail] {
         struct Key: Hashable { var id: String, index: UInt32 }
@@ -215,8 +190,10 @@ extension FindAnswer {
                 continue
             }
             let isComplaint = known.complained || one.complained
+            // A node that read the journal after its retirement lacks the subject.
+            let subject = known.subject ?? one.subject
             if one.changed > known.changed || one.changed == known.changed && one.tries > known.tries { known = one }
-            known.complained = isComplaint
+            (known.complained, known.subject) = (isComplaint, subject)
             latest[key] = known
         }
         let sorted = latest.values.sorted { ($0.id, $1.index) > ($1.id, $0.index) }

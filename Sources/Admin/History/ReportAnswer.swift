@@ -49,6 +49,8 @@ package struct ReportAnswer: Codable, Hashable, Sendable {
     /// Messages are remembered since then; sums, for longer.
     package var remembered: String?
     package var silent: [String]
+    /// As in `FindAnswer`.
+    package var damaged: [String]?
 }
 
 extension ReportAnswer.Row {

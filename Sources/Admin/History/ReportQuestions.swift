@@ -3,27 +3,24 @@ internal import MailHistory
 internal import Node
 internal import Primitives
 
-/// How much went where, and what came of it. Several nodes have each journal's sums: the first of those that are asked tells
-/// them, so that nothing counts twice, and a dead node's mail is counted too.
+/// Reports. Several nodes hold each segment of the totals, and exactly one of them counts it: the one with the most complete copy.
 extension AdminAPI {
     func report(_ request: HTTPRequest) async throws(BadRequest) -> ReportAnswer {
         var query = try await reportQuery(request)
         if isLocal(request) { return try await reportHere(query, request) }
-        let me = await services.state.facts().name
-        // A node whose history begins after `since` can't count for those whose history is longer.
         var question = HTTPRequest(method: "GET", path: "/api/v1/history")
         let length = query.until - query.since
         let earliest = request.value("compare") == nil ? query.since : query.since + (Duration.zero - length)
         question.query = [(name: "since", value: earliest.rfc3339), (name: "until", value: query.until.rfc3339)]
         var extents = await services.askPeers(question, timeout: PeerTimeout.command)
         let others = extents.decoded(as: HistoryAnswer.self).map(\.answer)
-        let known = ([await historyHere(question)] + others).filter { $0.since != nil }
-        let start = max(query.since.rfc3339, known.compactMap(\.since).min() ?? "")
-        query.nodes = known.filter { $0.since ?? "" <= start }.map(\.node).sorted()
-        if query.nodes.isEmpty { query.nodes = [me] }
-        query.counters = AdminAPI.counters(known.filter { query.nodes.contains($0.node) })
+        let known = [try await historyHere(question)] + others
+        query.nodes = known.filter { $0.positions?.isEmpty == false || $0.since != nil }.map(\.node).sorted()
+        if query.nodes.isEmpty { query.nodes = [known[0].node] }
+        query.counters = AdminAPI.counters(known, query)
         var answer = try await ask(query, request)
         answer.remembered = known.compactMap(\.since).min()
+        answer.damaged = FindAnswer.union(known.map(\.damaged))
         answer.silent = Array(Set(answer.silent + extents.silent)).sorted()
         guard request.value("compare") != nil else { return answer }
         query.until = query.since
@@ -35,22 +32,28 @@ extension AdminAPI {
         return answer
     }
 
-    /// Who counts a journal where the first of those that have it has not read as much as another.
-    private static func counters(_ answers: [HistoryAnswer]) -> [String: String] {
-        var read: [String: [String: Int]] = [:]
-        var nodes: [String: [String]] = [:]
+    /// The segments that their first replica among `query.nodes` must not count, each with the node that does.
+    private static func counters(_ answers: [HistoryAnswer], _ query: ReportQuery) -> [String: String] {
+        var holders: [String: [(node: String, position: MailHistory.Position)]] = [:]
         for answer in answers {
-            for (journal, position) in answer.positions ?? [:] {
-                read[journal, default: [:]][answer.node] = position.frames
-                nodes[journal] = position.nodes.split(separator: " ").map(String.init)
+            let firstDay = answer.since.flatMap { WallTime(rfc3339: $0) }.map(MailHistory.day) ?? .max
+            for (segment, var position) in answer.positions ?? [:] {
+                position.hasRows = position.hasRows ?? (ReportQuery.day(ofSegment: segment) >= firstDay)
+                holders[segment, default: []].append((answer.node, position))
             }
         }
-        let asked = Set(answers.map(\.node))
-        return read.compactMapValues { $0.max { ($0.value, $1.key) < ($1.value, $0.key) } }.filter {
-            journal, furthest in
-            guard let first = nodes[journal]?.first(where: { asked.contains($0) }) else { return true }
-            return read[journal]?[first] ?? 0 < furthest.value
-        }.mapValues(\.key)
+        let needsRows = query.by == .domain || query.by == .sender
+        return holders.compactMapValues { holders in
+            // Released nodes report frames only.
+            let hasEvents = holders.allSatisfy { $0.position.events != nil }
+            func rank(_ position: MailHistory.Position) -> (Int, Int, Int) {
+                (needsRows && position.hasRows == true ? 1 : 0, hasEvents ? position.events ?? 0 : 0, position.frames)
+            }
+            guard let best = holders.max(by: { rank($0.position) < rank($1.position) }) else { return nil }
+            let first = best.position.nodeNames.first(where: query.nodes.contains)
+            let isDefaultGood = holders.contains { $0.node == first && rank($0.position) == rank(best.position) }
+            return isDefaultGood && holders.allSatisfy { $0.position.nodes == best.position.nodes } ? nil : best.node
+        }
     }
 
     private func reportQuery(_ request: HTTPRequest) async throws(BadRequest) -> ReportQuery {
@@ -85,8 +88,21 @@ extension AdminAPI {
         return query
     }
 
-    /// The same of all nodes that are to count.
+    /// Adds up what the nodes count.
     private func ask(_ query: ReportQuery, _ request: HTTPRequest) async throws(BadRequest) -> ReportAnswer {
+        var sums = ReportSums()
+        var silent: Set<String> = []
+        // A request between nodes is limited to 256 KiB, and a counter takes up to 100 bytes.
+        for part in query.split(maximumCounters: 2000) { silent.formUnion(try await add(part, request, to: &sums)) }
+        var answer = ReportAnswer(query, sums, isShared: false)
+        answer.silent = silent.sorted()
+        return answer
+    }
+
+    /// Returns the nodes that did not respond.
+    private func add(
+        _ query: ReportQuery, _ request: HTTPRequest, to sums: inout ReportSums
+    ) async throws(BadRequest) -> [String] {
         var question = HTTPRequest(method: "GET", path: "/api/v1/report")
         question.query = [
             (name: "by", value: query.by.rawValue), (name: "since", value: query.since.rfc3339),
@@ -102,7 +118,6 @@ extension AdminAPI {
         let own = try await reportHere(query, request, isShared: true)
         var peers = await services.askPeers(question, timeout: PeerTimeout.command)
         let all = [own] + peers.decoded(as: ReportAnswer.self).map(\.answer)
-        var sums = ReportSums()
         for answer in all {
             for row in answer.rows { sums.groups[row.key, default: Sums()].add(row.sums) }
             for cause in answer.causes {
@@ -111,9 +126,7 @@ extension AdminAPI {
                 sums.causes[cause.cause, default: Sums()].add(found)
             }
         }
-        var answer = ReportAnswer(query, sums, isShared: false)
-        answer.silent = peers.silent
-        return answer
+        return peers.silent
     }
 
     private func reportHere(

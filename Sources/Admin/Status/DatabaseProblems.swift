@@ -21,6 +21,7 @@ extension NodeServices {
                         ? "stop the node, move the file and its -wal and -shm files away, and start the node"
                         : "check the file's permissions and the free space: df -h"))
         }
+        status.problems += history?.condition.problems(at: status.time) ?? []
         return status
     }
 }

@@ -35,6 +35,8 @@ extension StatusAnswer {
         package var protocols: String
         package var configuration: String
         package var certificateExpiry: String?
+        /// Nil if it keeps no history, or runs a release that does not copy it.
+        package var history: HistoryProgress?
     }
 
     /// Another node as the one that answers sees it (`scope=local` only).

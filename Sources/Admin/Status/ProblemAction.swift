@@ -23,7 +23,7 @@ extension ProblemAnswer.Action {
                 body: [:])
         case .storeBehind, .storeDamaged: return nil
         case .diskSlow, .diskStalled, .deliveryStalled, .noneMayFail, .databaseFailed, .descriptorsExhausted,
-            .logBlocked:
+            .logBlocked, .historyTrimmed, .historyDamaged:
             return nil
         case .diskLow, .foreignFrom, .reloadRefused, .restartNeeded, .certificateExpiry, .diskBroken, .queueFull,
             .destinationDeferred, .providerOutage,

@@ -7,7 +7,10 @@ extension AdminAPI {
     /// Of all nodes, within a second (`commands.md`, 'baton status'). To another node: this one's own report, to be put together there.
     func status(_ request: HTTPRequest) async -> StatusAnswer {
         let (status, facts) = await (services.status(), services.state.facts())
-        let own = StatusAnswer(status, facts)
+        var own = StatusAnswer(status, facts)
+        own.nodes[0].history = services.history.flatMap {
+            services.replicator?.progress(Membership(status, me: facts.name).others, $0)
+        }
         if case .peer = scope { return own }
         guard !isLocal(request) else { return StatusMerge(own).answer }
         let question = HTTPRequest(method: "GET", path: "/api/v1/status")

@@ -18,6 +18,8 @@ package struct Problem: Hashable, Sendable {
         case databaseFailed = "database-failed"
         case storeBehind = "store-behind"
         case storeDamaged = "store-damaged"
+        case historyTrimmed = "history-trimmed"
+        case historyDamaged = "history-damaged"
         case descriptorsExhausted = "descriptors-exhausted"
         case logBlocked = "log-blocked"
         case queueFull = "queue-full"

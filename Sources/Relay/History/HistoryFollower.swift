@@ -20,7 +20,6 @@ package final class HistoryFollower: Sendable {
     /// Rows that are written in one transaction.
     private static let batch = 4000
     private static let pause = 1.0
-    private static let boundsEvery = Duration.minutes(1)
     /// The subject stands in the first bytes.
     private static let headerLimit = 16 << 10
 
@@ -46,12 +45,14 @@ package final class HistoryFollower: Sendable {
     /// Separate, so that a successful search does not hide a failing writer.
     private let searchHealth = DatabaseHealth()
     private let writerHealth = DatabaseHealth()
-    private let directory: DataDirectory
-    private let history: MailHistory
+    private let upkeepHealth = DatabaseHealth()
+    let directory: DataDirectory
+    let history: MailHistory
+    let upkeep: HistoryUpkeep
+    let exports = WorkThread("history-export")
     private let classifier: ReplyClassifier
     private let log: LogWriter
     private let limits: Mutex<MailHistory.Limits>
-    private let minimumFree: NodeConfiguration
     private let inbox = Mailbox<Work>()
     private let searches = WorkThread("searches")
     private let thread = Mutex<SystemThread?>(nil)
@@ -59,9 +60,12 @@ package final class HistoryFollower: Sendable {
     init(_ configuration: Configuration, _ directory: DataDirectory, _ log: LogWriter) {
         self.directory = directory
         self.log = log
-        minimumFree = configuration.nodeConfiguration(in: directory)
         limits = Mutex(configuration.history)
-        history = MailHistory(directory: directory.historyPath, node: directory.replica.node)
+        history = MailHistory(
+            directory: directory.historyPath, node: directory.replica.node, cluster: configuration.cluster.name)
+        upkeep = HistoryUpkeep(
+            history, path: directory.path, node: configuration.nodeConfiguration(in: directory),
+            isReplicated: configuration.cluster.replicas > 1, log: log)
         let rules = configuration.delivery.replyRules
         // They were read when the configuration was.
         classifier = (try? ReplyClassifier(extending: rules?.text ?? "", named: rules?.file ?? "")) ?? .standard
@@ -97,13 +101,22 @@ package final class HistoryFollower: Sendable {
         inbox.close()
         thread.withLock { $0.take() }?.join()
         searches.stop()
+        exports.stop()
     }
 
     // MARK: Questions
 
     package var isKept: Bool { limits.withLock { $0.retention != nil } }
 
-    package var failure: DatabaseError? { writerHealth.failure ?? searchHealth.failure }
+    package var failure: DatabaseError? { writerFailure ?? upkeepHealth.failure ?? searchHealth.failure }
+    var writerFailure: DatabaseError? { writerHealth.failure }
+
+    package var condition: HistoryCondition { upkeep.condition }
+
+    var currentLimits: MailHistory.Limits { limits.withLock { $0 } }
+
+    /// The first day within the retention period.
+    var firstDay: Int { MailHistory.day(of: Clock.wall() + (Duration.zero - (currentLimits.retention ?? .zero))) }
 
     package func find(_ query: MailQuery) async -> Result<MailFindings, DatabaseError> {
         await catchUp()
@@ -137,20 +150,29 @@ package final class HistoryFollower: Sendable {
         }
     }
 
-    /// Since when messages are remembered here, and how much room that takes.
-    package func extent() async -> (begin: WallTime?, size: ByteCount) {
-        await searches.run { [history] in (history.begin, history.size) }
+    /// Since when this node has messages, their size, and the dates whose files are damaged.
+    package func extent() async -> Result<(begin: WallTime?, size: ByteCount, damaged: [String]), DatabaseError> {
+        await searches.run { [history] in
+            Result { () throws(DatabaseError) in (try history.begin(), history.size, history.damagedDates) }
+        }
     }
 
-    /// Removes a person from it.
-    package func erase(_ address: String) async -> Result<Int, DatabaseError> {
+    /// Removes an address, and keeps its mail up to this time from being recorded again.
+    package func erase(_ address: String, at time: WallTime) async -> Result<HistoryErasure, DatabaseError> {
         await catchUp()
-        return await withUnsafeContinuation { continuation in
+        return await change { [upkeep] writer throws(DatabaseError) in try upkeep.erase(address, at: time, writer) }
+    }
+
+    /// Runs on the history's thread, between two commits.
+    func change<Value: Sendable>(
+        _ work: @escaping @Sendable (HistoryWriter?) throws(DatabaseError) -> Value
+    ) async -> Result<Value, DatabaseError> {
+        await withUnsafeContinuation { continuation in
             inbox.put(
                 .run { [history] writer in
-                    writer?.closeDays()
-                    continuation.resume(
-                        returning: Result { () throws(DatabaseError) in try history.erase(address) })
+                    let result = Result { () throws(DatabaseError) in try work(writer) }
+                    if case .failure(let error) = result { history.noteDamage(error) }
+                    continuation.resume(returning: result)
                 })
         }
     }
@@ -158,11 +180,13 @@ package final class HistoryFollower: Sendable {
     /// A recipient called a message spam.
     func complained(_ message: MessageID, by address: String) {
         inbox.put(
-            .run { [log] writer in
+            .run { [history, log] writer in
                 do throws(DatabaseError) {
                     try writer?.complained(message, by: address)
+                    try history.publishComplaints(of: MailHistory.day(of: message.ulid.time))
                 } catch {
                     log.log("history-failed", .warning, [.init("reason", error.description)])
+                    history.noteDamage(error)
                 }
             })
     }
@@ -187,35 +211,35 @@ package final class HistoryFollower: Sendable {
         _ = baton_yield_to_others()
         var writer: HistoryWriter?
         var positions: [JournalID: HistoryWriter.Position] = [:]
-        var (boundedAt, failedAt) = (Instant(nanoseconds: 0), Instant(nanoseconds: .min))
+        var retryAt = Instant(nanoseconds: 0)
+        var quarantines = 0
         var batch: [Work] = []
-        while inbox.receive(into: &batch, within: HistoryFollower.pause) {
+        while inbox.receive(into: &batch, within: upkeep.isBusy ? 0 : HistoryFollower.pause) {
             let now = Clock.instant()
-            let limits = limits.withLock { $0 }
+            let limits = currentLimits
             do throws(DatabaseError) {
-                if now - boundedAt > HistoryFollower.boundsEvery {
-                    boundedAt = now
-                    try bound(limits, writer)
+                if now >= retryAt { try upkeep.quarantine(writer) }
+                if quarantines != condition.quarantines {
+                    (writer, positions, quarantines) = (nil, [:], condition.quarantines)
+                    for health in [writerHealth, upkeepHealth, searchHealth] { health.reset() }
                 }
                 if limits.retention == nil {
                     (writer, positions) = (nil, [:])
-                } else if now - failedAt > .minutes(1), !isTight {
+                } else if now >= retryAt, !upkeep.isDiskFull {
                     try writerHealth.observe { () throws(DatabaseError) in
                         if writer == nil { writer = try makeWriter() }
+                        writer?.firstDay = firstDay
                         if let writer { try readOn(marks(), writer, &positions) }
                     }.get()
                 }
             } catch {
-                // What was not written is read again.
-                (writer, positions, failedAt) = (nil, [:], now)
+                // What was not written is read again: at once if quarantining a file can help.
+                (writer, positions) = (nil, [:])
                 log.log("history-failed", .warning, [.init("reason", error.description)])
-                if error.isDamaged {
-                    history.discard()
-                    searchHealth.reset()
-                    writerHealth.reset()
-                    failedAt = Instant(nanoseconds: .min)
-                }
+                history.noteDamage(error)
+                if !error.isDamaged || !history.hasDamage { retryAt = now + .minutes(1) }
             }
+            upkeep.run(limits, writer, health: upkeepHealth)
             for work in batch {
                 switch work {
                 case .look(let waiter): waiter.resume()
@@ -227,23 +251,9 @@ package final class HistoryFollower: Sendable {
     }
 
     private func makeWriter() throws(DatabaseError) -> HistoryWriter {
-        let writer = try HistoryWriter(directory: directory.historyPath, classifier: classifier)
+        let writer = try HistoryWriter(history, classifier: classifier)
         try writer.begin(at: Clock.wall())
         return writer
-    }
-
-    /// The disk is half as full again as where mail stops.
-    private var isTight: Bool {
-        guard let space = DiskSpace(at: directory.path) else { return false }
-        return minimumFree.isBelowMark(free: ByteCount(bytes: space.free.bytes * 2 / 3), total: space.total)
-    }
-
-    private func bound(_ limits: MailHistory.Limits, _ writer: HistoryWriter?) throws(DatabaseError) {
-        let today = Clock.wall()
-        for day in try history.bound(limits, now: today, isTight: { isTight }) { writer?.close(day: day) }
-        if let retention = limits.retention {
-            writer?.firstDay = MailHistory.day(of: today + (Duration.zero - retention))
-        }
     }
 
     // MARK: Reading

@@ -30,10 +30,9 @@ let checkCommands = [
         examples: ["baton wait --for can-lose-one --timeout 5m", "baton wait --for empty"],
         details: """
             The state 'ready' means that the cluster accepts mail. 'can-lose-one' means that all nodes respond and that
-            mail keeps flowing if any one fails. 'empty' means that no message is queued. Waiting for 'empty' can
-            succeed while a node is down, if
-            the other nodes have copies of all its mail. Exit 1: the timeout expired. Exit 3: the timeout expired and no
-            node responded.
+            mail keeps flowing and no history is lost if any one fails. 'empty' means that no message is queued. Waiting
+            for 'empty' can succeed while a node is down, if the other nodes have copies of all its mail.
+            Exit 1: the timeout expired. Exit 3: the timeout expired and no node responded.
             JSON: reached (whether the state was reached in time), text (the result in words), waitedSeconds.
             """,
         run: wait),
@@ -107,7 +106,10 @@ enum WaitGoal: String, CaseIterable {
             if !absent.isEmpty { return "\(listed(absent)) \(absent.count == 1 ? "is" : "are") not responding" }
             let behind = status.nodes.filter { $0.storeCurrent == false }.map(\.name)
             if !behind.isEmpty { return "the store is still being copied to \(listed(behind))" }
-            if copies.mayFail > 0, status.ready { return nil }
+            if copies.mayFail > 0, status.ready {
+                let pending = status.nodes.compactMap(StatusText.history)
+                return pending.isEmpty ? nil : pending.joined(separator: "; ")
+            }
             return
                 "every message is on at least \(copies.fewest) of \(counted(copies.wanted, "disk")), and \(copies.mayFail) nodes may fail"
         case .empty:

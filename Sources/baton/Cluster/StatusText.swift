@@ -13,7 +13,7 @@ struct StatusText {
     }
 
     var text: String {
-        let blocks = [[verdict], nodes, queue + [recent], takeovers, upstreams, bans, problems]
+        let blocks = [[verdict], nodes, queue + [recent], takeovers, history, upstreams, bans, problems]
         return blocks.filter { !$0.isEmpty }.map { $0.joined(separator: "\n") }.joined(separator: "\n\n") + "\n"
     }
 
@@ -33,6 +33,22 @@ struct StatusText {
     }
 
     private var nodes: [String] { heading(NodesText.glance(status.nodes)) }
+
+    /// Comparing takes a moment after each change of the cluster, and is not worth a line.
+    private var history: [String] {
+        status.nodes.filter { $0.history?.state == .copying }.compactMap(StatusText.history)
+            .map { cut(printable("HISTORY  \($0)"), TextTable.width) }
+    }
+
+    /// Nil if the node has all the history that it should have.
+    static func history(_ node: StatusAnswer.NodeAnswer) -> String? {
+        guard let progress = node.history, progress.state != .complete else { return nil }
+        let doing =
+            progress.state == .comparing
+            ? "comparing its history with the other nodes"
+            : "copying history: \(counted(progress.daysLeft, "day")) to go, \(grouped(progress.copiedRows)) entries so far"
+        return "\(node.name) is \(doing)" + (progress.error.map { " (\($0))" } ?? "")
+    }
 
     private var bans: [String] {
         guard let count = status.bans, count > 0 else { return [] }

@@ -30,7 +30,8 @@ let findCommands = [
             a partial one takes longer. For all events of one message, run baton trace ID.
             JSON: mail[{id, accepted, sender, recipient, index, user, state, changed, delaySeconds, upstream, code,
             reply, tries, bytes, messageId, subject, complained}] (one entry per recipient), since (the first day in the
-            history), endedAt (how far back the search got, if it timed out), silent[] (unreachable nodes).
+            history), endedAt (how far back the search got, if it timed out), silent[] (unreachable nodes),
+            damaged[] (dates that may be incomplete because of a damaged file; absent if there are none).
             """,
         run: find),
     CommandSpec(
@@ -41,8 +42,8 @@ let findCommands = [
         ] + AdminClient.options,
         examples: ["baton erase ann@example.net"],
         details: """
-            Removes mail to or from this address from the history of all nodes, and lists where the address may still
-            appear.
+            Removes mail to or from this address from the history of all nodes, rewrites the affected files, and lists
+            where the address may still appear.
             JSON: removed (a count), remains[] (where the address may still appear), silent[] (unreachable nodes).
             """,
         run: erase),
@@ -121,6 +122,10 @@ enum FindText {
         let end =
             answer.endedAt.map { "the search timed out at \($0.prefix(10)); narrow it with --to, --from or --since\n" }
             ?? ""
-        return end + silence(answer.silent)
+        return end + damage(answer.damaged) + silence(answer.silent)
+    }
+
+    static func damage(_ dates: [String]?) -> String {
+        dates.map { "may be incomplete for \(listed($0)): baton explain history-damaged\n" } ?? ""
     }
 }

@@ -67,7 +67,8 @@ enum ReportText {
     }
 
     static func text(_ answer: ReportAnswer, limit: Int) -> String {
-        guard !answer.rows.isEmpty else { return "no mail in that period\n" + silence(answer.silent) }
+        let notes = FindText.damage(answer.damaged) + silence(answer.silent)
+        guard !answer.rows.isEmpty else { return "no mail in that period\n" + notes }
         let isCompared = answer.total.before != nil
         // An upstream's part begins after acceptance.
         let hasAccepted = answer.total.accepted > 0 && answer.by != "cause" && answer.by != "upstream"
@@ -105,7 +106,7 @@ enum ReportText {
             text += folded("\(cause.cause): \(counts)", TextTable.width).joined(separator: "\n") + "\n"
             if !cause.example.isEmpty { text += "  " + cut(printable(cause.example), TextTable.width - 2) + "\n" }
         }
-        return text + silence(answer.silent)
+        return text + notes
     }
 
     private static func named(_ name: String, _ row: ReportAnswer.Row) -> ReportAnswer.Row {

@@ -1,0 +1,161 @@
+internal import EventLoop
+internal import HTTP
+internal import Logging
+internal import MailHistory
+internal import Node
+internal import Primitives
+internal import Relay
+internal import Synchronization
+
+/// How far a node is with copying the history that it should hold.
+package struct HistoryProgress: Codable, Hashable, Sendable {
+    package enum State: String, Codable, Sendable { case comparing, copying, complete }
+
+    package var state = State.comparing
+    /// Days of which copies are still missing.
+    package var daysLeft = 0
+    /// Recipients of messages, since the node was last complete.
+    package var copiedRows = 0
+    /// Why the last attempt failed.
+    package var error: String?
+}
+
+/// Keeps `cluster.replicas` copies of the history (`architecture.md`, 'History').
+///
+/// In each round this node compares its days with those of its peers, and fetches the segments that `CopyPlan` assigns to it. It
+/// keeps no state on disk: after a crash the next round finds what is missing.
+final class HistoryReplicator: Sendable {
+    /// The pause after a round doubles up to the second value, and starts again when something changes.
+    private static let pauses = Duration.seconds(1)...Duration.seconds(30)
+    private static let tick = Duration.milliseconds(250)
+
+    /// What a round's result depends on, apart from the files.
+    private struct Situation: Equatable {
+        var members: [String]
+        var quarantines: Int
+    }
+
+    private struct State {
+        var progress = HistoryProgress()
+        /// That of the last round that finished.
+        var situation: Situation?
+        var isRoundWanted = false
+    }
+
+    private let log: LogWriter
+    private let state = Mutex(State())
+
+    init(log: LogWriter) { self.log = log }
+
+    /// A result from before the cluster changed does not count. Asking for it starts a new round.
+    func progress(_ members: [Membership.Member], _ history: HistoryFollower) -> HistoryProgress {
+        let situation = HistoryReplicator.situation(members, history)
+        return state.withLock { state in
+            guard state.progress.state == .complete, state.situation != situation else { return state.progress }
+            state.isRoundWanted = true
+            return HistoryProgress()
+        }
+    }
+
+    private static func situation(_ members: [Membership.Member], _ history: HistoryFollower) -> Situation {
+        Situation(
+            members: members.map {
+                "\($0.status.replica) \($0.isReachable) \($0.says("version") ?? "") \($0.says("protocols") ?? "")"
+            }, quarantines: history.condition.quarantines)
+    }
+
+    /// Returns when its task is cancelled.
+    func run(_ services: NodeServices) async {
+        var settled: [Int: [String: String]] = [:]
+        var pause = HistoryReplicator.pauses.lowerBound
+        while !Task.isCancelled {
+            let quarantines = services.history?.condition.quarantines
+            if let history = services.history, await round(services, history, &settled) {
+                pause = HistoryReplicator.pauses.lowerBound
+            }
+            let end = Clock.instant() + pause
+            pause = min(pause * 2, HistoryReplicator.pauses.upperBound)
+            repeat {
+                do { try await Task.sleep(for: HistoryReplicator.tick) } catch { return }
+            } while Clock.instant() < end && !state.withLock({ $0.isRoundWanted })
+                && services.history?.condition.quarantines == quarantines
+        }
+    }
+
+    /// Returns whether the next round should follow soon.
+    ///
+    /// - Parameter settled: The nodes' stamps of the days that had enough copies.
+    private func round(
+        _ services: NodeServices, _ history: HistoryFollower, _ settled: inout [Int: [String: String]]
+    ) async -> Bool {
+        let facts = await services.state.facts()
+        let members = Membership(await services.state.status(), me: facts.name).others
+        let situation = HistoryReplicator.situation(members, history)
+        let isNew = state.withLock { state in
+            state.isRoundWanted = false
+            guard state.situation != situation else { return false }
+            if state.progress.state == .complete { state.progress = HistoryProgress() }
+            return true
+        }
+        if isNew { settled = [:] }
+        do throws(BadRequest) {
+            var hasCopied = false
+            if !members.isEmpty {
+                let round = try await HistoryRound(services, history, me: facts.name, members, replicas: facts.replicas)
+                hasCopied = try await copy(round, &settled)
+            }
+            // Another round has to confirm that nothing is missing.
+            if hasCopied {
+                state.withLock { $0.isRoundWanted = true }
+                return true
+            }
+            let last = state.withLock { state in
+                defer { (state.progress, state.situation) = (HistoryProgress(state: .complete), situation) }
+                return state.progress
+            }
+            if last.state == .copying { log.log("history-copied", .info, [.init("rows", "\(last.copiedRows)")]) }
+            return isNew
+        } catch {
+            let (isRepeated, isCopying) = state.withLock { state in
+                defer { state.progress.error = error.text }
+                if state.progress.state == .complete { state.progress.state = .comparing }
+                return (state.progress.error == error.text, state.progress.state == .copying)
+            }
+            // A comparison fails whenever a peer stops, which other lines report.
+            if !isRepeated, !Task.isCancelled {
+                log.log("history-copy-failed", isCopying ? .warning : .debug, [.init("reason", error.text)])
+            }
+            return true
+        }
+    }
+
+    /// Returns whether anything was copied.
+    private func copy(_ round: HistoryRound, _ settled: inout [Int: [String: String]]) async throws(BadRequest) -> Bool
+    {
+        try await round.fetchErasures()
+        var due: [(day: Int, wanted: [String: [String]])] = []
+        let days = round.days
+        settled = settled.filter { days.contains($0.key) }
+        for day in days where settled[day] != round.stamps(of: day) {
+            let plan = try await round.plan(day)
+            settled[day] = plan.isSettled ? round.stamps(of: day) : nil
+            if !plan.wanted.isEmpty { due.append((day, plan.wanted)) }
+        }
+        for (index, (day, wanted)) in due.enumerated() {
+            state.withLock { ($0.progress.state, $0.progress.daysLeft) = (.copying, due.count - index) }
+            for (source, journals) in wanted {
+                try await round.copy(journals, of: day, from: source) { rows in
+                    state.withLock {
+                        ($0.progress.copiedRows, $0.progress.error) = ($0.progress.copiedRows + rows, nil)
+                    }
+                }
+            }
+        }
+        if due.isEmpty { try await round.releaseQuarantine() }
+        return !due.isEmpty
+    }
+}
+
+extension Membership.Member {
+    var isReachable: Bool { status.isAlive && status.isConnected }
+}

@@ -1,0 +1,144 @@
+internal import EventLoop
+internal import HTTP
+internal import MailHistory
+internal import Primitives
+internal import Relay
+
+/// The requests of one round of `HistoryReplicator`.
+struct HistoryRound: Sendable {
+    /// Their rows are found in one pass over the source's file.
+    private static let segmentsPerPass = 64
+    private static let rowsPerSecond = 10_000
+
+    private let services: NodeServices
+    private let history: HistoryFollower
+    private let me: String
+    private let condition: HistoryCondition
+    private let today = MailHistory.day(of: Clock.wall())
+    /// The peers that take part. Those that are down, run a release without copying, or keep no history do not.
+    private var peers: [String: Membership.Member] = [:]
+    private var overviews: [String: HistoryOverview] = [:]
+    private var copies = 1
+    private var isEveryoneHere = false
+
+    init(
+        _ services: NodeServices, _ history: HistoryFollower, me: String, _ members: [Membership.Member], replicas: Int
+    ) async throws(BadRequest) {
+        self.services = services
+        self.history = history
+        self.me = me
+        condition = history.condition
+        overviews[me] = try await history.overview().fromHistory()
+        let request = HTTPRequest(method: "GET", path: "/api/v1/history/overview")
+        var responses = await services.askPeers(request, members.filter(\.isReachable), PeerTimeout.listing)
+        for (node, overview) in responses.decoded(as: HistoryOverview.self) {
+            overviews[node] = overview
+            peers[node] = members.first { $0.name == node }
+        }
+        guard responses.silent.isEmpty else {
+            throw BadRequest("no overview of the history from \(responses.silent.joined(separator: ", "))", status: 503)
+        }
+        isEveryoneHere = members.count == peers.count
+        copies = CopyPlan.copies(replicas: replicas, responding: overviews.count, unknown: members.count - peers.count)
+    }
+
+    /// The days that any node has, newest first.
+    var days: [Int] {
+        guard copies > 1 else { return [] }
+        return Set(overviews.values.flatMap(\.stamps.keys)).filter { $0 > today - MailHistory.sumsFor }.sorted(by: >)
+    }
+
+    func stamps(of day: Int) -> [String: String] { overviews.mapValues { $0.stamps[day] ?? "" } }
+
+    /// Must precede every copy: one peer may still have what another has erased.
+    func fetchErasures() async throws(BadRequest) {
+        for node in peers.keys where overviews[node]?.erasures != overviews[me]?.erasures {
+            var last = ""
+            while true {
+                let entries: [Erasures.Entry] = try await ask(node, "erasures", ["after": last])
+                guard let end = entries.last?.hash, end > last else { break }
+                try await history.add(entries).intoHistory()
+                last = end
+            }
+        }
+    }
+
+    func plan(_ day: Int) async throws(BadRequest) -> CopyPlan {
+        var inventories: [CopyPlan.Inventory] = []
+        for (node, overview) in overviews {
+            var segments: [String: MailHistory.Position] = [:]
+            if node == me {
+                segments = try await history.export { files throws(DatabaseError) in try files.segments(of: day) }
+                    .fromHistory()
+            } else if overview.stamps[day] != nil {
+                segments = try await ask(node, "segments", ["day": "\(day)"])
+            }
+            inventories.append(CopyPlan.Inventory(node: node, segments: segments, reading: overview.reading))
+        }
+        return CopyPlan(day: day, me: me, inventories: inventories, copies: copies)
+    }
+
+    /// - Parameter copied: Called with the number of rows of each page.
+    func copy(_ journals: [String], of day: Int, from node: String, copied: (Int) -> Void) async throws(BadRequest) {
+        var rest = journals[...]
+        while !rest.isEmpty {
+            var query = ["day": "\(day)", "journals": rest.prefix(HistoryRound.segmentsPerPass).joined(separator: ",")]
+            let totals: [SegmentTotals] = try await ask(node, "totals", query)
+            guard let last = totals.last.flatMap({ rest.firstIndex(of: $0.journal) }) else {
+                throw BadRequest("\(node) no longer has the history of \(MailHistory.date(of: day))", status: 503)
+            }
+            rest = rest[(last + 1)...]
+            query["journals"] = totals.map(\.journal).joined(separator: ",")
+            var hasRows = true
+            var next: Int64? = -1
+            while let after = next {
+                hasRows = await history.wantsRows(of: day)
+                guard hasRows else { break }
+                query["after"] = "\(after)"
+                let began = Clock.instant()
+                let page: SegmentRows = try await ask(node, "rows", query)
+                try await history.store(page, day: day).intoHistory()
+                copied(page.count)
+                next = page.next
+                try await pause(
+                    Duration.seconds(1) * page.count / HistoryRound.rowsPerSecond - (Clock.instant() - began))
+            }
+            try await history.store(totals, day: day, hasRows: hasRows, quarantines: condition.quarantines)
+                .intoHistory()
+        }
+    }
+
+    /// Call it when nothing is left to copy. A damaged file counts as replaced if every node took part and one had its day.
+    func releaseQuarantine() async throws(BadRequest) {
+        guard copies > 1, isEveryoneHere else { return }
+        for file in condition.quarantined {
+            guard file.day.map({ day in peers.keys.contains { overviews[$0]?.stamps[day] != nil } }) ?? true else {
+                continue
+            }
+            try await history.markReplaced(file).intoHistory()
+        }
+    }
+
+    private func pause(_ time: Duration) async throws(BadRequest) {
+        do { try await Task.sleep(for: max(time, .zero)) } catch {
+            throw BadRequest("the node is stopping", status: 503)
+        }
+    }
+
+    private func ask<Body: Decodable>(
+        _ node: String, _ what: String, _ query: [String: String]
+    ) async throws(BadRequest) -> Body {
+        let request = HTTPRequest(
+            method: "GET", path: "/api/v1/history/\(what)", query: query.map { (name: $0.key, value: $0.value) })
+        let members = peers[node].map { [$0] } ?? []
+        guard let response = await services.askPeers(request, members, PeerTimeout.command).answers.first?.response
+        else {
+            throw BadRequest("\(node) did not respond", status: 503)
+        }
+        guard response.status == 200, let body: Body = response.decode() else {
+            throw BadRequest(
+                "\(node) responded: \(String(decoding: response.body.prefix(300), as: UTF8.self))", status: 502)
+        }
+        return body
+    }
+}

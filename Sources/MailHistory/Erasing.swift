@@ -1,0 +1,152 @@
+package import Primitives
+
+/// Erasure has two steps: `erase` deletes rows, which hides them from queries, and `scrub` rewrites each changed file, because
+/// SQLite leaves deleted bytes in the search index, in its log and in the unused parts of pages.
+extension MailHistory {
+    /// The days that have a file, newest first.
+    package var days: [Int] { files().map(\.day) }
+
+    /// Erases an address as recipient and as sender, and wherever it is quoted. Returns how many rows had it.
+    package func erase(_ address: String, at time: WallTime) throws(DatabaseError) -> Int {
+        try erasures.add([erasures.entry(for: address, at: time)])
+        try removeLeftovers()
+        var count = 0
+        for day in days {
+            let erased = try open(day, .write) { file, database throws(DatabaseError) in
+                // Without a time limit, since another node's clock may be ahead.
+                try DayErasure(file, database).erase(address.lowercased(), at: time, until: nil)
+            }
+            count += erased ?? 0
+        }
+        return count
+    }
+
+    /// Applies erasures of which only the hash is known: those of other nodes, and those that a crash interrupted.
+    package func applyErasures(to day: Int) throws(DatabaseError) {
+        _ = try open(day, .write) { file, database throws(DatabaseError) in
+            let erasure = DayErasure(file, database)
+            for (address, time) in try erasure.addresses(in: erasures) where RowKey.day(of: time) >= day {
+                _ = try erasure.erase(address, at: time, until: time)
+            }
+        }
+    }
+
+    package func needsScrub(_ day: Int) throws(DatabaseError) -> Bool {
+        try open(day, .read) { _, database throws(DatabaseError) in try database.flags().contains(.needsRewrite) }
+            == true
+    }
+
+    package func scrub(_ day: Int) throws(DatabaseError) {
+        guard let file = file(of: day) else { return }
+        try rewrite(file, keeping: file.hasMessages ? .all : .none)
+    }
+}
+
+/// Erases addresses in one file.
+private struct DayErasure {
+    private let file: HistoryFile
+    private let database: Database
+
+    init(_ file: HistoryFile, _ database: Database) {
+        self.file = file
+        self.database = database
+    }
+
+    /// The erased addresses that occur in the file, with the times of their erasure.
+    func addresses(in erasures: Erasures) throws(DatabaseError) -> [String: WallTime] {
+        var queries = ["SELECT example FROM sums", "SELECT user FROM sums", "SELECT user FROM complaints"]
+        if file.hasMessages {
+            queries += [
+                "SELECT text FROM names",
+                """
+                SELECT local || '@' || (SELECT text FROM names WHERE key = domain)
+                FROM (SELECT DISTINCT domain, local FROM mail)
+                """,
+                "SELECT reply FROM mail WHERE instr(reply, '@')", "SELECT subject FROM mail WHERE instr(subject, '@')",
+            ]
+        }
+        var found: [String: WallTime] = [:]
+        for query in queries {
+            try database.run(query) { row in
+                for address in Set(Erasures.candidates(in: row.text(0))) {
+                    if let time = erasures.time(of: address) { found[address.lowercased()] = time }
+                }
+            }
+        }
+        return found
+    }
+
+    /// - Parameter until: Mail that was accepted later stays.
+    func erase(_ address: String, at time: WallTime, until: WallTime?) throws(DatabaseError) -> Int {
+        var count = 0
+        try database.transaction { () throws(DatabaseError) in
+            let before = try database.integer("SELECT total_changes()")
+            let hour = Database.Value.integer(until.map { $0.milliseconds / 3_600_000 } ?? .max)
+            try database.run(
+                "UPDATE sums SET example = NULL WHERE hour <= ? AND example GLOB ?", [hour, .containing(address)])
+            for table in ["sums", "complaints", "complaint_copies"] where try database.has(table: table) {
+                try database.run(
+                    "UPDATE OR IGNORE \(table) SET user = ? WHERE hour <= ? AND lower(user) = ?",
+                    [.text(Erasures.pseudonym(time)), hour, .text(address)])
+            }
+            if file.hasMessages { count = try eraseRows(address, at: time, until: until) }
+            if try database.integer("SELECT total_changes()") > before { try database.add(flags: .needsRewrite) }
+        }
+        return count
+    }
+
+    /// The search index keeps its entries until `scrub`. Those of deleted rows match nothing.
+    private func eraseRows(_ address: String, at time: WallTime, until: WallTime?) throws(DatabaseError) -> Int {
+        let (local, domain) = address.split(atLast: "@") ?? (address, "")
+        var isDue = "1"
+        if let until, RowKey.day(of: until) == file.day {
+            isDue = "key < \(RowKey.first(at: until) + RowKey.first(at: WallTime(milliseconds: 1)))"
+        }
+        let isOwn = """
+            \(isDue) AND (sender = (SELECT key FROM names WHERE text = ?1)
+                OR domain = (SELECT key FROM names WHERE text = ?2) AND local = ?3)
+            """
+        let values: [Database.Value] = [.text(address), .text(domain), .text(local)]
+        try database.run("DELETE FROM mail WHERE state NOT IN (0, 2, 3) AND \(isOwn)", values)
+        var count = database.changes
+        // Unfinished messages are still to be counted: their rows stay, without the address.
+        try database.run(
+            """
+            UPDATE mail SET local = '\(Erasures.placeholder)', size = 0, message_id = NULL, message_hash = NULL,
+                subject = NULL, reply = NULL WHERE \(isOwn)
+            """, values)
+        count += database.changes
+        try database.run(
+            """
+            UPDATE mail SET reply = iif(reply GLOB ?1, NULL, reply), subject = iif(subject GLOB ?1, NULL, subject),
+                message_id = iif(message_id GLOB ?1, NULL, message_id)
+            WHERE \(isDue) AND (reply GLOB ?1 OR subject GLOB ?1 OR message_id GLOB ?1)
+            """, [.containing(address)])
+        var keys: [Int64] = []
+        try database.run("SELECT key FROM names WHERE lower(text) = ?", [.text(address)]) { keys.append($0.integer(0)) }
+        for key in keys {
+            for (column, name) in [("sender", Erasures.placeholder), ("user", Erasures.pseudonym(time))] {
+                try database.run("INSERT OR IGNORE INTO names (text) VALUES (?)", [.text(name)])
+                try database.run(
+                    "UPDATE mail SET \(column) = (SELECT key FROM names WHERE text = ?) WHERE \(column) = ? AND \(isDue)",
+                    [.text(name), .integer(key)])
+            }
+            try database.run(
+                "DELETE FROM names WHERE key = ?1 AND NOT EXISTS (SELECT 1 FROM mail WHERE sender = ?1 OR user = ?1)",
+                [.integer(key)])
+        }
+        return count
+    }
+}
+
+extension Database.Value {
+    /// A GLOB pattern for text that contains this lower-case text in any case. SQLite's `lower` knows only ASCII.
+    static func containing(_ text: String) -> Database.Value {
+        let classes = text.unicodeScalars.map { scalar in
+            let upper = scalar.properties.uppercaseMapping.unicodeScalars
+            if upper.count == 1, upper.first != scalar { return "[\(scalar)\(String(upper))]" }
+            return "*?[".unicodeScalars.contains(scalar) ? "[\(scalar)]" : String(scalar)
+        }
+        return .text("*" + classes.joined() + "*")
+    }
+}

@@ -1,0 +1,227 @@
+internal import Glibc
+internal import Primitives
+internal import Synchronization
+
+/// A day's file: `mail-DATE.db` with messages and totals, or `sums-DATE.db` with totals only.
+struct HistoryFile: Sendable {
+    /// Stored in SQLite's `user_version`, which changes with the transaction and which released builds ignore.
+    struct Flags: OptionSet {
+        var rawValue: Int64
+
+        /// Rows were erased, and their bytes may still be in the search index or in unused space.
+        static let needsRewrite = Flags(rawValue: 1)
+        /// Finished messages are missing.
+        static let trimmed = Flags(rawValue: 2)
+    }
+
+    var day: Int
+    var name: String
+    var path: String
+    var hasMessages: Bool
+
+    init(day: Int, hasMessages: Bool, in directory: String) {
+        self.day = day
+        self.hasMessages = hasMessages
+        name = hasMessages ? DayFile.name(of: day) : DayFile.sumsName(of: day)
+        path = "\(directory)/\(name)"
+    }
+
+    init?(name: String, in directory: String) {
+        let hasMessages = name.hasPrefix("mail-")
+        guard name.hasSuffix(".db"), hasMessages || name.hasPrefix("sums-"),
+            let time = WallTime(rfc3339: "\(name.dropFirst(5).dropLast(3))T00:00:00.000Z")
+        else { return nil }
+        self.init(day: RowKey.day(of: time), hasMessages: hasMessages, in: directory)
+    }
+
+    var exists: Bool { access(path, F_OK) == 0 }
+    var size: UInt64 { parts.reduce(0) { $0 + UInt64($1.st_size) } }
+
+    /// Changes whenever the content does.
+    var stamp: String {
+        parts.map { "\($0.st_size):\($0.st_mtim.tv_sec).\($0.st_mtim.tv_nsec)" }.joined(separator: " ")
+    }
+
+    /// The file and its log. Readers create an empty log.
+    private var parts: [stat] {
+        ["", "-wal"].compactMap { suffix in
+            var status = stat()
+            return stat(path + suffix, &status) == 0 && status.st_size > 0 ? status : nil
+        }
+    }
+
+    static func remove(_ path: String) throws(DatabaseError) {
+        for suffix in ["-wal", "-shm", "-journal", ""] where unlink(path + suffix) != 0 && errno != ENOENT {
+            throw DatabaseError(systemCallOn: path + suffix)
+        }
+    }
+}
+
+extension DatabaseError {
+    /// From `errno`.
+    init(systemCallOn path: String) {
+        let sqliteIOError: Int32 = 10
+        self.init(code: sqliteIOError, description: "\(path): \(String(cString: strerror(errno)))")
+    }
+
+    package static func unavailable(_ reason: String) -> DatabaseError {
+        let sqliteError: Int32 = 1
+        return DatabaseError(code: sqliteError, description: reason)
+    }
+}
+
+extension Database {
+    /// The first column of the last row; 0 without rows.
+    func integer(_ sql: String, _ values: [Value] = []) throws(DatabaseError) -> Int64 {
+        var value: Int64 = 0
+        try run(sql, values) { value = $0.integer(0) }
+        return value
+    }
+
+    /// Files of released builds lack the newer tables.
+    func has(table: String, in schema: String = "main") throws(DatabaseError) -> Bool {
+        try integer("SELECT count(*) FROM \(schema).sqlite_master WHERE name = ?", [.text(table)]) > 0
+    }
+
+    func flags(in schema: String = "main") throws(DatabaseError) -> HistoryFile.Flags {
+        HistoryFile.Flags(rawValue: try integer("PRAGMA \(schema).user_version"))
+    }
+
+    func add(flags added: HistoryFile.Flags) throws(DatabaseError) {
+        try execute("PRAGMA main.user_version = \(try flags().union(added).rawValue)")
+    }
+}
+
+extension MailHistory {
+    func fileNames() -> [String] {
+        guard let folder = opendir(directory) else { return [] }
+        defer { closedir(folder) }
+        var names: [String] = []
+        while let entry = readdir(folder) {
+            // `d_name` is a C string in an array of 256 bytes.
+            names.append(
+                withUnsafePointer(to: &entry.pointee.d_name) {
+                    $0.withMemoryRebound(to: CChar.self, capacity: 256) { String(cString: $0) }
+                })
+        }
+        return names
+    }
+
+    /// One file per day, newest first.
+    func files() -> [HistoryFile] {
+        let all = fileNames().compactMap { HistoryFile(name: $0, in: directory) }
+        return Dictionary(all.map { ($0.day, $0) }) { $0.hasMessages ? $1 : $0 }.values.sorted { $0.day > $1.day }
+    }
+
+    /// A day has both files if the process ended while it expired. The totals file is complete then.
+    func file(of day: Int) -> HistoryFile? {
+        [false, true].map { HistoryFile(day: day, hasMessages: $0, in: directory) }.first(where: \.exists)
+    }
+
+    /// Nil if the day has no file, or a damaged one.
+    func read<Value: Sendable>(
+        _ day: Int, _ work: (HistoryFile, Database) throws(DatabaseError) -> Value
+    ) throws(DatabaseError) -> Value? {
+        try fileLock.withLock { _ throws(DatabaseError) -> Value? in try open(day, .read, work) }
+    }
+
+    /// Like `read`, for the writer's thread.
+    func open<Value>(
+        _ day: Int, _ mode: Database.Mode, _ work: (HistoryFile, Database) throws(DatabaseError) -> Value
+    ) throws(DatabaseError) -> Value? {
+        guard let file = file(of: day) else { return nil }
+        return try unlessDamaged(file) { () throws(DatabaseError) -> Value? in
+            let database = try Database(file.path, mode)
+            // The writer may just be creating it.
+            guard try database.has(table: file.hasMessages ? "subjects" : "complaints") else { return nil }
+            return try work(file, database)
+        }
+    }
+
+    /// Notes damage for `quarantine`, instead of throwing it.
+    func unlessDamaged<Value>(
+        _ file: HistoryFile, _ work: () throws(DatabaseError) -> Value?
+    ) throws(DatabaseError) -> Value? {
+        guard !damaged.withLock({ $0.contains(file.name) }) else { return nil }
+        do throws(DatabaseError) {
+            return try work()
+        } catch {
+            guard error.isDamaged else { throw error }
+            damaged.withLock { _ = $0.insert(file.name) }
+            return nil
+        }
+    }
+
+    // MARK: Rewriting
+
+    enum KeptRows { case all, unfinished, none }
+
+    /// Rows that later frames may change: waiting, deferred, held, and cancelled ones, which can be restored.
+    static let changeable = "state IN (0, 2, 3, 7)"
+
+    /// Replaces a file by a new one with its totals and these rows, so that no other byte of it remains. False if it is damaged.
+    @discardableResult
+    func rewrite(_ file: HistoryFile, keeping rows: KeptRows) throws(DatabaseError) -> Bool {
+        let target = HistoryFile(day: file.day, hasMessages: rows != .none, in: directory)
+        let part = target.path + ".part"
+        try HistoryFile.remove(part)
+        let result = Result { () throws(DatabaseError) in
+            try unlessDamaged(file) { () throws(DatabaseError) -> Bool? in
+                try MailHistory.copy(file, to: part, keeping: rows)
+                try fileLock.withLock { _ throws(DatabaseError) in try replace(file, by: part, as: target) }
+                return true
+            }
+        }
+        try HistoryFile.remove(part)
+        return try result.get() ?? false
+    }
+
+    private static func copy(_ file: HistoryFile, to path: String, keeping rows: KeptRows) throws(DatabaseError) {
+        let database = try Database(path, .create)
+        try database.execute("PRAGMA journal_mode = OFF; PRAGMA synchronous = FULL; PRAGMA cache_size = -8192;")
+        try database.execute("BEGIN; \(rows == .none ? DayFile.sumsSchema : DayFile.schema) COMMIT;")
+        try database.run("ATTACH ? AS old", [.text(file.path)])
+        try database.transaction { () throws(DatabaseError) in
+            let tables =
+                ["journals", "sums", "complaints", "complaint_copies"] + (rows == .none ? [] : ["complaint_marks"])
+            for table in tables where try database.has(table: table, in: "old") {
+                try database.run("INSERT INTO main.\(table) SELECT * FROM old.\(table)")
+            }
+            guard rows != .none else { return }
+            let used = ["domain", "sender", "user", "upstream"].map { "SELECT \($0) FROM main.mail" }
+            try database.execute(
+                """
+                INSERT INTO main.mail SELECT * FROM old.mail NOT INDEXED WHERE \(rows == .all ? "1" : changeable);
+                INSERT INTO main.names SELECT * FROM old.names WHERE key IN (\(used.joined(separator: " UNION ")));
+                INSERT INTO main.subjects (rowid, subject) SELECT key, subject FROM main.mail WHERE subject IS NOT NULL;
+                """)
+            if try database.flags(in: "old").contains(.trimmed) || rows == .unfinished {
+                try database.add(flags: .trimmed)
+            }
+        }
+        try database.execute("DETACH old; PRAGMA journal_mode = \(rows == .none ? "DELETE" : "WAL");")
+    }
+
+    private func replace(_ file: HistoryFile, by part: String, as target: HistoryFile) throws(DatabaseError) {
+        if target.path == file.path {
+            // The old log must not be applied to the new file, and a crash must not lose it while the old file is in place.
+            try Database(file.path, .write).execute("PRAGMA wal_checkpoint(TRUNCATE);")
+            for suffix in ["-wal", "-shm"] { try HistoryFile.remove(file.path + suffix) }
+        }
+        guard rename(part, target.path) == 0 else { throw DatabaseError(systemCallOn: target.path) }
+        guard let folder = opendir(directory) else { throw DatabaseError(systemCallOn: directory) }
+        defer { closedir(folder) }
+        guard fsync(dirfd(folder)) == 0 else { throw DatabaseError(systemCallOn: directory) }
+        if target.path != file.path { try HistoryFile.remove(file.path) }
+    }
+
+    /// Deletes what a crash during `rewrite` left behind.
+    func removeLeftovers() throws(DatabaseError) {
+        for name in fileNames() where name.hasSuffix(".db.part") { try HistoryFile.remove("\(directory)/\(name)") }
+        for file in files() where !file.hasMessages {
+            let expired = HistoryFile(day: file.day, hasMessages: true, in: directory)
+            guard expired.exists else { continue }
+            try fileLock.withLock { _ throws(DatabaseError) in try HistoryFile.remove(expired.path) }
+        }
+    }
+}

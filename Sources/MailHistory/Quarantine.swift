@@ -1,0 +1,103 @@
+internal import Glibc
+package import Primitives
+internal import Synchronization
+
+/// A damaged file that was moved aside: `damaged-TIME-NAME`, renamed to `replaced-TIME-NAME` once other nodes have supplied
+/// its content.
+package struct QuarantinedFile: Hashable, Sendable {
+    package let name: String
+    package let original: String
+    package let isReplaced: Bool
+    let time: WallTime
+
+    init?(name: String) {
+        let parts = name.split(bytes: "-", maxSplits: 2)
+        guard parts.count == 3, ["damaged", "replaced"].contains(parts[0]), let milliseconds = Int64(parts[1]),
+            name.hasSuffix(".db")
+        else { return nil }
+        self.name = name
+        original = parts[2]
+        isReplaced = parts[0] == "replaced"
+        time = WallTime(milliseconds: milliseconds)
+    }
+
+    /// Nil for a file that belongs to no day.
+    package var day: Int? { HistoryFile(name: original, in: "")?.day }
+}
+
+extension MailHistory {
+    /// A failing disk can damage every replacement, too.
+    private static let quarantinedPerName = 3
+
+    package var quarantined: [QuarantinedFile] { fileNames().sorted().compactMap { QuarantinedFile(name: $0) } }
+
+    package var hasDamage: Bool { damaged.withLock { !$0.isEmpty } }
+
+    /// The dates whose files are damaged and not replaced yet.
+    package var damagedDates: [String] {
+        let days = damaged.withLock { $0 }.compactMap { HistoryFile(name: $0, in: directory)?.day }
+        return Set(days + quarantined.filter { !$0.isReplaced }.compactMap(\.day)).sorted().map(MailHistory.date)
+    }
+
+    /// Notes the file that this error names, if it is damaged.
+    package func noteDamage(_ error: DatabaseError) {
+        guard error.isDamaged else { return }
+        let names = fileNames().filter { $0.hasSuffix(".db") && error.description.contains(bytes: "/\($0): ") }
+        damaged.withLock { $0.formUnion(names) }
+    }
+
+    /// Moves the damaged files aside, and has the journals read again to refill them.
+    ///
+    /// - Parameter includingRetired: Whether to read the records of retired journals, too. They lack the subjects, so another
+    ///   node's copy is the better source.
+    package func quarantine(now: WallTime, includingRetired: Bool, moved: (String) -> Void) throws(DatabaseError) {
+        // The positions come first, because `rewind` needs them.
+        let names = damaged.withLock { $0 }.sorted { $0 == HistoryWriter.fileName && $1 != $0 }
+        for name in names {
+            let path = "\(directory)/\(name)"
+            if name == HistoryWriter.fileName {
+                // It only saves reading the journals again.
+                try fileLock.withLock { _ throws(DatabaseError) in try HistoryFile.remove(path) }
+            } else {
+                try HistoryWriter.rewind(in: directory, includingRetired: includingRetired)
+                let isKept =
+                    quarantined.count { $0.original == name && !$0.isReplaced } < MailHistory.quarantinedPerName
+                try fileLock.withLock { _ throws(DatabaseError) in
+                    if isKept { try move(name, to: "damaged-\(now.milliseconds)-\(name)") }
+                    try HistoryFile.remove(path)
+                }
+            }
+            damaged.withLock { _ = $0.remove(name) }
+            moved(name)
+        }
+    }
+
+    package func markReplaced(_ file: QuarantinedFile) throws(DatabaseError) {
+        try move(file.name, to: "replaced-\(file.time.milliseconds)-\(file.original)")
+    }
+
+    /// A damaged file cannot be edited, so erasure discards its content. The empty file keeps the damage on record.
+    /// - Returns: The names of the files that had content.
+    package func emptyQuarantine() throws(DatabaseError) -> [String] {
+        var emptied: [String] = []
+        for file in quarantined {
+            let path = "\(directory)/\(file.name)"
+            try HistoryFile.remove(path + "-wal")
+            var status = stat()
+            guard stat(path, &status) == 0, status.st_size > 0 else { continue }
+            guard truncate(path, 0) == 0 else { throw DatabaseError(systemCallOn: path) }
+            emptied.append(file.name)
+        }
+        return emptied
+    }
+
+    /// The file goes first: a crash in between then leaves no log without its file in quarantine.
+    private func move(_ name: String, to newName: String) throws(DatabaseError) {
+        for suffix in ["", "-wal"] {
+            let path = "\(directory)/\(name)\(suffix)"
+            guard rename(path, "\(directory)/\(newName)\(suffix)") == 0 || errno == ENOENT else {
+                throw DatabaseError(systemCallOn: path)
+            }
+        }
+    }
+}

@@ -1,0 +1,81 @@
+internal import EventLoop
+package import MailHistory
+internal import Platform
+internal import Primitives
+
+/// What a node tells its peers about its history before they compare single days.
+package struct HistoryOverview: Codable, Sendable {
+    /// A day needs no new comparison while its stamp stays the same.
+    package var stamps: [Int: String]
+    /// See `CopyPlan.Inventory.reading`.
+    package var reading: [String: Int]
+    package var erasures: String
+}
+
+/// This node's side of copying history between nodes, which `Admin/History/HistoryReplicator.swift` directs.
+extension HistoryFollower {
+    package func overview() async -> Result<HistoryOverview, DatabaseError> {
+        await export { [self] history throws(DatabaseError) in
+            var reading: [String: Int] = [:]
+            if writerFailure == nil, !upkeep.isDiskFull { reading = try history.progress(of: journalsOnDisk()) }
+            return HistoryOverview(stamps: history.stamps, reading: reading, erasures: history.erasures.digest)
+        }
+    }
+
+    /// Reads on a thread of its own, so that searches do not queue behind a copy.
+    package func export<Value: Sendable>(
+        _ work: @escaping @Sendable (MailHistory) throws(DatabaseError) -> Value
+    ) async -> Result<Value, DatabaseError> {
+        await exports.run { [history] in Result { () throws(DatabaseError) in try work(history) } }
+    }
+
+    /// Whether copies of this day should include its rows.
+    package func wantsRows(of day: Int) async -> Bool {
+        await exports.run { [self] in
+            day >= firstDay && !upkeep.pressure.drops(day: day, today: MailHistory.day(of: Clock.wall()))
+        }
+    }
+
+    package func store(_ rows: SegmentRows, day: Int) async -> Result<Void, DatabaseError> {
+        await change { [self] writer throws(DatabaseError) in
+            try writing(writer).store(rows, day: day, withSubjects: currentLimits.hasSubjects)
+        }
+    }
+
+    /// - Parameter quarantines: `condition.quarantines` before the rows were stored.
+    package func store(
+        _ totals: [SegmentTotals], day: Int, hasRows: Bool, quarantines: Int
+    ) async -> Result<Void, DatabaseError> {
+        await change { [self] writer throws(DatabaseError) in
+            // The rows may have gone with the quarantined file. The next comparison finds the segments missing.
+            guard condition.quarantines == quarantines else { return }
+            try writing(writer).close(day: day)
+            try history.store(totals, day: day, isExpired: day < firstDay, hasRows: hasRows)
+            if !hasRows, day >= firstDay { upkeep.dropped("mail-\(MailHistory.date(of: day)).db", .disk) }
+        }
+    }
+
+    package func add(_ erasures: [Erasures.Entry]) async -> Result<Void, DatabaseError> {
+        await change { [upkeep] _ throws(DatabaseError) in try upkeep.add(erasures) }
+    }
+
+    package func markReplaced(_ file: QuarantinedFile) async -> Result<Void, DatabaseError> {
+        await change { [upkeep] _ throws(DatabaseError) in try upkeep.markReplaced(file) }
+    }
+
+    private func writing(_ writer: HistoryWriter?) throws(DatabaseError) -> HistoryWriter {
+        if upkeep.isDiskFull { throw .unavailable("the disk has less free space than node.minimumFree") }
+        guard let writer else { throw writerFailure ?? .unavailable("the history is not open yet") }
+        return writer
+    }
+
+    /// Live journals, and the records of retired ones.
+    private func journalsOnDisk() throws(DatabaseError) -> Set<JournalID> {
+        do {
+            let retired = try directoryEntries(directory.historyPath).filter { $0.hasSuffix(".journal") }
+            return Set(try directory.journals() + retired.compactMap { ULID(text: $0.dropLast(8)).map(JournalID.init) })
+        } catch {
+            throw .unavailable("\(error)")
+        }
+    }
+}

@@ -116,12 +116,14 @@ private struct DayErasure {
                 subject = NULL, reply = NULL WHERE \(isOwn)
             """, values)
         count += database.changes
+        // A pattern that begins with a literal character is much faster, so the domain is tested first.
+        let quotes = ["reply", "subject", "message_id"].map { "\($0) GLOB ?2 AND \($0) GLOB ?1" }
         try database.run(
             """
             UPDATE mail SET reply = iif(reply GLOB ?1, NULL, reply), subject = iif(subject GLOB ?1, NULL, subject),
                 message_id = iif(message_id GLOB ?1, NULL, message_id)
-            WHERE \(isDue) AND (reply GLOB ?1 OR subject GLOB ?1 OR message_id GLOB ?1)
-            """, [.containing(address)])
+            WHERE \(isDue) AND (\(quotes.joined(separator: " OR ")))
+            """, [.containing(address), .containing("@" + domain)])
         var keys: [Int64] = []
         try database.run("SELECT key FROM names WHERE lower(text) = ?", [.text(address)]) { keys.append($0.integer(0)) }
         for key in keys {

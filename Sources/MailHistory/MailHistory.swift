@@ -56,6 +56,8 @@ package final class MailHistory: Sendable {
 
     package var size: ByteCount { ByteCount(bytes: files().reduce(0) { $0 + $1.size }) }
 
+    package func size(of day: Int) -> ByteCount { ByteCount(bytes: file(of: day)?.size ?? 0) }
+
     /// Newest first.
     private func days(from since: WallTime, to until: WallTime) -> [Int] {
         let range = RowKey.day(of: since)...max(RowKey.day(of: since), RowKey.day(of: until))

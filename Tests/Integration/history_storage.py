@@ -372,6 +372,7 @@ def released_nodes():
         c.await_ready()
         wait(c)
         equal((stored(c), totals(c)), ([], {"accepted": 10, "delivered": 10}), "before the upgrade")
+        equal(sum("older release" in place for place in query(c, "erase", ANN, "--yes")["remains"]), 2, "released nodes in remains")
         b.stop()
         b.start()
         wait(c)

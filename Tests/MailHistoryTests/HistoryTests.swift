@@ -233,7 +233,7 @@ struct HistoryTests {
     }
 
     private func bound(
-        _ bench: Bench, _ limits: MailHistory.Limits = .init(), after days: Int, pressure: () -> MailHistory.Pressure
+        _ bench: Bench, _ limits: MailHistory.Limits = .init(), after days: Int64, pressure: () -> MailHistory.Pressure
     ) throws -> [MailHistory.DropReason] {
         var reasons: [MailHistory.DropReason] = []
         try bench.history.bound(
@@ -260,7 +260,7 @@ struct HistoryTests {
     @Test("disk pressure drops the oldest finished messages first, and later outcomes still count")
     func pressure() throws {
         let bench = try bench()
-        for day in 1...2 {
+        for day: Int64 in 1...2 {
             bench.accept(bench.id(3, after: .days(day)), to: ["day\(day)@example.net"])
             bench.end(bench.id(3, after: .days(day)), 0, .delivered)
         }

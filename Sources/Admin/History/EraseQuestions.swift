@@ -22,11 +22,15 @@ extension AdminAPI {
             isLocal(request) ? PeerAnswers() : services.askPeers(forwarded, timeout: PeerTimeout.command)
         var answer = try await eraseHere(address, at: time)
         var peers = await responses
-        for (_, other) in peers.decoded(as: EraseAnswer.self) {
+        for (node, other) in peers.decoded(as: EraseAnswer.self) {
             answer.removed = max(answer.removed, other.removed)
             answer.remains += other.remains
+            if other.rewritesFiles != true {
+                answer.remains.append("requests.db and the search index on \(node), which runs an older release")
+            }
         }
         answer.silent = peers.silent
+        if case .peer = scope { answer.rewritesFiles = true }
         if !isLocal(request) { answer.remains = await remains(of: address) + answer.remains }
         // The audit log must not keep the erased address.
         await audit(.init("an address @\(address.split(atLast: "@")?.after ?? "")", count: answer.removed), request)
@@ -59,12 +63,12 @@ extension AdminAPI {
                 return error.status == 404 ? [] : ["possibly \(place), which could not be checked: \(error.text)"]
             }
         }
-        for name in ["to", "from"] {
+        for (name, command) in [("to", "baton queue list --to"), ("from", "baton queue list --from")] {
             remains += await look(in: "the queue") { () throws(BadRequest) in
                 let query = [(name: name, value: address), (name: "limit", value: "1")]
                 let count = try await list(HTTPRequest(method: "GET", path: "/api/v1/queue", query: query)).matched
                 return count == 0
-                    ? nil : "\(count) queued messages \(name) this address: baton queue list --\(name) \(quoted)"
+                    ? nil : "\(count) queued messages \(name) this address: \(command) \(quoted)"
             }
         }
         remains += await look(in: "the suppression list") { () throws(BadRequest) in

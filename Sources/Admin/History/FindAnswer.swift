@@ -87,4 +87,6 @@ package struct EraseAnswer: Codable, Hashable, Sendable {
     /// Where the address may still stand, in words.
     package var remains: [String]
     package var silent: [String]
+    /// Between nodes: nil from a release that only deletes rows.
+    var rewritesFiles: Bool?
 }

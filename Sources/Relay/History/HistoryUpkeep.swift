@@ -28,6 +28,8 @@ final class HistoryUpkeep: Sendable {
     private static let interval = Duration.minutes(1)
     /// How long `baton erase` waits for files to be rewritten.
     private static let scrubbingTime = Duration.seconds(10)
+    /// A low estimate, to avoid starting a file that would outlast the command.
+    private static let scrubbedBytesPerSecond = 5e6
 
     private struct Schedule {
         var boundAt = Instant(nanoseconds: 0)
@@ -142,7 +144,8 @@ final class HistoryUpkeep: Sendable {
         defer { if history.erasures.hasPending { restartTidying() } }
         var result = HistoryErasure(rows: try history.erase(address, at: time), unscrubbedFiles: 0)
         for day in history.days where try history.needsScrub(day) {
-            if Clock.instant() < deadline { try history.scrub(day) } else { result.unscrubbedFiles += 1 }
+            let expected = Duration.seconds(Double(history.size(of: day).bytes) / HistoryUpkeep.scrubbedBytesPerSecond)
+            if Clock.instant() + expected < deadline { try history.scrub(day) } else { result.unscrubbedFiles += 1 }
         }
         try quarantine(writer)
         try emptyQuarantine()

@@ -64,6 +64,9 @@ struct CheckTests {
         #expect(WaitGoal.ready.missing(killed) == nil)
         #expect(WaitGoal.canLoseOne.missing(healthy) == nil)
         #expect(WaitGoal.canLoseOne.missing(killed) == "c is not responding")
+        var copying = healthy
+        copying.nodes[2].history = try Answers.decode(#"{"state": "copying", "daysLeft": 3, "copiedRows": 4000}"#)
+        #expect(WaitGoal.canLoseOne.missing(copying) == "c is copying history: 3 days to go, 4,000 entries so far")
         #expect(WaitGoal.empty.missing(healthy) == "1,204 messages queued")
         #expect(WaitGoal.empty.missing(killed) == "1,204 messages queued")
         var rest = killed

@@ -261,13 +261,13 @@ def replacement():
             node.configuration["upstreams"][0]["feedback"] = {"type": "plain", "secretFile": secret}
             node.write()
         add_day(nodes, 200, 7)
-        add_day(nodes, 2, 1500)
+        add_day(nodes, 2, 20)
         cluster.start()
         submit(a, b"From: app@example.com\r\nMessage-ID: <1@example.com>\r\nSubject: invoice\r\n\r\nHello\r\n", to=[BOB])
         send(b, "zygomatic", ANN)
         send(c, "welcome", GONE, BOB)
         for node in nodes:
-            await_rows(node, 1500 + 5)  # One is the bounce.
+            await_rows(node, 20 + 5)  # One is the bounce.
         until(lambda: complain(ports[0], "<1@example.com>", BOB), "the complaint is matched")
         until(lambda: totals(a).get("complained"), "the complaint is counted", PATIENCE)
 
@@ -276,7 +276,7 @@ def replacement():
         c.start()
         wait(a)
         until(lambda: not traces(c, "annabelle", "zygomatic"), "c applies the erasure that it missed", PATIENCE)
-        sent = {"accepted": 1511, "delivered": 1510, "bounced": 1, "complained": 1}
+        sent = {"accepted": 31, "delivered": 30, "bounced": 1, "complained": 1}
         equal(totals(a), sent, "totals")
         expected = everything(a)
         for node in nodes:

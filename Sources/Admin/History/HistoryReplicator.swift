@@ -35,6 +35,10 @@ final class HistoryReplicator: Sendable {
         var quarantines: Int
     }
 
+    /// The days that had enough copies, which need no comparison while their state stays the same. They are kept separately
+    /// for rounds with and without all nodes, so that a peer's restart does not discard them.
+    private typealias Settled = [Bool: [Int: HistoryRound.DayState]]
+
     private struct State {
         var progress = HistoryProgress()
         /// That of the last round that finished.
@@ -66,7 +70,7 @@ final class HistoryReplicator: Sendable {
 
     /// Returns when its task is cancelled.
     func run(_ services: NodeServices) async {
-        var settled: [Int: [String: String]] = [:]
+        var settled = Settled()
         var pause = HistoryReplicator.pauses.lowerBound
         while !Task.isCancelled {
             let quarantines = services.history?.condition.quarantines
@@ -83,10 +87,8 @@ final class HistoryReplicator: Sendable {
     }
 
     /// Returns whether the next round should follow soon.
-    ///
-    /// - Parameter settled: The nodes' stamps of the days that had enough copies.
     private func round(
-        _ services: NodeServices, _ history: HistoryFollower, _ settled: inout [Int: [String: String]]
+        _ services: NodeServices, _ history: HistoryFollower, _ settled: inout Settled
     ) async -> Bool {
         let facts = await services.state.facts()
         let members = Membership(await services.state.status(), me: facts.name).others
@@ -97,12 +99,11 @@ final class HistoryReplicator: Sendable {
             if state.progress.state == .complete { state.progress = HistoryProgress() }
             return true
         }
-        if isNew { settled = [:] }
         do throws(BadRequest) {
             var hasCopied = false
             if !members.isEmpty {
                 let round = try await HistoryRound(services, history, me: facts.name, members, replicas: facts.replicas)
-                hasCopied = try await copy(round, &settled)
+                hasCopied = try await copy(round, &settled[round.isEveryoneHere, default: [:]])
             }
             // Another round has to confirm that nothing is missing.
             if hasCopied {
@@ -130,15 +131,16 @@ final class HistoryReplicator: Sendable {
     }
 
     /// Returns whether anything was copied.
-    private func copy(_ round: HistoryRound, _ settled: inout [Int: [String: String]]) async throws(BadRequest) -> Bool
+    private func copy(_ round: HistoryRound, _ settled: inout [Int: HistoryRound.DayState]) async throws(BadRequest)
+        -> Bool
     {
         try await round.fetchErasures()
         var due: [(day: Int, wanted: [String: [String]])] = []
         let days = round.days
         settled = settled.filter { days.contains($0.key) }
-        for day in days where settled[day] != round.stamps(of: day) {
+        for day in days where settled[day] != round.state(of: day) {
             let plan = try await round.plan(day)
-            settled[day] = plan.isSettled ? round.stamps(of: day) : nil
+            settled[day] = plan.isSettled ? round.state(of: day) : nil
             if !plan.wanted.isEmpty { due.append((day, plan.wanted)) }
         }
         for (index, (day, wanted)) in due.enumerated() {

@@ -19,7 +19,7 @@ struct HistoryRound: Sendable {
     private var peers: [String: Membership.Member] = [:]
     private var overviews: [String: HistoryOverview] = [:]
     private var copies = 1
-    private var isEveryoneHere = false
+    private(set) var isEveryoneHere = false
 
     init(
         _ services: NodeServices, _ history: HistoryFollower, me: String, _ members: [Membership.Member], replicas: Int
@@ -48,7 +48,15 @@ struct HistoryRound: Sendable {
         return Set(overviews.values.flatMap(\.stamps.keys)).filter { $0 > today - MailHistory.sumsFor }.sorted(by: >)
     }
 
-    func stamps(of day: Int) -> [String: String] { overviews.mapValues { $0.stamps[day] ?? "" } }
+    /// Everything that decides whether a day has enough copies.
+    struct DayState: Equatable {
+        var stamps: [String: String]
+        var copies: Int
+    }
+
+    func state(of day: Int) -> DayState {
+        DayState(stamps: overviews.compactMapValues { $0.stamps[day] }, copies: copies)
+    }
 
     /// Must precede every copy: one peer may still have what another has erased.
     func fetchErasures() async throws(BadRequest) {
@@ -64,18 +72,28 @@ struct HistoryRound: Sendable {
     }
 
     func plan(_ day: Int) async throws(BadRequest) -> CopyPlan {
-        var inventories: [CopyPlan.Inventory] = []
-        for (node, overview) in overviews {
-            var segments: [String: MailHistory.Position] = [:]
-            if node == me {
-                segments = try await history.export { files throws(DatabaseError) in try files.segments(of: day) }
-                    .fromHistory()
-            } else if overview.stamps[day] != nil {
-                segments = try await ask(node, "segments", ["day": "\(day)"])
-            }
-            inventories.append(CopyPlan.Inventory(node: node, segments: segments, reading: overview.reading))
+        let results = await withTaskGroup(of: Result<CopyPlan.Inventory, BadRequest>.self) { group in
+            for node in overviews.keys { group.addTask { await inventory(of: node, day) } }
+            return await group.reduce(into: []) { $0.append($1) }
         }
+        let inventories = try results.map { result throws(BadRequest) in try result.get() }
         return CopyPlan(day: day, me: me, inventories: inventories, copies: copies)
+    }
+
+    private func inventory(of node: String, _ day: Int) async -> Result<CopyPlan.Inventory, BadRequest> {
+        var inventory = CopyPlan.Inventory(node: node, segments: [:], reading: overviews[node]?.reading ?? [:])
+        do throws(BadRequest) {
+            if node == me {
+                inventory.segments = try await history.export { files throws(DatabaseError) in
+                    try files.segments(of: day)
+                }.fromHistory()
+            } else if overviews[node]?.stamps[day] != nil {
+                inventory.segments = try await ask(node, "segments", ["day": "\(day)"])
+            }
+            return .success(inventory)
+        } catch {
+            return .failure(error)
+        }
     }
 
     /// - Parameter copied: Called with the number of rows of each page.

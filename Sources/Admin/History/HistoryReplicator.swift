@@ -3,6 +3,7 @@ internal import HTTP
 internal import Logging
 internal import MailHistory
 internal import Node
+internal import Platform
 internal import Primitives
 internal import Relay
 internal import Synchronization
@@ -27,7 +28,6 @@ package struct HistoryProgress: Codable, Hashable, Sendable {
 final class HistoryReplicator: Sendable {
     /// The pause after a round doubles up to the second value, and starts again when something changes.
     private static let pauses = Duration.seconds(1)...Duration.seconds(30)
-    private static let tick = Duration.milliseconds(250)
 
     /// What a round's result depends on, apart from the files.
     private struct Situation: Equatable {
@@ -43,10 +43,10 @@ final class HistoryReplicator: Sendable {
         var progress = HistoryProgress()
         /// That of the last round that finished.
         var situation: Situation?
-        var isRoundWanted = false
     }
 
     private let log: LogWriter
+    private let sleeper = Sleeper("history-timer")
     private let state = Mutex(State())
 
     init(log: LogWriter) { self.log = log }
@@ -56,7 +56,7 @@ final class HistoryReplicator: Sendable {
         let situation = HistoryReplicator.situation(members, history)
         return state.withLock { state in
             guard state.progress.state == .complete, state.situation != situation else { return state.progress }
-            state.isRoundWanted = true
+            sleeper.wake()
             return HistoryProgress()
         }
     }
@@ -79,10 +79,9 @@ final class HistoryReplicator: Sendable {
             }
             let end = Clock.instant() + pause
             pause = min(pause * 2, HistoryReplicator.pauses.upperBound)
-            repeat {
-                do { try await Task.sleep(for: HistoryReplicator.tick) } catch { return }
-            } while Clock.instant() < end && !state.withLock({ $0.isRoundWanted })
-                && services.history?.condition.quarantines == quarantines
+            while Clock.instant() < end, services.history?.condition.quarantines == quarantines {
+                if await sleeper.sleep(seconds: 1) { break }
+            }
         }
     }
 
@@ -94,7 +93,6 @@ final class HistoryReplicator: Sendable {
         let members = Membership(await services.state.status(), me: facts.name).others
         let situation = HistoryReplicator.situation(members, history)
         let isNew = state.withLock { state in
-            state.isRoundWanted = false
             guard state.situation != situation else { return false }
             if state.progress.state == .complete { state.progress = HistoryProgress() }
             return true
@@ -107,7 +105,7 @@ final class HistoryReplicator: Sendable {
             }
             // Another round has to confirm that nothing is missing.
             if hasCopied {
-                state.withLock { $0.isRoundWanted = true }
+                sleeper.wake()
                 return true
             }
             let last = state.withLock { state in
@@ -146,7 +144,7 @@ final class HistoryReplicator: Sendable {
         for (index, (day, wanted)) in due.enumerated() {
             state.withLock { ($0.progress.state, $0.progress.daysLeft) = (.copying, due.count - index) }
             for (source, journals) in wanted {
-                try await round.copy(journals, of: day, from: source) { rows in
+                try await round.copy(journals, of: day, from: source, sleeper) { rows in
                     state.withLock {
                         ($0.progress.copiedRows, $0.progress.error) = ($0.progress.copiedRows + rows, nil)
                     }

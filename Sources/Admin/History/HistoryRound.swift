@@ -1,6 +1,7 @@
 internal import EventLoop
 internal import HTTP
 internal import MailHistory
+internal import Platform
 internal import Primitives
 internal import Relay
 
@@ -8,7 +9,7 @@ internal import Relay
 struct HistoryRound: Sendable {
     /// Their rows are found in one pass over the source's file.
     private static let segmentsPerPass = 64
-    private static let rowsPerSecond = 10_000
+    private static let rowsPerSecond = 10_000.0
 
     private let services: NodeServices
     private let history: HistoryFollower
@@ -97,7 +98,9 @@ struct HistoryRound: Sendable {
     }
 
     /// - Parameter copied: Called with the number of rows of each page.
-    func copy(_ journals: [String], of day: Int, from node: String, copied: (Int) -> Void) async throws(BadRequest) {
+    func copy(_ journals: [String], of day: Int, from node: String, _ sleeper: Sleeper, copied: (Int) -> Void)
+        async throws(BadRequest)
+    {
         var rest = journals[...]
         while !rest.isEmpty {
             var query = ["day": "\(day)", "journals": rest.prefix(HistoryRound.segmentsPerPass).joined(separator: ",")]
@@ -118,8 +121,9 @@ struct HistoryRound: Sendable {
                 try await history.store(page, day: day).intoHistory()
                 copied(page.count)
                 next = page.next
-                try await pause(
-                    Duration.seconds(1) * page.count / HistoryRound.rowsPerSecond - (Clock.instant() - began))
+                let least = Double(page.count) / HistoryRound.rowsPerSecond
+                await sleeper.sleep(seconds: least - (Clock.instant() - began).inSeconds)
+                guard !Task.isCancelled else { throw BadRequest("the node is stopping", status: 503) }
             }
             try await history.store(totals, day: day, hasRows: hasRows, quarantines: condition.quarantines)
                 .intoHistory()
@@ -134,12 +138,6 @@ struct HistoryRound: Sendable {
                 continue
             }
             try await history.markReplaced(file).intoHistory()
-        }
-    }
-
-    private func pause(_ time: Duration) async throws(BadRequest) {
-        do { try await Task.sleep(for: max(time, .zero)) } catch {
-            throw BadRequest("the node is stopping", status: 503)
         }
     }
 

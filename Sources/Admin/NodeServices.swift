@@ -20,6 +20,8 @@ package struct NodeServices: Sendable {
     var replicator: HistoryReplicator?
     /// Nil while the suppression list is in the cluster's records.
     var suppressionStore: @Sendable () async -> SuppressionStore? = { nil }
+    /// Starts dropping finished messages from the journals that this node owns.
+    var compactJournals: @Sendable () async -> Void = {}
     /// How late the event loop is. Never blocks.
     var loopDelay: @Sendable () -> Duration = { .zero }
 

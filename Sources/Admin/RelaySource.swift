@@ -18,6 +18,7 @@ extension NodeServices {
             idempotencyLog: IdempotencyLog(path: directory + "/requests.db", log: relay.log), feedback: relay.feedback,
             follower: relay.mail, replicator: HistoryReplicator(log: relay.log),
             suppressionStore: { await relay.suppressionStore() },
+            compactJournals: { await relay.compactJournals() },
             loopDelay: { [health = relay.health] in health.loopDelay })
     }
 }

@@ -198,6 +198,10 @@ def released_subjects():
         check_subjects(stage, released_program(stage))
 
 
+def journals_contain(node, text):
+    return any(text in path.read_bytes() for path in Path(node.data, "journals").glob("*.journal"))
+
+
 def erasure():
     """erase leaves neither address nor subjects in any SQLite file, lists what remains, and outlasts a rebuild"""
     with Stage() as stage:
@@ -217,11 +221,14 @@ def erasure():
         node.start()
         secrets = ("annabelle", "zygomatic", "xylophone", "gone@", "quixotic")
         equal({line.split(": ")[1] for line in traces(node, *secrets)}, set(secrets), "traces before")
+        check(journals_contain(node, b"zygomatic"), "the queued message does not keep the delivered one in the journal")
 
         remains = query(node, "erase", ANN, "--yes")["remains"]
         equal([place.split(":")[0] for place in remains[:-3]], ["1 queued messages from this address"], "what remains")
         query(node, "erase", GONE, "--yes")
         equal(traces(node, *secrets), [], "traces")
+        until(lambda: not journals_contain(node, b"zygomatic"), "the delivered message leaves the journal")
+        check(journals_contain(node, b"xylophone"), "the queued message left the journal")
         equal(api.post("/api/v1/messages", *request), first, "the response to a repeated request")
         before = totals(node)
 

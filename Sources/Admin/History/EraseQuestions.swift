@@ -1,3 +1,4 @@
+internal import Cluster
 internal import FoundationEssentials
 internal import HTTP
 internal import MailHistory
@@ -40,6 +41,7 @@ extension AdminAPI {
     private func eraseHere(_ address: String, at time: WallTime) async throws(BadRequest) -> EraseAnswer {
         var answer = EraseAnswer(removed: 0, remains: [], silent: [])
         let node = await services.state.facts().name
+        await services.compactJournals()
         // Files from before the history was disabled count, too.
         if let erasure = try await services.follower?.erase(address, at: time).intoHistory() {
             answer.removed = erasure.rows
@@ -87,8 +89,11 @@ extension AdminAPI {
                 .count
             return count == 0 ? nil : "\(count) audit entries, kept for 400 days: baton audit \(quoted)"
         }
+        let isCompacting = await services.state.status().versions.mayWrite(2)
         return remains + [
-            "journals that are still in use, which also hold finished messages: baton journals",
+            isCompacting
+                ? "finished messages in journals, until the compaction that has now started ends"
+                : "finished messages in journals that are still in use; to drop them: baton cluster finalize 2",
             "the records that baton trace reads (no message content), kept for at most 7 days, or 14 for upstreams' feedback",
             "the log, wherever it is stored",
         ]

@@ -197,7 +197,7 @@ package final class HistoryFollower: Sendable {
             let waiter = Waiter(continuation)
             inbox.put(.look(waiter))
             searches.begin {}
-            Task {
+            Task(executorPreference: TaskPool.shared) {
                 try? await Task.sleep(for: .milliseconds(500))
                 waiter.resume()
             }

@@ -127,7 +127,7 @@ def erase():
         c.start()
         equal(query(c, "find", "--to", ANN)["mail"], [], "the erased address after a restart")
         until(lambda: not query(a, "find")["silent"], "node c is back")
-        until(lambda: BOB not in [row["recipient"] for row in stored(c)["mail"]], "node c applies the erasure that it missed")
+        until(lambda: BOB not in [row["recipient"] for row in stored(c)["mail"]], "c applies the missed erasure")
         equal([row["recipient"] for row in query(c, "find")["mail"]], [f"jo{ANN}"], "the remaining history")
 
 

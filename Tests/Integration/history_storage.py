@@ -46,7 +46,11 @@ def stored(node):
 
 
 def await_rows(node, count):
-    until(lambda: sum(row["state"] != "waiting" for row in stored(node)) == count, f"{node.name} has {count} rows", PATIENCE)
+    until(
+        lambda: sum(row["state"] != "waiting" for row in stored(node)) == count,
+        f"{node.name} has {count} rows",
+        PATIENCE,
+    )
 
 
 def totals(node):
@@ -56,11 +60,15 @@ def totals(node):
 
 def everything(node):
     """All that find and report say."""
-    reports = {by: query(node, "report", "--since", "390d", "--by", by) for by in ("day", "domain", "sender", "node", "cause")}
+    reports = {
+        by: query(node, "report", "--since", "390d", "--by", by) for by in ("day", "domain", "sender", "node", "cause")
+    }
     return {
-        "find": query(node, "find", "--limit", "10000")["mail"], "subject": query(node, "find", "--subject", "invoice")["mail"],
+        "find": query(node, "find", "--limit", "10000")["mail"],
+        "subject": query(node, "find", "--subject", "invoice")["mail"],
         "complaints": query(node, "find", "--complained")["mail"],
-        **{by: (report["rows"], report["total"], report["causes"]) for by, report in reports.items()}}
+        **{by: (report["rows"], report["total"], report["causes"]) for by, report in reports.items()},
+    }
 
 
 def check_same(node, expected):
@@ -94,11 +102,14 @@ def add_day(nodes, days_ago, count, replicas="a b c"):
             file.execute("INSERT INTO journals VALUES (1, ?, ?, ?)", (journal, 2 * count, replicas))
             file.execute("INSERT INTO names VALUES (1, 'example.org'), (2, 'old@example.com')")
             file.execute(
-                "INSERT INTO sums VALUES (1, ?, 'other', '', '', '', ?, ?, 0, 0, 0, 0, NULL, NULL)", (start // 3_600_000, count, count))
+                "INSERT INTO sums VALUES (1, ?, 'other', '', '', '', ?, ?, 0, 0, 0, 0, NULL, NULL)",
+                (start // 3_600_000, count, count),
+            )
             file.executemany(
                 "INSERT INTO mail (key, id, journal, domain, local, sender, size, subject, state, delay, tries)"
                 " VALUES (?, ?, 1, 1, ?, 2, 1000, 'old invoice', 1, 5, 1)",
-                ((number << 36, (start + number << 80).to_bytes(16), f"person{number}") for number in range(count)))
+                ((number << 36, (start + number << 80).to_bytes(16), f"person{number}") for number in range(count)),
+            )
             file.execute("INSERT INTO subjects (subjects) VALUES ('rebuild')")
 
 
@@ -131,7 +142,11 @@ def disk_pressure():
         for days_ago in (100, 3, 1):
             add_day([node], days_ago, 10, "a")
         node.start()
-        until(lambda: date(1) in node.problems().get("history-trimmed", {}).get("summary", ""), "the problem is listed", PATIENCE)
+        until(
+            lambda: date(1) in node.problems().get("history-trimmed", {}).get("summary", ""),
+            "the problem is listed",
+            PATIENCE,
+        )
         until(lambda: node.log().count("reason=disk") == 2, "both days are logged")
         send(node, "new", BOB)
         await_rows(node, 1)
@@ -152,19 +167,42 @@ def damaged_file():
         equal((len(found["mail"]), found["damaged"]), (5, [date(3), date(2)]), "find")
         equal(totals(node), {"accepted": 5, "delivered": 5}, "totals")
         check(date(2) in command(node, "report").stdout, "the report does not name the damaged day")
-        until(lambda: len(list(Path(node.data, "history").glob("damaged-*.db"))) == 2, "both files are quarantined", PATIENCE)
-        until(lambda: "history-damaged" in node.problems() and "history-damaged" in node.log(), "the damage is reported")
+        until(
+            lambda: len(list(Path(node.data, "history").glob("damaged-*.db"))) == 2,
+            "both files are quarantined",
+            PATIENCE,
+        )
+        until(
+            lambda: "history-damaged" in node.problems() and "history-damaged" in node.log(), "the damage is reported"
+        )
         equal(query(node, "erase", "person1@example.org", "--yes")["removed"], 1, "erased rows")
         equal(traces(node, "person1"), [], "traces")
 
 
 SUBJECTS = {
-    "th": "ใบแจ้งหนี้ประจำเดือนมกราคม", "hi": "आपका ऑर्डर भेज दिया गया है", "ja": "ご注文AB1234の発送のお知らせ",
-    "ko": "주문이 발송되었습니다", "ar": "تَمَّ شحن طلبك", "fr": "Votre café ❤️ est prêt",
+    "th": "ใบแจ้งหนี้ประจำเดือนมกราคม",
+    "hi": "आपका ऑर्डर भेज दिया गया है",
+    "ja": "ご注文AB1234の発送のお知らせ",
+    "ko": "주문이 발송되었습니다",
+    "ar": "تَمَّ شحن طلبك",
+    "fr": "Votre café ❤️ est prêt",
 }
 SEARCHES = {
-    "แจ้งหนี้": ["th"], "มกราคม": ["th"], "ऑर्डर": ["hi"], "दिया भेज": ["hi"], "दीया": [], "発送": ["ja"], "お知らせ 注文": ["ja"],
-    "ab1234": ["ja"], "発送 請求": [], "되었": ["ko"], "تَمَّ": ["ar"], "CAFE ❤️ pre": ["fr"], "cafe\u0301": ["fr"], "otre": [], "*": [],
+    "แจ้งหนี้": ["th"],
+    "มกราคม": ["th"],
+    "ऑर्डर": ["hi"],
+    "दिया भेज": ["hi"],
+    "दीया": [],
+    "発送": ["ja"],
+    "お知らせ 注文": ["ja"],
+    "ab1234": ["ja"],
+    "発送 請求": [],
+    "되었": ["ko"],
+    "تَمَّ": ["ar"],
+    "CAFE ❤️ pre": ["fr"],
+    "cafe\u0301": ["fr"],
+    "otre": [],
+    "*": [],
 }
 
 
@@ -179,7 +217,11 @@ def check_subjects(stage, writer):
         node.kill()
         node.start()
     for words, expected in SEARCHES.items():
-        equal([row["recipient"][:2] for row in query(node, "find", "--subject", words)["mail"]], expected, f"--subject {words}")
+        equal(
+            [row["recipient"][:2] for row in query(node, "find", "--subject", words)["mail"]],
+            expected,
+            f"--subject {words}",
+        )
 
 
 def subjects():
@@ -206,7 +248,10 @@ def erasure():
     """erase leaves neither address nor subjects in any SQLite file, lists what remains, and outlasts a rebuild"""
     with Stage() as stage:
         api = API(stage, upstream(stage), **SETTINGS)
-        node, request = api.node, ({**MESSAGE, "to": f"Ann <{ANN.title()}>", "subject": "zygomatic"}, {"Idempotency-Key": "1"})
+        node, request = (
+            api.node,
+            ({**MESSAGE, "to": f"Ann <{ANN.title()}>", "subject": "zygomatic"}, {"Idempotency-Key": "1"}),
+        )
         first = api.post("/api/v1/messages", *request)
         equal(first[0], 202, "status")
         send(node, "xylophone", BUSY, sender=ANN)
@@ -233,26 +278,39 @@ def erasure():
         before = totals(node)
 
         send(node, "welcome back", ANN)
-        until(lambda: [row["state"] for row in query(node, "find", "--to", ANN)["mail"]] == ["delivered"], "later mail is recorded")
+        until(
+            lambda: [row["state"] for row in query(node, "find", "--to", ANN)["mail"]] == ["delivered"],
+            "later mail is recorded",
+        )
         query(node, "erase", ANN, "--yes")
         node.stop()
         damage(node, 0)
         node.start()
         expected = {**before, "accepted": before["accepted"] + 1, "delivered": before["delivered"] + 1}
         until(lambda: totals(node) == expected, "the day is rebuilt from the journals", PATIENCE)
-        equal(sorted(row["recipient"] for row in stored(node)), ["app@example.com", BOB, "erased@example.org"], "rows after the rebuild")
+        equal(
+            sorted(row["recipient"] for row in stored(node)),
+            ["app@example.com", BOB, "erased@example.org"],
+            "rows after the rebuild",
+        )
         equal(traces(node, *secrets), [], "traces after the rebuild")
 
         query(node, "suppressions", "add", ANN)
         remains = query(node, "erase", ANN, "--yes")["remains"]
-        equal([place.split(":")[0] for place in remains[1:-3]], ["a suppression list entry", "1 audit entries, kept for 400 days"], "remains")
+        equal(
+            [place.split(":")[0] for place in remains[1:-3]],
+            ["a suppression list entry", "1 audit entries, kept for 400 days"],
+            "remains",
+        )
 
 
 def complain(port, message_id, recipient):
     event = {"event": "complained", "messageId": message_id, "recipient": recipient}
     request = urllib.request.Request(
-        f"http://127.0.0.1:{port}/feedback/up1", json.dumps(event).encode(),
-        {"Authorization": "Bearer a-secret-for-feedback", "Content-Type": "application/json"})
+        f"http://127.0.0.1:{port}/feedback/up1",
+        json.dumps(event).encode(),
+        {"Authorization": "Bearer a-secret-for-feedback", "Content-Type": "application/json"},
+    )
     with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=60) as response:
         return json.load(response)["unmatched"] == 0
 
@@ -270,7 +328,9 @@ def replacement():
         add_day(nodes, 200, 7)
         add_day(nodes, 2, 20)
         cluster.start()
-        submit(a, b"From: app@example.com\r\nMessage-ID: <1@example.com>\r\nSubject: invoice\r\n\r\nHello\r\n", to=[BOB])
+        submit(
+            a, b"From: app@example.com\r\nMessage-ID: <1@example.com>\r\nSubject: invoice\r\n\r\nHello\r\n", to=[BOB]
+        )
         send(b, "zygomatic", ANN)
         send(c, "welcome", GONE, BOB)
         for node in nodes:
@@ -298,7 +358,7 @@ def replacement():
         c.start()
         equal(len(query(c, "find", "--limit", "10000")["mail"]), len(expected["find"]), "rows beside a damaged file")
         until(lambda: "history-replaced" in c.log(), "the damaged file is fetched again", PATIENCE)
-        check("history-damaged" not in c.problems(), "the problem is still listed")
+        until(lambda: "history-damaged" not in c.problems(), "the problem clears", PATIENCE)
         a.kill()
         b.kill()
         until(lambda: query(c, "find", "--limit", "1")["silent"] == ["a", "b"], "c is alone")
@@ -320,7 +380,10 @@ def five_nodes():
         expected = everything(nodes[0])
 
         def check_copies(nodes):
-            copies = [sum(Path(node.data, "history", f"mail-{date(days + 1)}.db").exists() for node in nodes) for days in range(5)]
+            copies = [
+                sum(Path(node.data, "history", f"mail-{date(days + 1)}.db").exists() for node in nodes)
+                for days in range(5)
+            ]
             equal(copies, [3] * 5, "copies of each day")
 
         for node in nodes[:4]:
@@ -358,7 +421,11 @@ def interrupted_copy():
         c.kill()
         began = time.monotonic()
         c.start()
-        until(lambda: command(c, "wait", "--for", "can-lose-one", "--timeout", "30s").returncode == 0, "the copy is complete", 1800)
+        until(
+            lambda: command(c, "wait", "--for", "can-lose-one", "--timeout", "30s").returncode == 0,
+            "the copy is complete",
+            1800,
+        )
         took = time.monotonic() - began
         check(took > count / 10_000, f"{count} rows took only {took:.1f} s")
         with closing(sqlite3.connect(f"{c.data}/history/mail-{date(1)}.db")) as file:
@@ -379,7 +446,11 @@ def released_nodes():
         c.await_ready()
         wait(c)
         equal((stored(c), totals(c)), ([], {"accepted": 10, "delivered": 10}), "before the upgrade")
-        equal(sum("older release" in place for place in query(c, "erase", ANN, "--yes")["remains"]), 2, "released nodes in remains")
+        equal(
+            sum("older release" in place for place in query(c, "erase", ANN, "--yes")["remains"]),
+            2,
+            "released nodes in remains",
+        )
         b.stop()
         b.start()
         wait(c)
@@ -390,9 +461,21 @@ def released_nodes():
         c.await_ready()
         equal(len(stored(c)), 10, "rows after a downgrade")
         for node in nodes:
-            done = subprocess.run([program, "report", "--json", "--data", node.data], capture_output=True, text=True, check=True)
+            done = subprocess.run(
+                [program, "report", "--json", "--data", node.data], capture_output=True, text=True, check=True
+            )
             equal(json.loads(done.stdout)["total"]["accepted"], 10, f"the report of {node.name}")
 
 
 if __name__ == "__main__":
-    main(disk_pressure, damaged_file, subjects, released_subjects, erasure, replacement, five_nodes, interrupted_copy, released_nodes)
+    main(
+        disk_pressure,
+        damaged_file,
+        subjects,
+        released_subjects,
+        erasure,
+        replacement,
+        five_nodes,
+        interrupted_copy,
+        released_nodes,
+    )

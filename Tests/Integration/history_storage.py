@@ -134,7 +134,7 @@ def damage(node, days_ago):
 
 
 def disk_pressure():
-    """a nearly full disk drops earlier days' messages, keeps totals and unfinished mail, goes on recording, and is reported"""
+    """a nearly full disk drops earlier days' messages, keeps the totals, goes on recording, and is reported"""
     with Stage() as stage:
         # Between 1.1 and 1.5 times the minimum is free.
         minimum = f"{int(shutil.disk_usage(stage.directory).free / 1.3) >> 20}MiB"

@@ -77,7 +77,7 @@ def rejected_nodes():
 def blocklisted_node():
     """The upstream rejects one node's address at MAIL and another's after the content, citing a blocklist"""
     blocks = {
-        ("MAIL", "127.0.0.2"): "550 5.7.1 Unfortunately, messages from [127.0.0.2] weren't sent. Your network is on our block list",
+        ("MAIL", "127.0.0.2"): "550 5.7.606 Access denied, banned sending IP [127.0.0.2]",
         (".", "127.0.0.3"): "554 5.7.1 Service unavailable; Client host [127.0.0.3] blocked using zen.spamhaus.org",
     }
     with Stage() as stage:
@@ -114,7 +114,8 @@ def dropped_and_throttled_nodes():
             submit(node, MESSAGE, to=[recipient])
         expect(cluster.nodes, upstream, recipients, patience=40)
         problems = a.problems()
-        check("upstream-unreachable-here" in problems and "configuration-skew" not in problems, f"status has {problems}")
+        check("upstream-unreachable-here" in problems, f"status has only {problems}")
+        check("configuration-skew" not in problems, "different source addresses count as a configuration skew")
 
 
 def untrusted_certificate():

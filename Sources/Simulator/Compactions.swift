@@ -57,8 +57,14 @@ extension SimulatedDisk {
 extension Simulation {
     func schedulePromptCompactions() {
         guard let interval = plan.promptCompactionEvery else { return }
-        occasionally(interval) { simulation in
-            for machine in simulation.live { simulation.feed(machine, .compactJournals) }
+        // Uses a generator of its own, so that the faults of recorded seeds are drawn as before.
+        var random = SeededRandom(seed: plan.seed ^ 0xc0_3bac8)
+        var time = random.duration(interval / 10...interval * 2)
+        while time < plan.duration {
+            scheduler.after(time) { [unowned self] in
+                for machine in live { feed(machine, .compactJournals) }
+            }
+            time += random.duration(interval / 10...interval * 2)
         }
     }
 

@@ -23,8 +23,8 @@ extension Node {
         static let recorded = ["count", "spent", "warmup"]
     }
 
-    /// Replaces the heartbeat on a standalone node while no mail waits for a limit.
-    private static let idleInterval = Duration.seconds(1)
+    /// Replaces a slower heartbeat, and any heartbeat on a standalone node while no mail waits for a limit.
+    private static let longestInterval = Duration.seconds(1)
     /// For this long after its start, a node assumes that the listed peers are running even if it has never met them.
     private static let discoveryTime = Duration.seconds(5)
 
@@ -37,7 +37,8 @@ extension Node {
         let names = (peers + [configuration.replica]).map(\.node).sorted()
         divideLimits(among: names, now)
         let isIdle = isAlone && outbound.lanes.indices.allSatisfy { outbound.lanes[$0].paced.isEmpty }
-        shared.routing.next = now.instant + (isIdle ? Node.idleInterval : cluster.settings.pulseInterval)
+        let interval = isIdle ? Node.longestInterval : min(cluster.settings.pulseInterval, Node.longestInterval)
+        shared.routing.next = now.instant + interval
         for lane in outbound.lanes.indices { router.health[lane].nodes(alive: names) }
         inbound.clients.nodes(alive: names)
         // A dead one's last word would look fresh.

@@ -114,9 +114,10 @@ def add_day(nodes, days_ago, count, replicas="a b c"):
 
 
 def traces(node, *texts):
-    """The SQLite files, including their logs and quarantined ones, that contain one of these texts."""
+    """The SQLite files outside the store, with their logs and quarantined ones, that contain one of these texts."""
     found = []
-    for path in Path(node.data).rglob("*.db*"):
+    # The store has the suppression list, whose entries an erasure leaves.
+    for path in set(Path(node.data).rglob("*.db*")) - set(Path(node.data, "store").glob("*")):
         try:
             content = path.read_bytes().lower()
         except FileNotFoundError:

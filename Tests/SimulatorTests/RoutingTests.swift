@@ -152,7 +152,10 @@ struct RoutingTests {
         #expect(run.simulation.isFinished(first) && run.simulation.totals.bounces == 0)
         run.simulation.block("up3", at: "gmail.com", with: RoutingTests.refusal)
         run.simulation.send(to: ["b@gmail.com"])
+        // The block may concern only this node's address, so the other nodes get a turn first.
         run.simulation.run(for: .seconds(5))
+        #expect(run.simulation.totals.bounces == 0)
+        run.simulation.run(for: .minutes(10))
         #expect(run.simulation.totals.bounces == 1)
         run.simulation.settle()
         #expect(run.simulation.violation == nil)

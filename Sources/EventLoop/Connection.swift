@@ -155,6 +155,9 @@ package final class Connection {
         }
     }
 
+    /// Keeps the next read small, even if the previous one filled its buffer.
+    package func limitNextRead() { readsLarge = false }
+
     package enum Step {
         case moved(Int), end, wouldBlock
         case failed(ConnectionError)

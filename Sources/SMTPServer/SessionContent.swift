@@ -81,6 +81,8 @@ extension SMTPSession {
     }
 
     private func readContent() async throws {
+        // What is read stays in memory until the spool has written it, which can take long on a busy disk.
+        if server.pipeline.isShortOfMemory { connection.limitNextRead() }
         guard try await readInTime() else { return try refuseSlowness(at: "content") }
     }
 

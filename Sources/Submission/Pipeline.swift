@@ -75,9 +75,12 @@ package final class Pipeline: @unchecked Sendable {
 
     package var problems: [Problem] { foreignAuthors.problems(at: Clock.instant()) }
 
+    /// Whether arriving messages together use more memory than they should.
+    package var isShortOfMemory: Bool { contentInMemory > Pipeline.contentLimit }
+
     /// How much of one message is kept in memory before it moves to the spool.
     var contentShare: Int {
-        contentInMemory > Pipeline.contentLimit ? Pipeline.minimumContentShare : ArrivingMessage.spoolThreshold
+        isShortOfMemory ? Pipeline.minimumContentShare : ArrivingMessage.spoolThreshold
     }
 
     /// Rejects envelope senders that can only be forged, since they would receive the bounces: those outside

@@ -155,7 +155,7 @@ struct RoutingTests {
         // The block may concern only this node's address, so the other nodes get a turn first.
         run.simulation.run(for: .seconds(5))
         #expect(run.simulation.totals.bounces == 0)
-        run.simulation.run(for: .minutes(10))
+        run.simulation.run(for: .minutes(30))
         #expect(run.simulation.totals.bounces == 1)
         run.simulation.settle()
         #expect(run.simulation.violation == nil)

@@ -8,17 +8,23 @@ internal import Synchronization
 /// All sessions share one unlinked file in the data directory, divided into slots, so a message costs no descriptor and a crash
 /// leaves nothing behind. Nothing is synced, since no message in it has been acknowledged. `write` and `read` block.
 final class ContentSpool: Sendable {
-    static let slotSize = 256 << 10
+    private static let largestSlot = 256 << 10
+    /// Slots are multiples of a block, so the file has no holes. On a file system mounted with `discard`, deleting a file with
+    /// 10,000 holes blocked the spool's thread for over 30 s.
+    private static let block = 4 << 10
 
     struct Extent: Sendable {
         fileprivate let offset: UInt64
+        fileprivate let slotSize: Int
         let count: Int
     }
 
     private struct Slots {
         var file: OpenFile?
-        var free: [UInt64] = []
-        var count = 0
+        /// The offsets of free slots, by their size.
+        var free: [Int: [UInt64]] = [:]
+        var used = 0
+        var end: UInt64 = 0
     }
 
     /// For reads and writes.
@@ -32,9 +38,9 @@ final class ContentSpool: Sendable {
 
     /// The caller releases the extents, also after an error.
     func write(_ bytes: [UInt8], to extents: inout [Extent]) throws(FileError) {
-        for start in stride(from: 0, to: bytes.count, by: Self.slotSize) {
-            let piece = bytes[start...].prefix(Self.slotSize)
-            let extent = Extent(offset: allocate(), count: piece.count)
+        for start in stride(from: 0, to: bytes.count, by: Self.largestSlot) {
+            let piece = bytes[start...].prefix(Self.largestSlot)
+            let extent = allocate(piece.count)
             extents.append(extent)
             try file().write(piece, at: extent.offset)
         }
@@ -51,17 +57,25 @@ final class ContentSpool: Sendable {
         guard !extents.isEmpty else { return }
         thread.begin { [self] in
             slots.withLock { slots in
-                slots.free += extents.map(\.offset)
-                if slots.free.count == slots.count { slots = Slots() }
+                for extent in extents { slots.free[extent.slotSize, default: []].append(extent.offset) }
+                slots.used -= extents.count
+                if slots.used == 0 { slots = Slots() }
             }
         }
     }
 
-    private func allocate() -> UInt64 {
-        slots.withLock { slots in
-            if let offset = slots.free.popLast() { return offset }
-            slots.count += 1
-            return UInt64((slots.count - 1) * Self.slotSize)
+    /// Takes the smallest free slot that fits, or adds one at the end of the file.
+    private func allocate(_ count: Int) -> Extent {
+        let needed = (count + Self.block - 1) / Self.block * Self.block
+        return slots.withLock { slots in
+            slots.used += 1
+            for size in stride(from: needed, through: Self.largestSlot, by: Self.block) {
+                if let offset = slots.free[size]?.popLast() {
+                    return Extent(offset: offset, slotSize: size, count: count)
+                }
+            }
+            defer { slots.end += UInt64(needed) }
+            return Extent(offset: slots.end, slotSize: needed, count: count)
         }
     }
 

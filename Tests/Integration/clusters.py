@@ -86,7 +86,7 @@ class Sending:
         if not os.path.exists(self.path):
             return []
         with open(self.path, newline="") as file:
-            return [row for row in csv.DictReader(file) if row.get("reply") is not None]
+            return [row for row in csv.DictReader(file.readlines()) if row.get("reply") is not None]
 
     def accepted(self):
         return [row for row in self.rows() if row["status"] == "accepted"]
@@ -108,7 +108,7 @@ class Sending:
         came = {}
         for upstream in ("test1", "test2"):
             with open(f"{self.cluster.directory}/{upstream}.csv", newline="") as file:
-                for row in csv.DictReader(file):
+                for row in csv.DictReader(file.readlines()):
                     if not row["number"]:
                         continue  # from `reply`, not from the sender
                     came.setdefault(row["number"], []).append(row)

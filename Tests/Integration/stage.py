@@ -168,7 +168,7 @@ class Sink:
         if not os.path.exists(f"{self.base}.csv"):
             return []
         with open(f"{self.base}.csv", newline="") as file:
-            return list(csv.DictReader(file))
+            return list(csv.DictReader(file.readlines()))
 
     def end(self):
         self.process.send_signal(signal.SIGTERM)

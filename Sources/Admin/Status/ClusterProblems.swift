@@ -248,9 +248,9 @@ struct ClusterProblems {
     }
 
     private var notFinalized: ProblemAnswer? {
-        guard let version = status.version, version.newest > version.active, version.automatic != true else {
-            return nil
-        }
+        guard let version = status.version, version.newest > version.active else { return nil }
+        // A new cluster finalizes itself within seconds, unless cluster.peers lists a node that never appears.
+        if version.automatic == true, live.contains(where: { $0.upSeconds ?? .infinity < 60 }) { return nil }
         let kept = version.keptBackBy
         return problem(
             .versionSkew, .warning,

@@ -183,6 +183,7 @@ enum VersionText {
             lines.append("no node supports a newer version")
         } else if version.automatic == true {
             lines.append("this new cluster switches to version \(version.newest) once all configured nodes have met")
+            lines.append("to switch without waiting for them, run: baton cluster finalize \(version.newest)")
         } else if version.keptBackBy.isEmpty {
             lines.append(
                 "all nodes support version \(version.newest); to switch, run: baton cluster finalize \(version.newest)")

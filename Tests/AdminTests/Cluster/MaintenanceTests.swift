@@ -149,6 +149,20 @@ struct MaintenanceTests {
         #expect(try await version() == VersionAnswer(active: 2, newest: 2, keptBackBy: []))
     }
 
+    @Test("status asks to finalize a new cluster that has not finalized itself after a minute", arguments: [5, 61])
+    func newCluster(seconds: Int) async throws {
+        let cluster = FixedCluster()
+        for name in ["a", "b", "c"] {
+            cluster[name].state.withLock {
+                $0.status.versions = VersionGate(readable: 1...2, isNewCluster: true)
+                $0.facts.upFor = .seconds(seconds)
+            }
+        }
+        let status: StatusAnswer = try await get("/api/v1/status", cluster.api("a")).decoded()
+        #expect(status.version?.automatic == true)
+        #expect(status.problems.contains { $0.name == "version-skew" } == (seconds > 60))
+    }
+
     @Test("events of all nodes by time, from where the last answer ended")
     func events() async throws {
         for (name, second) in [("a", 2), ("b", 1)] {

@@ -95,7 +95,7 @@ private struct DayErasure {
         return count
     }
 
-    /// The search index keeps its entries until `scrub`. Those of deleted rows match nothing.
+    /// Deleted rows stop appearing in searches at once, but their words stay in the full-text index until `scrub` rebuilds it.
     private func eraseRows(_ address: String, at time: WallTime, until: WallTime?) throws(DatabaseError) -> Int {
         let (local, domain) = address.split(atLast: "@") ?? (address, "")
         var isDue = "1"
@@ -116,7 +116,7 @@ private struct DayErasure {
                 subject = NULL, reply = NULL WHERE \(isOwn)
             """, values)
         count += database.changes
-        // A pattern that begins with a literal character is much faster, so the domain is tested first.
+        // ?2 ("@domain") is tested before ?1 (the whole address): SQLite finds a literal "@" much faster than a character class.
         let quotes = ["reply", "subject", "message_id"].map { "\($0) GLOB ?2 AND \($0) GLOB ?1" }
         try database.run(
             """
@@ -142,11 +142,12 @@ private struct DayErasure {
 }
 
 extension Database.Value {
-    /// A GLOB pattern for text that contains this lower-case text in any case. SQLite's `lower` knows only ASCII.
+    /// A GLOB pattern that matches this text anywhere, in upper or lower case. SQLite's `lower` handles only ASCII.
     static func containing(_ text: String) -> Database.Value {
         let classes = text.unicodeScalars.map { scalar in
-            let upper = scalar.properties.uppercaseMapping.unicodeScalars
-            if upper.count == 1, upper.first != scalar { return "[\(scalar)\(String(upper))]" }
+            let others = [scalar.properties.lowercaseMapping, scalar.properties.uppercaseMapping]
+                .filter { $0.unicodeScalars.count == 1 && !$0.unicodeScalars.contains(scalar) }
+            if !others.isEmpty { return "[\(scalar)\(others.joined())]" }
             return "*?[".unicodeScalars.contains(scalar) ? "[\(scalar)]" : String(scalar)
         }
         return .text("*" + classes.joined() + "*")

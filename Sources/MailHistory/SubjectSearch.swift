@@ -19,7 +19,7 @@ enum SubjectSearch {
             .filter { $0.contains { !isMark($0) || isOtherScript($0) } }
         guard !words.isEmpty else { return nil }
         let substrings = ([hasOtherScript] + words.map { _ in "subject GLOB ?" }).joined(separator: " AND ")
-        let patterns = words.map { Database.Value.text(pattern($0)) }
+        let patterns = words.map { Database.Value.containing(String(String.UnicodeScalarView($0))) }
         if words.joined().contains(where: isOtherScript) { return (substrings, patterns) }
         // The index ignores diacritics. Quotes keep a word from being an operator.
         let prefixes = words.map { "\"\(String(String.UnicodeScalarView($0.filter { !isMark($0) })))\"*" }
@@ -30,16 +30,6 @@ enum SubjectSearch {
             """,
             [.text(prefixes.joined(separator: " "))] + patterns
         )
-    }
-
-    /// Matches the word anywhere, in either case. Words have no characters that are special to GLOB.
-    private static func pattern(_ word: [Unicode.Scalar]) -> String {
-        let classes = word.map { scalar in
-            let others = [scalar.properties.lowercaseMapping, scalar.properties.uppercaseMapping]
-                .filter { $0.unicodeScalars.count == 1 && !$0.unicodeScalars.contains(scalar) }
-            return others.isEmpty ? String(scalar) : "[\(scalar)\(others.joined())]"
-        }
-        return "*" + classes.joined() + "*"
     }
 
     private static func isOtherScript(_ scalar: Unicode.Scalar) -> Bool {

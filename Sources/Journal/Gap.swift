@@ -2,8 +2,8 @@ package import Primitives
 
 /// Consecutive frames of one epoch that compaction has dropped (`queue.md`, 'Compaction').
 ///
-/// A `gap` frame takes their place, so that all other frames keep their offsets. Its header gives the length of what was dropped.
-/// It has no body: neither files nor messages hold the rest of its range.
+/// Compaction replaces the dropped frames with one `gap` frame of the same total length, so later frames keep their offsets.
+/// Only the gap's header is stored on disk and sent to other nodes.
 package struct Gap: Hashable, Sendable {
     static let maximumLength: UInt64 = 1 << 30
 

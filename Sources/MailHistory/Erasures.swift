@@ -13,7 +13,7 @@ package final class Erasures: Sendable {
 
     private struct State {
         var times: [String: Int64] = [:]
-        /// Those that may not have reached every file yet.
+        /// The hashes of erasures that may not have been applied to every history file yet.
         var pending: Set<String> = []
         var latest = Int64.min
         var isLoaded = false
@@ -82,7 +82,7 @@ package final class Erasures: Sendable {
 
     package var hasPending: Bool { state.withLock { !$0.pending.isEmpty } }
 
-    /// Every file is free of the pending addresses.
+    /// Records that the pending erasures have been applied to every history file.
     package func finish() throws(DatabaseError) {
         guard hasPending else { return }
         try open().run("UPDATE erasures SET is_pending = 0 WHERE is_pending")
@@ -166,6 +166,7 @@ package final class Erasures: Sendable {
 }
 
 extension MailRow {
-    /// It is kept only until its outcome is counted. The size tells it from mail to a real `erased@`.
+    /// Whether the row's address was erased. Such a row stays until its outcome is counted. Size 0 distinguishes it from mail to
+    /// a real address `erased@…`.
     var isErased: Bool { size == 0 && local == Erasures.placeholder }
 }

@@ -8,9 +8,9 @@ struct HistoryFile: Sendable {
     struct Flags: OptionSet {
         var rawValue: Int64
 
-        /// Rows were erased, and their bytes may still be in the search index or in unused space.
+        /// The file must be rewritten, because erased data may remain in its full-text index or its free pages.
         static let needsRewrite = Flags(rawValue: 1)
-        /// Finished messages are missing.
+        /// Finished messages were dropped to save space.
         static let trimmed = Flags(rawValue: 2)
     }
 

@@ -122,7 +122,7 @@ package final class MailHistory: Sendable {
         return report
     }
 
-    /// The segments of these days, by `DAY.JOURNAL`.
+    /// How complete this node's copy of each segment in the period is. Keys are the day number, a dot and the journal id.
     package func positions(since: WallTime, until: WallTime) throws(DatabaseError) -> [String: Position] {
         var positions: [String: Position] = [:]
         for day in days(from: since, to: until) {

@@ -23,7 +23,7 @@ package struct ReportQuery: Hashable, Sendable {
         self.until = until
     }
 
-    /// Of a key of `counters`.
+    /// The day number in a key of `counters`, which has the form `DAY.JOURNAL`.
     package static func day(ofSegment key: String) -> Int { Int(key.prefix { $0 != "." }) ?? 0 }
 
     /// Divides the period at midnights, so that a part has at most this many counters, or a single day's.

@@ -28,7 +28,7 @@ struct Replication: Sendable {
         /// The end of the last page that reached the end of its log. Any other cursor proves nothing: an entry before it
         /// may have been replaced by one after it.
         var held = LogMark()
-        /// The same of this node's log at the peer.
+        /// How far the peer has durably applied this node's log.
         var acknowledged: Int64 = 0
         var requestedAt: Instant?
         var behindSince: Instant?
@@ -38,7 +38,7 @@ struct Replication: Sendable {
     static let retry = Duration.seconds(2)
 
     let session: Int64
-    /// Only ever what is synced to disk.
+    /// Includes only changes that are synced to disk.
     private(set) var log: LogState
     /// The other known nodes, alive or not.
     private var peers: [String: Peer] = [:]
@@ -88,15 +88,15 @@ struct Replication: Sendable {
         return request + (isUnchanged ? [announcement(to: name)] : announcements)
     }
 
-    /// Whether a majority of the known nodes has on disk every change up to this position, or what replaced it.
+    /// Whether a majority of the known nodes has durably applied this node's log up to this position.
     func isHeldByMajority(_ position: Int64) -> Bool {
         1 + peers.values.count { $0.acknowledged >= position } > (peers.count + 1) / 2
     }
 
-    /// The peers of which this node has everything that they announced.
+    /// The peers whose announced changes this node has all applied.
     var caughtUp: Set<String> { Set(peers.filter { $0.value.head == $0.value.held }.keys) }
 
-    /// At most how many changes remain to be fetched from each peer that has been ahead since before `limit`.
+    /// An upper bound on the changes still to fetch from each peer that has been ahead of this node since `limit` or earlier.
     func backlog(since limit: Instant) -> [String: Int] {
         var backlog: [String: Int] = [:]
         for (name, peer) in peers {

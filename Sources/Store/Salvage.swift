@@ -3,7 +3,7 @@ internal import SQLiteDatabase
 /// Reads what is intact in a damaged file. On a single node there is no other copy.
 struct Salvage {
     private static let rowsAtOnce: Int64 = 500
-    /// No log is longer.
+    /// Higher than any real log position; the search past damage stops here.
     private static let lastPosition: Int64 = 1 << 48
 
     let path: String

@@ -32,11 +32,11 @@ package final class Store: @unchecked Sendable {
     package struct Status: Sendable {
         /// The visible entries of each collection. Expiry shows within a minute.
         package var counts: [String: Int] = [:]
-        /// The peers of which this node has everything.
+        /// The peers whose changes this node has all applied.
         package var caughtUp: Set<String> = []
-        /// At most how many changes remain to be fetched from peers that have been ahead for a while.
+        /// An upper bound on the changes still to fetch, for each peer that has been ahead for `backlogDelay`.
         package var backlog: [String: Int] = [:]
-        /// Until the next read, or write, succeeds.
+        /// The last read and write errors. Each is cleared when the next operation of its kind succeeds.
         package var readFailure: DatabaseError?
         package var writeFailure: DatabaseError?
         /// The paths of files that were set aside, until the operator deletes them.

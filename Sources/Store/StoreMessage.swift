@@ -25,7 +25,7 @@ package struct StorePage: Hashable, Sendable {
 
 /// What the stores of two nodes send each other (`store.md`).
 package enum StoreMessage: Hashable, Sendable {
-    /// Where the sender's log ends, and the last end of the receiver's log that the sender had completely on disk.
+    /// `head` is the end of the sender's log. `held` is how far the sender has durably applied the receiver's log.
     case status(head: LogMark, held: LogMark)
     case fetch(after: LogMark, session: Int64)
     case page(StorePage)

@@ -19,7 +19,7 @@ extension Result where Failure == DatabaseError {
         try mapError { BadRequest("cannot read the message history: \($0)", status: 500) }.get()
     }
 
-    /// The same for a change.
+    /// Converts a failed update of the history to an HTTP 500 error.
     func intoHistory() throws(BadRequest) -> Success {
         try mapError { BadRequest("cannot update the message history: \($0)", status: 500) }.get()
     }

@@ -15,7 +15,7 @@ package struct HistoryProgress: Codable, Hashable, Sendable {
     package var state = State.comparing
     /// Days of which copies are still missing.
     package var daysLeft = 0
-    /// Recipients of messages, since the node was last complete.
+    /// The rows (one per recipient) copied since the history was last complete.
     package var copiedRows = 0
     /// Why the last attempt failed.
     package var error: String?
@@ -41,7 +41,7 @@ final class HistoryReplicator: Sendable {
 
     private struct State {
         var progress = HistoryProgress()
-        /// That of the last round that finished.
+        /// The situation in which the last completed round ran.
         var situation: Situation?
     }
 

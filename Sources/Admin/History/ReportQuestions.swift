@@ -32,7 +32,7 @@ extension AdminAPI {
         return answer
     }
 
-    /// The segments that their first replica among `query.nodes` must not count, each with the node that does.
+    /// By default, a segment's first replica among `query.nodes` counts it. Returns the exceptions, with the node that counts each.
     private static func counters(_ answers: [HistoryAnswer], _ query: ReportQuery) -> [String: String] {
         var holders: [String: [(node: String, position: MailHistory.Position)]] = [:]
         for answer in answers {

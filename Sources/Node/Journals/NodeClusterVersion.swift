@@ -3,7 +3,7 @@ internal import Primitives
 
 /// The progress of a change to a newer cluster version.
 struct VersionChange: Sendable {
-    /// The highest version that a peer reported as active.
+    /// The highest cluster version that a peer already writes, according to its `Hello`.
     var heard: UInt32 = 0
     /// The version that the disk is being marked with.
     var marking: UInt32 = 0
@@ -90,7 +90,8 @@ extension Node {
 
     // MARK: Adopting a version
 
-    /// Runs with each heartbeat, and after every relevant change.
+    /// Takes the next step towards a finalized version: marks the disk, or activates the version. Called on each heartbeat, and
+    /// when the cluster records, the disk's mark or a peer's version change.
     mutating func followVersion(_ now: Now, _ effects: inout [NodeEffect]) {
         guard shared.versions.active < shared.versions.readable.upperBound else { return }
         noticeExistingCluster(&effects)

@@ -32,7 +32,7 @@ struct SeparatedTable {
 
     /// The columns' names with small letters and without blanks and signs; nil when no row is a header.
     private(set) var header: Row?
-    /// The present batch of those below the header, without blank ones.
+    /// The current batch of data rows, without blank rows.
     private(set) var rows: [Row] = []
     private let text: [UInt8]
     private let separator: UInt8

@@ -13,7 +13,7 @@ struct SuppressionList {
         var text: String
     }
 
-    /// Of the present batch: a table of millions is never parsed all at once.
+    /// The entries of the current batch. A large table is parsed one batch at a time.
     private(set) var entries: [(line: Int, entry: SuppressionsRequest.Entry)] = []
     private(set) var bad: [Bad] = []
     private var table: SeparatedTable?

@@ -46,6 +46,9 @@ package final class Connection {
     /// Whether cancelling a task that waits here closes the connection. What is only ever ended by `close` does without, which
     /// spares each wait a record of the task.
     package var heedsCancellation = true
+    /// Checked immediately before each write to the socket, until the queued output has been sent. If it is false, the output
+    /// is discarded and the connection ends.
+    package var sendCondition: (() -> Bool)?
     private var readsLarge = false
     var isNotedWritten = false
 
@@ -118,6 +121,7 @@ package final class Connection {
         core.unregister(token, descriptor: raw)
         descriptor = nil
         stream = nil
+        sendCondition = nil
         input.release(to: core.pool)
         output.release(to: core.pool)
         resumeReader(.closed)
@@ -259,6 +263,12 @@ package final class Connection {
     /// Sends until nothing is queued or the socket takes no more.
     func sendQueued() {
         while !output.isEmpty, writeFailure == nil {
+            guard sendCondition?() ?? true else {
+                // The reader sees the end of the stream, and closes the connection.
+                shutdown(raw, Int32(SHUT_RDWR))
+                failWriting(.closed)
+                break
+            }
             let step = output.withUnreadBytes { bytes in stream?.write(bytes) ?? sendPlain(bytes) }
             switch step {
             case .moved(let count):
@@ -269,6 +279,7 @@ package final class Connection {
             case .failed(let error): failWriting(error)
             }
         }
+        sendCondition = nil
         output.release(to: core.pool)
     }
 

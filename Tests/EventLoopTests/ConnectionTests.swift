@@ -52,6 +52,27 @@ struct ConnectionTests {
         }
     }
 
+    @Test("a send condition is checked when the output leaves, and only for that output", arguments: [true, false])
+    func sendCondition(staysTrue: Bool) async throws {
+        try await onLoop { loop in
+            let pair = try await Pair(on: loop)
+            var isTrue = true
+            pair.client.sendCondition = { isTrue }
+            pair.client.write(Array(".\r\n".utf8))
+            isTrue = staysTrue
+            if staysTrue {
+                #expect(try await pair.server.takeText(3) == ".\r\n")
+                isTrue = false
+                try await pair.client.say("QUIT")
+                #expect(try await pair.server.takeText(4) == "QUIT")
+            } else {
+                #expect(try await pair.server.readMore(deadline: soon()) == false)
+                #expect(try await pair.client.readMore(deadline: soon()) == false)
+            }
+            pair.close()
+        }
+    }
+
     @Test("small writes before a read leave in one piece")
     func gathered() async throws {
         try await onLoop { loop in

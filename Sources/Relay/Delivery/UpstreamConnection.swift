@@ -42,6 +42,7 @@ final class UpstreamConnection {
     private var opened: Opened?
     private(set) var isReady = false
     private var isOver = false
+    private var isDotWithheld = false
     /// The node knows that this connection takes nothing more.
     private var nodeKnows = false
     private(set) var quits = false
@@ -292,6 +293,7 @@ final class UpstreamConnection {
             switch connection.receivePresent() {
             case .moved: take(connection)
             case .wouldBlock: return
+            case _ where isDotWithheld: handle(.connectionEnded("the lease ended before the final dot was sent"))
             case .end: handle(.connectionEnded("closed by the upstream"))
             case .failed(let error): handle(.connectionEnded(error.description))
             }
@@ -356,9 +358,14 @@ final class UpstreamConnection {
             dialogue.add(bytes, isLogin: session.stage == .login)
             connection?.write(bytes)
         case .sendContent(let transaction): sendContent(transaction)
-        case .writeDot:
+        case .writeDot(let transaction):
             dialogue.add(session.endOfContent, isLogin: false)
             dialogue.dotWritten()
+            // The dot leaves at the end of the turn, or later behind slow content. The lease must still be valid then.
+            connection?.sendCondition = { [unowned self] in
+                isDotWithheld = !deliveries.host.permitsFinalDot(transaction)
+                return !isDotWithheld
+            }
             connection?.write(session.endOfContent)
             deliveries.host.feed(.dotSent(id))
         case .startTLS: wantsTLS = true

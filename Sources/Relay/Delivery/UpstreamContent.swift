@@ -49,7 +49,7 @@ extension UpstreamConnection {
         finishIfPermitted(transaction)
     }
 
-    /// The node is asked at the last moment, when nothing but the dot is left to write.
+    /// Asks the node for permission once only the dot is left to write.
     func finishIfPermitted(_ transaction: UInt64) {
         guard let index = index(transaction), handed[index].isCommitted, handed[index].isContentSent else { return }
         handle(

@@ -30,6 +30,12 @@ package struct JournalCopy: Sendable {
     package var replicas: [ReplicaID]? { sets.last?.replicas }
     /// A member was removed, and who takes its place was not added yet, as far as this copy knows.
     package var isSetShrunk: Bool { sets.contains { $0.replicas.count > sets.last?.replicas.count ?? 0 } }
+    /// The member that the last change removed, if it removed exactly one.
+    var lastRemoved: ReplicaID? {
+        guard let current = replicas, let previous = sets.dropLast().last?.replicas, previous.count == current.count + 1
+        else { return nil }
+        return previous.first { !current.contains($0) }
+    }
     /// Everyone who ever was in `R(J)`, for a tombstone.
     package var everyReplica: Set<ReplicaID> { Set(sets.lazy.flatMap(\.replicas)) }
 

@@ -56,6 +56,8 @@ package enum Mutation: String, Hashable, Sendable, CaseIterable {
     case removedVotes = "removed-votes"
     /// A copy that was replaced is buried, as if the journal were retired.
     case removedBuries = "removed-buries"
+    /// Half of a set takes over without the member that was removed last, although it still has its copy.
+    case halfWithoutRemoved = "half-without-removed"
 
     // The node's own, and those of what runs it: invariants 4, 5, 6, 7 and 9.
     /// An empty disk that goes by the name of the one that was lost.

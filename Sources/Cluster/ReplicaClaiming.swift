@@ -136,8 +136,18 @@ extension Replica {
     }
 
     private func isGranted(_ claim: Claim, by set: [ReplicaID], _ turn: ClusterTurn) -> Bool {
-        guard lostHalf.isEmpty else { return claim.isGranted(byHalf: set, witnesses: witnesses) }
-        return claim.isGranted(by: set, witnesses: witnesses, turn.settings)
+        guard !lostHalf.isEmpty else { return claim.isGranted(by: set, witnesses: witnesses, turn.settings) }
+        if let removed = memberToRestore(claim, turn), claim.grants[removed] == nil { return false }
+        return claim.isGranted(byHalf: set, witnesses: witnesses)
+    }
+
+    /// The member that was removed last, if its copy and the lost half could win a claim of the previous set (`protocol.md`,
+    /// 'Lost half').
+    private func memberToRestore(_ claim: Claim, _ turn: ClusterTurn) -> ReplicaID? {
+        guard !lostHalf.isEmpty, !turn.settings.has(.halfWithoutRemoved), let removed = copy.lastRemoved,
+            (claim.grants[removed] ?? claim.witnessed[removed])?.isWhole == true
+        else { return nil }
+        return removed
     }
 
     /// Who may have become a member in frames that damaged copies have lost: any present node. A journal that was opened with one
@@ -147,9 +157,10 @@ extension Replica {
         return presentNodes?.filter { !members.contains($0) }
     }
 
-    /// All members granted, too few with whole copies or half of the set: then the witnesses have to say that they know of no
-    /// other set.
+    /// If all members granted, but they are only half of the set or too few have whole copies, the witnesses must confirm that
+    /// they know of no other set.
     private mutating func askWitnesses(_ turn: inout ClusterTurn) {
+        if case .claiming(let claim) = role, let removed = memberToRestore(claim, turn) { ask([removed], &turn) }
         guard case .claiming(var claim) = role, claim.witnessesAskedAt == nil, claim.isGranted(byAll: members),
             let witnesses
         else { return }
@@ -220,7 +231,7 @@ extension Replica {
             ask(set, &turn)
             return askWitnesses(&turn)
         }
-        becomeOwner(claim, set, &turn)
+        becomeOwner(claim, memberToRestore(claim, turn).map { replicas + [$0] } ?? set, &turn)
     }
 
     private mutating func becomeOwner(_ claim: Claim, _ set: [ReplicaID], _ turn: inout ClusterTurn) {

@@ -10,6 +10,7 @@ extension Simulation {
         case .dotWithoutLease:
             stops.lazy.map { wokenOwner([.dotWithoutLease], stoppedAfter: $0) }.first { $0.violation != nil }
         case .changeInTakeover: twoChanges([.changeInTakeover])
+        case .halfWithoutRemoved: halfLostDuringRemoval([.halfWithoutRemoved])
         case .lateOutcomeIgnored: lateOutcome([.lateOutcomeIgnored])
         case .lateOutcomeWrongEpoch: lateRefusal([.lateOutcomeWrongEpoch])
         case .releasedResent: releasedBehindDot([.releasedResent])
@@ -73,6 +74,32 @@ extension Simulation {
         simulation.run(for: .seconds(10))
         simulation.cutOff([])
         simulation.run(for: .seconds(10))
+        return simulation
+    }
+
+    /// A member is removed in a frame that only the owner has. The other member's disk is replaced, but could start again, and the
+    /// removed member returns with its copy.
+    package static func halfLostDuringRemoval() -> Simulation? { halfLostDuringRemoval([]) }
+
+    private static func halfLostDuringRemoval(_ mutations: Set<Mutation>) -> Simulation? {
+        let simulation = threeNodes(mutations) { plan in
+            plan.nodes = 4
+            plan.configuration.healAfter = .seconds(5)
+        }
+        simulation.network.delay = .milliseconds(5)...(.milliseconds(6))
+        simulation.set("up1", [.refuseConnect: 1])
+        guard let id = simulation.send(to: ["r@example.net"]) else { return nil }
+        simulation.run(for: .seconds(1))
+        guard let journal = simulation.books.messages[id]?.journals.last,
+            let chronicle = simulation.chronicles[journal]
+        else { return nil }
+        let members = simulation.machines.dropFirst().filter { chronicle.replicas.contains($0.replica) }
+        simulation.kill(members[0].index)
+        guard simulation.run(until: { chronicle.ownersSet.count == 2 }) else { return nil }
+        simulation.wipe(members[1], keepsFormer: true)
+        simulation.run(for: .seconds(5))
+        simulation.start(members[0].index)
+        simulation.run(for: .seconds(20))
         return simulation
     }
 

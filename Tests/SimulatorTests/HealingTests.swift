@@ -86,6 +86,16 @@ struct HealingTests {
         #expect(simulation.backlog == 0 && simulation.totals.bounces == 0 && simulation.totals.deliveries == 20)
     }
 
+    @Test("a replaced disk and a removed member cannot win a journal that half of its set took over")
+    func halfLostDuringRemoval() throws {
+        let simulation = try #require(Simulation.halfLostDuringRemoval())
+        #expect(isWhole(simulation) && simulation.backlog == 1)
+        simulation.set("up1", [:])
+        simulation.settle()
+        #expect(simulation.violation == nil && simulation.totals.deliveries == 1)
+        #expect(Simulation.scenario(without: "half-without-removed")?.violation != nil)
+    }
+
     @Test("a spare takes the place of a node that stays silent, and not before its time")
     func spare() {
         let simulation = simulation(nodes: 4) { $0.healAfter = .seconds(30) }

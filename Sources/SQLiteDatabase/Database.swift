@@ -133,12 +133,15 @@ package final class Database {
         }
     }
 
-    /// All of it or nothing.
-    package func transaction(_ work: () throws(DatabaseError) -> Void) throws(DatabaseError) {
-        try run("BEGIN IMMEDIATE")
+    /// Applies all of the work or none. Without `writing`, it reads one snapshot and locks the file only once.
+    package func transaction<Result>(
+        writing: Bool = true, _ work: () throws(DatabaseError) -> Result
+    ) throws(DatabaseError) -> Result {
+        try run(writing ? "BEGIN IMMEDIATE" : "BEGIN")
         do throws(DatabaseError) {
-            try work()
+            let result = try work()
             try run("COMMIT")
+            return result
         } catch {
             // SQLite may have rolled it back already: that error means nothing.
             sqlite3_exec(handle, "ROLLBACK", nil, nil, nil)

@@ -65,6 +65,17 @@ package final class StoreFile {
         return entry
     }
 
+    /// The entries of those keys that have one.
+    package func entries(_ keys: [String], in collection: String) throws(DatabaseError) -> [StoreEntry] {
+        try database.transaction(writing: false) { () throws(DatabaseError) in
+            var found: [StoreEntry] = []
+            for key in keys.sorted() {
+                if let entry = try entry(key, in: collection) { found.append(entry) }
+            }
+            return found
+        }
+    }
+
     /// Visible entries in the byte order of their keys. One call does a bounded amount of work, so it may return few or none;
     /// `next` is then the `after` of the next call, and nil at the end.
     package func scan(

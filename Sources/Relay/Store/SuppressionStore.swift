@@ -104,13 +104,7 @@ package final class SuppressionStore: @unchecked Sendable {
     }
 
     private func records(_ keys: [String], in file: StoreFile) throws(DatabaseError) -> [ClusterRecord] {
-        var found: [ClusterRecord] = []
-        for key in keys {
-            if let entry = try file.entry(StoreEntry.key(key), in: SuppressionStore.collection) {
-                found.append(record(entry))
-            }
-        }
-        return found
+        try file.entries(keys.map(StoreEntry.key), in: SuppressionStore.collection).map(record)
     }
 
     func carryOut(_ request: SuppressionRequest) {

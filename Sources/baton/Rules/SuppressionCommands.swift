@@ -234,10 +234,20 @@ private func importList(_ arguments: Arguments) async throws -> Int32 {
     let client = try AdminClient(arguments)
     guard try mayGoOn("import", total, samples, arguments) else { return 1 }
     var batches = Batches("/api/v1/suppressions", client, arguments, total: total)
+    var run: [(line: Int, entry: SuppressionsRequest.Entry)] = []
+    func sendRun() throws {
+        // Neighbours share the pages of the store's index; in random order, each entry would rewrite a page of its own.
+        // Of repeated addresses, the last line is still sent last.
+        let order = run.enumerated().map { ($1.entry.address.lowercased(), $0) }.sorted(by: <).map(\.1)
+        try batches.send(order.lazy.map { [run] in run[$0].entry }, lines: order.map { run[$0].line })
+        run = []
+    }
     try forEachBatch { list in
         batches.told.refused += list.bad.map { Told.Refused(line: $0.line, address: $0.address, text: $0.text) }
-        try batches.send(list.entries.map(\.entry), lines: list.entries.map(\.line))
+        run += list.entries
+        if run.count >= SuppressionText.sortedAtOnce { try sendRun() }
     }
+    try sendRun()
     return try batches.report(withLines: true)
 }
 
@@ -310,7 +320,7 @@ private struct Batches {
                     told.refused.append(.init(line: line, address: refused.address, text: refused.text))
                 }
             } catch let failure as CommandFailure where done > 0 && !told.dryRun {
-                let next = lines.map { "from line \($0[begin])" } ?? "after the first \(grouped(done))"
+                let next = lines?[begin...].min().map { "from line \($0)" } ?? "after the first \(grouped(done))"
                 throw CommandFailure(
                     "\(failure.text); the earlier entries were applied, so continue \(next)", code: failure.code)
             }
@@ -350,6 +360,8 @@ private func report(_ change: SuppressionsChange, _ arguments: Arguments) throws
 enum SuppressionText {
     /// Addresses in one request.
     static let batch = 5000
+    /// An import holds this many entries in memory.
+    static let sortedAtOnce = 500_000
 
     static func list(_ answer: SuppressionsAnswer) -> String {
         guard !answer.suppressions.isEmpty else { return "no address matches\n" }

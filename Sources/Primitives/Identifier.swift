@@ -55,15 +55,32 @@ public struct ULID: Hashable, Comparable, Sendable, CustomStringConvertible {
         for index in 0..<13 { text[12 - index] = digits[Int(truncatingIfNeeded: high &>> (5 * index + 1) & 31)] }
     }
 
-    /// Reads 26 characters, upper or lower case; nil for anything else.
+    /// The same 128 bits written as a UUID (RFC 9562 §4), which clients of Postmark and Resend expect.
+    package var uuid: String {
+        let bytes = [high, low].flatMap { half in (0..<8).reversed().map { UInt8(truncatingIfNeeded: half >> (8 * $0)) }
+        }
+        return [0..<4, 4..<6, 6..<8, 8..<10, 10..<16].map { hexadecimal(Array(bytes[$0])) }.joined(separator: "-")
+    }
+
+    /// Reads 26 characters or a UUID, in upper or lower case; nil for anything else.
     package init?(text: some StringProtocol) {
-        guard text.utf8.count == 26, let range = ULID.range(prefix: text) else { return nil }
+        guard text.utf8.count >= 26, let range = ULID.range(prefix: text) else { return nil }
         self = range.lowerBound
     }
 
-    /// Every id that begins with these 1 to 26 characters; nil when one is not of the alphabet.
+    private init?(uuid: [UInt8]) {
+        let groups = uuid.split(separator: UInt8(ascii: "-"), omittingEmptySubsequences: false)
+        let digits = String(decoding: groups.joined(), as: UTF8.self)
+        guard groups.map(\.count) == [8, 4, 4, 4, 12], digits.allSatisfy(\.isHexDigit),
+            let high = UInt64(digits.prefix(16), radix: 16), let low = UInt64(digits.dropFirst(16), radix: 16)
+        else { return nil }
+        self.init(high: high, low: low)
+    }
+
+    /// Every id that begins with these 1 to 26 characters, or the one that a UUID spells; nil for anything else.
     package static func range(prefix: some StringProtocol) -> ClosedRange<ULID>? {
         let characters = Array(prefix.utf8)
+        if characters.count == 36 { return ULID(uuid: characters).map { $0...$0 } }
         guard (1...26).contains(characters.count) else { return nil }
         var first = ULID.zero
         var last = ULID.zero

@@ -9,6 +9,7 @@ struct IdentifierTests {
         let id = ULID(text: "01ARYZ6S41TSV4RRFFQ69G5FAV")
         #expect(id?.time == WallTime(milliseconds: 1_469_918_176_385))
         #expect(id?.description == "01ARYZ6S41TSV4RRFFQ69G5FAV")
+        #expect(id?.uuid == "01563df3-6481-d676-4c61-efb99302bd5b")
         #expect(ULID.zero.description == "00000000000000000000000000")
         #expect(ULID(high: .max, low: .max).description == "7ZZZZZZZZZZZZZZZZZZZZZZZZZ")
         #expect(ULID(high: 0, low: 1).description == "00000000000000000000000001")
@@ -22,6 +23,7 @@ struct IdentifierTests {
             let a = ULID(high: random.next() >> UInt64.random(in: 0..<64, using: &random), low: random.next())
             let b = ULID(high: random.chance(0.5) ? a.high : random.next(), low: random.next())
             #expect(ULID(text: a.description) == a && ULID(text: a.description.lowercased()) == a)
+            #expect(ULID(text: a.uuid) == a && ULID.range(prefix: a.uuid.uppercased()) == a...a)
             #expect((a < b) == (a.description < b.description))
             var bytes: [UInt8] = [1]
             a.append(to: &bytes)
@@ -35,7 +37,8 @@ struct IdentifierTests {
         arguments: [
             "", "0", "0000000000000000000000000", "000000000000000000000000000", "80000000000000000000000000",
             "0000000000000000000000000U", "0000000000000000000000000I", "0000000000000000000000000é",
-            "000000000000000000000000 0", "ééééééééééééé",
+            "000000000000000000000000 0", "ééééééééééééé", "+1563df3-6481-d676-4c61-efb99302bd5b",
+            "01563df36-481-d676-4c61-efb99302bd5b",
         ])
     func refused(text: String) { #expect(ULID(text: text) == nil) }
 

@@ -13,6 +13,7 @@ struct RecordTexts: Sendable {
         /// As it was spelled.
         case address = 6
         case cause = 7
+        case user = 8
     }
 
     private var texts: [UInt64: String] = [:]

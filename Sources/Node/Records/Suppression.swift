@@ -24,6 +24,8 @@ package struct Suppression: Hashable, Sendable {
     package var reason: String
     package var by: String
     package var upstream: String
+    /// The SMTP user or API key whose mail caused the entry; empty if there is none or it is unknown.
+    package var user = ""
     package var at: WallTime
     /// Nil: without end.
     package var until: WallTime?
@@ -56,6 +58,7 @@ package struct Suppression: Hashable, Sendable {
         reason = texts[.reason]
         by = texts[.by]
         upstream = texts[.upstream]
+        user = texts[.user]
         at = texts.at
         until = record.expiry
     }
@@ -67,12 +70,16 @@ package struct Suppression: Hashable, Sendable {
         texts[.reason] = String(reason.prefix(Suppression.maximumReason))
         texts[.by] = String(by.prefix(64))
         texts[.upstream] = upstream
+        texts[.user] = user
         texts.at = at
         return RecordWrite(key: Suppression.key(address), value: texts.bytes, expiry: until)
     }
 
     /// Whether Baton added the entry. No single field tells: imports have causes too, and an operator may log in as "baton".
     var isAutomatic: Bool { by == Node.ownName && cause != .hand && !upstream.isEmpty && until != nil }
+
+    /// Whether this user's mail caused the entry. An API key can see, delete and bypass only such entries.
+    package func isCaused(by user: String) -> Bool { isAutomatic && !user.isEmpty && self.user == user }
 
     /// In characters.
     package static let maximumReason = 400

@@ -10,6 +10,8 @@ package struct User: Hashable, Sendable {
     package var senders: [String]
     package var limits = HourlyUse.Limits()
     package var maximumMessageSize: ByteCount?
+    /// Whether Baton obeys control headers such as `X-SMTPAPI`, instead of passing them on.
+    package var obeysProviderHeaders = false
 }
 
 /// `smtp.usersFile`: JSON5, an object with a key for each user.
@@ -18,7 +20,9 @@ package struct User: Hashable, Sendable {
 package enum UsersFile {
     static let maximumSize = 16 << 20
     private static let maximumUsers = 100_000
-    private static let keys = ["password", "senders", "messagesPerHour", "recipientsPerHour", "maximumMessageSize"]
+    private static let keys = [
+        "password", "senders", "messagesPerHour", "recipientsPerHour", "maximumMessageSize", "providerHeaders",
+    ]
 
     static func read(_ text: [UInt8], _ report: ConfigurationReport) -> [String: User] {
         let root: JSON5
@@ -79,6 +83,7 @@ package enum UsersFile {
         user?.limits.messages = section.integer("messagesPerHour", in: 1...1_000_000_000)
         user?.limits.recipients = section.integer("recipientsPerHour", in: 1...1_000_000_000)
         user?.maximumMessageSize = section.size("maximumMessageSize", in: .kibibytes(1)...ByteCount.gibibytes(1))
+        user?.obeysProviderHeaders = section.boolean("providerHeaders") ?? false
         return user
     }
 

@@ -13,6 +13,8 @@ package struct MailAPIRequest: Sendable {
     package var time: WallTime
     /// The address that it came from.
     package var client = ""
+    /// The limit for each composed message, in bytes.
+    package var maximumMessageSize = 50 << 20
 
     package init(
         method: String, path: String, query: [(name: String, value: String)] = [],

@@ -1,32 +1,111 @@
 package import Primitives
+package import SMTP
 
-/// What a request asks for, whatever API it speaks.
+/// The checked messages of a request, in any API. Their bodies are composed later, one message at a time.
 package struct MailCall: Sendable {
-    /// In order, those too that can't be sent.
-    package var messages: [Result<MailRequest, RequestError>]
-    /// All of them or none; otherwise each has an answer of its own.
-    package var isWhole = true
+    /// Limits for all messages together. The first two bound the memory that they take until then.
+    private static let maximumRecipients = 100_000
+    private static let maximumFieldBytes = 32 << 20
+    private static let maximumBytes = 2 << 30
+
+    /// In order, including those that cannot be sent.
+    package private(set) var messages: [Result<MailRequest, RequestError>] = []
+    /// All messages are sent or none; otherwise each has its own result.
+    package let isWhole: Bool
+    /// The size of all messages, in bytes.
+    package private(set) var size = 0
+    /// The `Action` of a request to SES v1, which names the elements of the response.
+    var action = ""
+    private let maximumMessageSize: Int
+    private var recipients = 0
+    private var fieldBytes = 0
+
+    init(isWhole: Bool = true, maximumMessageSize: Int) {
+        self.isWhole = isWhole
+        self.maximumMessageSize = maximumMessageSize
+    }
+
+    /// One message, or a copy for each recipient if it has recipient variables or a control header asks for that.
+    init(_ mail: MailRequest, maximumMessageSize: Int) throws(RequestError) {
+        self.init(maximumMessageSize: maximumMessageSize)
+        var mail = mail
+        guard let personalization = try mail.obeyControlHeaders() else {
+            try add { mail }
+            return
+        }
+        try mail.prepareForCopies()
+        for copy in try personalization.copies(of: mail) { try add(copy) }
+    }
+
+    /// A message that was submitted over SMTP, with control headers to be obeyed.
+    package init(
+        smtp content: [UInt8], from sender: Address?, to recipients: [Address], maximumMessageSize: Int
+    ) throws(RequestError) {
+        var mail = MailRequest()
+        try mail.setRaw(MessagePart(BodyFile(text: BodyText(content)), "message"))
+        mail.envelopeSender = sender
+        mail.to = try recipients.map { address throws(RequestError) in
+            try Mailbox(address: address.description, "RCPT")
+        }
+        try self.init(mail, maximumMessageSize: maximumMessageSize)
+    }
+
     /// Everything is checked, and nothing is sent.
-    package var isTest = false
-    /// Indices of the batch entries that are only checked, even if the others are sent.
-    package var testEntries: Set<Int> = []
+    package var isTest: Bool {
+        let valid = messages.compactMap { try? $0.get() }
+        return !valid.isEmpty && valid.allSatisfy(\.isTest)
+    }
 
-    init(_ messages: [Result<MailRequest, RequestError>]) { self.messages = messages }
-
-    init(_ message: MailRequest) { messages = [.success(message)] }
+    /// Reads and checks the next message. Unless the call is whole, an invalid one becomes that entry's result.
+    mutating func add(_ read: () throws(RequestError) -> MailRequest) throws(RequestError) {
+        let result = Result { () throws(RequestError) in
+            var mail = try read()
+            if let personalization = try mail.obeyControlHeaders() {
+                throw RequestError(.malformed, personalization.field, "cannot be used in a batch: send it by itself")
+            }
+            try mail.check(maximumSize: maximumMessageSize)
+            return mail
+        }
+        if isWhole, case .failure(let error) = result { throw error }
+        messages.append(result)
+        guard case .success(let mail) = result else { return }
+        recipients += mail.to.count + mail.cc.count + mail.bcc.count
+        fieldBytes += mail.fieldBytes
+        size += mail.size
+        for (amount, limit, unit) in [
+            (recipients, MailCall.maximumRecipients, "recipients"), (size, MailCall.maximumBytes, "bytes"),
+            (fieldBytes, MailCall.maximumFieldBytes, "bytes of header fields, labels and variables"),
+        ] where amount > limit {
+            throw RequestError(
+                .tooLarge, "the messages have more than \(limit) \(unit) together: send fewer per request")
+        }
+    }
 }
 
 /// An accepted message.
 package struct AcceptedMail: Codable, Hashable, Sendable {
+    /// `test` for a message that was only checked.
     package var id: String
     /// Its `Message-ID`, with angle brackets.
     package var messageID: String
     package var to: String
+    /// The recipients who do not get it; nil if there are none.
+    package var suppressed: [String]?
 
-    package init(id: String, messageID: String, to: String) {
+    package init(id: String, messageID: String, to: String, suppressed: [String] = []) {
         self.id = id
         self.messageID = messageID
         self.to = to
+        self.suppressed = suppressed.isEmpty ? nil : suppressed
+    }
+
+    package init(testOf mail: MailRequest, suppressed: [String] = []) {
+        self.init(id: "test", messageID: "<test@baton>", to: mail.toText, suppressed: suppressed)
+    }
+
+    /// The id as a UUID. A test message gets one that names no message.
+    func uuid(at index: Int, of request: MailAPIRequest) -> String {
+        (ULID(text: id) ?? ULID(high: UInt64(request.time.milliseconds) << 16, low: UInt64(index))).uuid
     }
 }
 
@@ -42,17 +121,6 @@ package protocol MailAPI: Sendable {
 extension MailAPI {
     /// With what every API says the same way.
     package func answer(_ error: RequestError, now: WallTime) -> MailAPIAnswer { answer(error).with(error, now: now) }
-
-    /// Reads one entry of a batch, so that the others can go on without it.
-    func attempt(_ read: () throws(RequestError) -> MailRequest) -> Result<MailRequest, RequestError> {
-        do throws(RequestError) {
-            var mail = try read()
-            try mail.check()
-            return .success(mail)
-        } catch {
-            return .failure(error)
-        }
-    }
 }
 
 package enum MailAPIs {

@@ -1,4 +1,4 @@
-/// Why a request is refused. Each API says it in its own form.
+/// Why a request is rejected. Each API formats it in its own way.
 package struct RequestError: Error, Codable, Hashable, Sendable {
     package enum Kind: Codable, Hashable, Sendable {
         case malformed
@@ -26,17 +26,35 @@ package struct RequestError: Error, Codable, Hashable, Sendable {
     /// The field of the request, as its API calls it; nil when it is about the whole.
     package var field: String?
     package var text: String
+    /// The invalid or suppressed addresses, which some clients look for in the provider's wording.
+    package var addresses: [String]?
 
-    package init(_ kind: Kind, _ text: String) {
-        self.kind = kind
-        self.text = text
-    }
+    package init(_ kind: Kind, _ text: String) { self.init(kind, "", text) }
 
+    /// The field and the text may quote input of any length, and are shortened.
     package init(_ kind: Kind, _ field: String, _ text: String) {
+        func shortened(_ text: String, to count: Int) -> String {
+            guard text.utf8.count > count else { return text }
+            return String(decoding: text.utf8.prefix(count / 2), as: UTF8.self) + "…"
+                + String(decoding: text.utf8.suffix(count / 2), as: UTF8.self)
+        }
         self.kind = kind
-        self.field = field.isEmpty ? nil : field
-        self.text = text
+        self.field = field.isEmpty ? nil : shortened(field, to: 200)
+        self.text = shortened(text, to: 1000)
     }
+
+    static func tooLong(_ field: String, limit: Int) -> RequestError {
+        RequestError(.tooLarge, field, "is longer than \(limit) bytes")
+    }
+
+    static func invalidAddress(_ text: String, _ field: String) -> RequestError {
+        var error = RequestError(.malformed, field, "\"\(text)\" is not a valid mail address")
+        error.addresses = [String(decoding: text.utf8.prefix(320), as: UTF8.self).trimmingBlanks]
+        return error
+    }
+
+    static let noTemplates = "baton does not store templates: send the content in the request"
+    static let noUnsubscribeLinks = "baton does not generate unsubscribe links: put your own link into the content"
 
     /// With the field in front.
     package var sentence: String { field.map { "\($0): \(text)" } ?? text }

@@ -159,12 +159,15 @@ package final class Submission: Sendable {
     package let author: UInt32
     /// The result of looking up `Node.keysToCheck(atAcceptanceOf:)`.
     package let suppressions: StoredSuppressions
+    /// The recipients to bounce at acceptance, if the submitter has checked the suppression list itself.
+    package let suppressedRecipients: [Address: Reply]?
 
     package init(
         id: MessageID, envelope: Envelope, prefix: [UInt8], content: Content, size: UInt64, hasEightBit: Bool,
         messageIDField: [UInt8] = [], headerFields: [[UInt8]] = [], fingerprint: Fingerprint? = nil,
         clientAddress: String = "", helo: [UInt8] = [], user: String = "",
-        tls: String = "", author: UInt32 = 0, suppressions: StoredSuppressions = StoredSuppressions()
+        tls: String = "", author: UInt32 = 0, suppressions: StoredSuppressions = StoredSuppressions(),
+        suppressedRecipients: [Address: Reply]? = nil
     ) {
         self.id = id
         self.envelope = envelope
@@ -181,6 +184,7 @@ package final class Submission: Sendable {
         self.tls = tls
         self.author = author
         self.suppressions = suppressions
+        self.suppressedRecipients = suppressedRecipients
     }
 
     /// A copy with these parts replaced.
@@ -192,7 +196,7 @@ package final class Submission: Sendable {
             hasEightBit: hasEightBit,
             messageIDField: messageIDField, headerFields: headerFields, fingerprint: fingerprint,
             clientAddress: clientAddress, helo: helo, user: user, tls: tls, author: author,
-            suppressions: suppressions ?? self.suppressions)
+            suppressions: suppressions ?? self.suppressions, suppressedRecipients: suppressedRecipients)
     }
 }
 

@@ -113,6 +113,11 @@ extension SMTPSession {
         let senders = account.map { PermittedSenders($0.senders) }
         let content: Submission.Content
         do throws(ArrivingMessage.Refusal) {
+            if let account, account.obeysProviderHeaders, !session.isForReports(envelope),
+                let reply = try await obeyControlHeaders(of: message, envelope, account)
+            {
+                return reply
+            }
             content = try await message.end(envelope, user: user, senders: senders)
         } catch {
             return error.reply
@@ -124,6 +129,19 @@ extension SMTPSession {
         let quota = account.flatMap { Quota(user: $0.name, $0.limits) }
         let incoming = incoming(message, envelope, content, quota, at: time)
         switch await incoming.submit(to: server.pipeline, at: time, from: connection) {
+        case .queued(let id): return .queued(id)
+        case .refused(let reply): return reply
+        }
+    }
+
+    /// Nil if the message has no control header.
+    private func obeyControlHeaders(
+        of message: ArrivingMessage, _ envelope: Envelope, _ account: User
+    ) async throws(ArrivingMessage.Refusal) -> Reply? {
+        guard let handler = server.pipeline.controlHeaders else { return Reply(451, 4, 3, 2, "Starting, try again") }
+        guard let content = try await message.content(ifHeaderHas: handler.fieldNames, envelope) else { return nil }
+        let limit = Int(clamping: session.maximumMessageSize)
+        switch await handler.submit(content, envelope, by: account, client: clientName, maximumSize: limit) {
         case .queued(let id): return .queued(id)
         case .refused(let reply): return reply
         }

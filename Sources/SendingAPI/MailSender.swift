@@ -13,28 +13,40 @@ struct MailSender: Sendable {
     /// An authenticated, parsed request.
     struct Order: Sendable {
         let call: MailCall
-        let request: MailAPIRequest
         let key: SendingKey
-        let socket: Int32?
-        let idempotencyKey: String?
+        let client: String
+        let time: WallTime
         /// One for each message.
         let digests: [[UInt8]]
+        /// The client's socket; nil for mail from SMTP.
+        var socket: Int32?
+        var idempotencyKey: String?
+        /// Whether the application chose the key, and may therefore reuse it for other content.
+        var isKeyChosen = false
+        /// Defaults for every message.
+        var options = EnvelopeOptions()
 
-        init(_ call: MailCall, _ request: MailAPIRequest, _ key: SendingKey, socket: Int32?, idempotencyKey: String?) {
-            self.call = call
-            self.request = request
-            self.key = key
-            self.socket = socket
-            self.idempotencyKey = call.isTest ? nil : idempotencyKey
+        /// Reads all content, so it is slow for a large request.
+        init(_ call: MailCall, _ key: SendingKey, client: String, at time: WallTime) {
+            (self.call, self.key, self.client, self.time) = (call, key, client, time)
             // The stored response to a test entry must not answer a request that really sends it.
-            digests = call.messages.enumerated().map { index, mail in
-                ((try? mail.get().digest) ?? []) + (call.testEntries.contains(index) ? Array("test".utf8) : [])
+            digests = zip(call.digests, call.messages).map {
+                $0 + ((try? $1.get().isTest) == true ? Array("test".utf8) : [])
             }
+        }
+
+        /// How many messages are submitted at once. Large ones take turns, so that other keys' mail gets to the disk between them.
+        fileprivate var concurrency: Int {
+            min(32, max(1, (4 << 20) / max(1, call.size / max(1, call.messages.count))))
         }
     }
 
-    /// How many messages of one request are submitted at once.
-    private static let concurrency = 32
+    struct Outcome: Sendable {
+        /// One for each message.
+        var results: Results
+        fileprivate var run: BatchRun?
+    }
+
     private static let conflict = RequestError(
         .otherContent, "this Idempotency-Key was already used for a request with different content")
     /// Read on first use. Without the file, only the built-in types are guessed.
@@ -46,11 +58,29 @@ struct MailSender: Sendable {
     let idempotencyLog: IdempotencyLog
     let inFlight = InFlightIdempotencyKeys()
 
-    /// Returns one result for each message, or throws if the whole request fails.
-    func send(_ order: Order) async throws(RequestError) -> Results {
-        guard let idempotencyKey = order.idempotencyKey else { return try await submit(order) }
-        let name = hexadecimal(SHA256.hash(Array("\(order.key.name)\n\(idempotencyKey)".utf8)))
+    /// Throws if the whole request fails.
+    func send(_ order: Order) async throws(RequestError) -> Outcome {
+        guard !order.call.isTest else { return Outcome(results: try await submit(order, identity: nil)) }
         let digest = hexadecimal(SHA256.hash(order.digests.flatMap(\.self)))
+        if let key = order.idempotencyKey { return Outcome(results: try await submit(order, key: key, digest: digest)) }
+        guard order.call.messages.count > order.concurrency else {
+            return Outcome(results: try await submit(order, identity: nil))
+        }
+        let run = await BatchRun("\(order.key.name)\n\(digest)", idempotencyLog, cluster)
+        let results = try await submit(order, identity: "run \(run.token)")
+        guard !results.contains(where: { $0.failure?.isTransient == true }) else { return Outcome(results: results) }
+        await run.complete()
+        return Outcome(results: results, run: run)
+    }
+
+    /// The client did not get the response, so an identical request is a retry.
+    func responseWasLost(_ outcome: Outcome) async {
+        await outcome.run?.reopen()
+        await pipeline.responseWasLost(for: outcome.results.compactMap(\.messageID))
+    }
+
+    private func submit(_ order: Order, key: String, digest: String) async throws(RequestError) -> Results {
+        let name = hexadecimal(SHA256.hash(Array("\(order.key.name)\n\(key)".utf8)))
         switch await inFlight.begin(name, digest) {
         case .conflict: throw MailSender.conflict
         case .duplicate(let outcome): return try outcome.get()
@@ -80,21 +110,23 @@ struct MailSender: Sendable {
                 }
             }
         }
-        let results = try await submit(order)
+        let results = try await submit(order, identity: order.idempotencyKey)
         guard !results.contains(where: { $0.failure?.isTransient == true }) else { return results }
         let entry = RequestLog.Entry(
-            name: name, digest: digest, answer: StoredAnswer.text(results), at: order.request.time)
+            name: name, digest: digest, answer: StoredAnswer.text(results), at: order.time)
         await idempotencyLog.add([entry])
         // The journals already recognise a retry on any node. Only this entry detects a key that is reused for other content,
         // which can happen only if the application chose the key.
         let replication = Task(executorPreference: TaskPool.shared) { [cluster] in await cluster.replicate(entry) }
-        if order.request.hasChosenName { await replication.value }
+        if order.isKeyChosen { await replication.value }
         return results
     }
 
-    private func submit(_ order: Order) async throws(RequestError) -> Results {
+    /// - Parameter identity: The key by which the journals recognise each message; nil for its content alone.
+    private func submit(_ order: Order, identity: String?) async throws(RequestError) -> Results {
         let call = order.call
-        var mails = call.messages.indices.map { index in call.messages[index].map { prepare($0, at: index, of: order) }
+        var mails = call.messages.enumerated().map { index, mail in
+            mail.map { prepare($0, at: index, of: order, identity: identity) }
         }
         // A single message is checked when it is submitted.
         if call.isWhole, !call.isTest, mails.count > 1 {
@@ -113,22 +145,27 @@ struct MailSender: Sendable {
         throw failure
     }
 
-    private func prepare(_ mail: MailRequest, at index: Int, of order: Order) -> RequestedMail {
+    private func prepare(_ mail: MailRequest, at index: Int, of order: Order, identity: String?) -> RequestedMail {
         var envelope = Envelope(reversePath: mail.sender, recipients: mail.recipients, body: .eightBit)
-        if let time = mail.sendAt, time > order.request.time { envelope.options.hold = .until(time) }
+        envelope.options = order.options
+        if let time = mail.sendAt, time > order.time { envelope.options.hold = .until(time) }
         if let delay = mail.delay { envelope.options.hold = .interval(UInt32(clamping: Int(delay.inSeconds))) }
         if mail.requiresTLS { envelope.options.tls = .required }
-        envelope.options.priority = order.key.priority(requested: mail.priority)
+        envelope.options.priority = order.key.priority(requested: mail.priority ?? order.options.priority)
         let digest = order.digests[index] + withUnsafeBytes(of: UInt32(index).littleEndian) { Array($0) }
         var mail = mail
         mail.guessAttachmentTypes(from: MailSender.mediaTypes)
         let writer = LazyWriter(mail)
         var requested = RequestedMail(
-            envelope, key: order.key, originators: mail.originators, client: order.request.client,
-            identity: order.idempotencyKey.map { .idempotencyKey(Array($0.utf8), digest: digest) } ?? .digest(digest),
+            envelope, key: order.key, originators: mail.originators, client: order.client,
+            identity: identity.map { .idempotencyKey(Array($0.utf8), digest: digest) } ?? .digest(digest),
             next: { writer.next() })
         requested.labels = mail.labels.map { "\($0.name)=\($0.value)" }
         requested.socket = order.socket
+        requested.removedFields = mail.removedFields
+        requested.needsUnsuppressedRecipient = mail.needsUnsuppressedRecipient
+        if mail.bypass.bounces { requested.bypassed.insert(.bounce) }
+        if mail.bypass.complaints { requested.bypassed.insert(.complaint) }
         return requested
     }
 
@@ -138,7 +175,7 @@ struct MailSender: Sendable {
         var results: Results = mails.map { _ in .failure(RequestError(.notNow, "the message was not submitted")) }
         await withTaskGroup(of: (Int, Results.Element).self) { group in
             for (index, mail) in mails.enumerated() {
-                if index >= MailSender.concurrency, let (done, result) = await group.next() { results[done] = result }
+                if index >= order.concurrency, let (done, result) = await group.next() { results[done] = result }
                 group.addTask { (index, await submit(mail, at: index, of: order)) }
             }
             for await (done, result) in group { results[done] = result }
@@ -150,15 +187,21 @@ struct MailSender: Sendable {
         _ mail: Result<RequestedMail, RequestError>, at index: Int, of order: Order
     ) async -> Results.Element {
         do throws(RequestError) {
-            let (mail, to) = (try mail.get(), try order.call.messages[index].get().toText)
-            if order.call.isTest || order.call.testEntries.contains(index) {
-                if let refusal = await pipeline.refusal(of: mail) { throw await error(refusal, order.key) }
-                return .success(AcceptedMail(id: "test", messageID: "<test@baton>", to: to))
+            let (mail, request) = (try mail.get(), try order.call.messages[index].get())
+            guard !request.isTest else {
+                let preview = await pipeline.preview(mail)
+                let suppressed = preview.suppressed.map(\.address)
+                if let refusal = preview.refusal { throw await error(refusal, order.key, suppressed: suppressed) }
+                return .success(AcceptedMail(testOf: request, suppressed: suppressed.map(\.description)))
             }
             let result = await pipeline.submit(mail)
             switch result.answer {
-            case .queued(let id): return .success(AcceptedMail(id: id.description, messageID: result.messageID, to: to))
-            case .refused(let reply): throw await error(reply, order.key)
+            case .queued(let id):
+                return .success(
+                    AcceptedMail(
+                        id: id.description, messageID: result.messageID, to: request.toText,
+                        suppressed: result.suppressed.map(\.description)))
+            case .refused(let reply): throw await error(reply, order.key, suppressed: result.suppressed)
             }
         } catch {
             return .failure(error)
@@ -166,8 +209,9 @@ struct MailSender: Sendable {
     }
 
     /// Converts the pipeline's SMTP reply to an HTTP error, and adds the retry delay if the key's quota is exhausted.
-    private func error(_ reply: Reply, _ key: SendingKey) async -> RequestError {
+    private func error(_ reply: Reply, _ key: SendingKey, suppressed: [Address] = []) async -> RequestError {
         var error = RequestError(reply)
+        if error.kind == .suppressedRecipient, !suppressed.isEmpty { error.addresses = suppressed.map(\.description) }
         if case .tooFast = error.kind, let delay = await pipeline.quotaDelay(of: key) {
             error.kind = .tooFast(retryAfter: max(1, Int(delay.inSeconds.rounded(.up))))
         }

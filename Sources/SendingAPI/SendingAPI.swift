@@ -5,16 +5,20 @@ internal import MailAPI
 internal import Platform
 internal import Primitives
 internal import Submission
+internal import Synchronization
 
 /// The HTTP service for applications. It authenticates a request and parses it in its provider's format; `MailSender`
 /// submits the messages.
 struct SendingAPI: HTTPService {
-    /// Larger bodies are parsed on `parser`, so that other requests, including `/readyz`, do not wait.
-    private static let largeBody = 256 << 10
+    /// Larger bodies are parsed on their key's thread, so that other requests, including `/readyz`, do not wait.
+    private static let largeBody = 16 << 10
+    /// In bytes. Anyone can use Postmark's test token.
+    private static let maximumTestBody = 10 << 20
 
     let sender: MailSender
     let keys: SendingKeys
-    let parser: WorkThread
+    let threads: KeyThreads
+    let maximumMessageSize: MessageSizeLimit
 
     private var log: LogWriter { sender.pipeline.log }
 
@@ -32,7 +36,7 @@ struct SendingAPI: HTTPService {
             guard request.method == method else {
                 throw RequestError(.wrongMethod(allowed: method), "expected \(method), got \(request.method)")
             }
-            _ = try key(Credentials(request))
+            _ = try key(Credentials(request), for: request)
             return nil
         } catch {
             if isKnown, !request.isForStatus { RejectionLog(log: log, api: api, request: request).add(error) }
@@ -50,29 +54,32 @@ struct SendingAPI: HTTPService {
     }
 
     func answer(_ http: HTTPRequest) async -> HTTPResponse {
-        let request = MailAPIRequest(http)
+        var request = MailAPIRequest(http)
+        request.maximumMessageSize = maximumMessageSize.bytes.load(ordering: .relaxed)
         if request.isForOpenAPI { return HTTPResponse(OpenAPI.answer) }
         let api = MailAPIs.api(for: request).api
         var rejections = RejectionLog(log: log, api: api, request: request)
         do throws(RequestError) {
             let credentials = try Credentials(request)
-            let key = try key(credentials)
+            let key = try key(credentials, for: request)
             if request.isForStatus {
                 try credentials.verify(request, key)
                 return .json(try await status(request, key))
             }
             rejections.user = key.name
-            let call = try await parse(request, as: api, credentials, key)
-            rejections.messages = call.messages
-            let results = try await sender.send(
-                MailSender.Order(
-                    call, request, key, socket: http.socket, idempotencyKey: try request.repeatKey(credentials)))
-            rejections.add(results)
-            var response = HTTPResponse(api.answer(results, to: call, request))
-            let accepted = results.compactMap(\.messageID)
-            if !accepted.isEmpty, !call.isTest {
+            let order = try await parse(request, as: api, credentials, key, socket: http.socket)
+            // The public test token must not reveal the suppression list or the state of the node.
+            guard key.name != postmarkTestToken || !key.senders.isEmpty else {
+                let results = order.call.messages.map { $0.map { AcceptedMail(testOf: $0) } }
+                return HTTPResponse(api.answer(results, to: order.call, request))
+            }
+            rejections.messages = order.call.messages
+            let outcome = try await sender.send(order)
+            rejections.add(outcome.results)
+            var response = HTTPResponse(api.answer(outcome.results, to: order.call, request))
+            if outcome.results.contains(where: { $0.messageID != nil }) {
                 response.whenLost = {
-                    Task(executorPreference: TaskPool.shared) { await sender.pipeline.responseWasLost(for: accepted) }
+                    Task(executorPreference: TaskPool.shared) { await sender.responseWasLost(outcome) }
                 }
             }
             return response
@@ -80,6 +87,23 @@ struct SendingAPI: HTTPService {
             if !request.isForStatus { rejections.add(error) }
             return HTTPResponse(api.answer(error, now: request.time))
         }
+    }
+
+    /// For sending, Postmark's test token works without having been added as a key.
+    private func key(_ credentials: Credentials, for request: MailAPIRequest) throws(RequestError) -> SendingKey {
+        guard request.header("X-Postmark-Server-Token") == postmarkTestToken,
+            request.path.split(bytes: "/").first == "email",
+            keys.key(secret: Array(postmarkTestToken.utf8)) == nil
+        else { return try key(credentials) }
+        guard request.header("Content-Encoding") == nil, request.header("Transfer-Encoding") == nil,
+            request.header("Content-Length").flatMap({ Int($0) }) ?? 0 <= SendingAPI.maximumTestBody
+        else {
+            throw RequestError(
+                .tooLarge,
+                "the test token needs an uncompressed body with a Content-Length of at most \(SendingAPI.maximumTestBody)"
+            )
+        }
+        return SendingKey(name: postmarkTestToken, secret: "", accessKeyID: nil, senders: [], by: "", at: request.time)
     }
 
     private func key(_ credentials: Credentials) throws(RequestError) -> SendingKey {
@@ -96,20 +120,24 @@ struct SendingAPI: HTTPService {
     }
 
     private func parse(
-        _ request: MailAPIRequest, as api: any MailAPI, _ credentials: Credentials, _ key: SendingKey
-    ) async throws(RequestError) -> MailCall {
+        _ request: MailAPIRequest, as api: any MailAPI, _ credentials: Credentials, _ key: SendingKey, socket: Int32?
+    ) async throws(RequestError) -> MailSender.Order {
         try TestFlag.rejectInQuery(of: request)
         let encoding = request.header("Content-Encoding")?.lowercased() ?? ""
         guard ["gzip", "identity", ""].contains(encoding) else {
             throw RequestError(.malformed, "Content-Encoding", "expected gzip or none, got \"\(encoding)\"")
         }
-        let parse: @Sendable () -> Result<MailCall, RequestError> = {
+        let parse: @Sendable () -> Result<MailSender.Order, RequestError> = {
             Result { () throws(RequestError) in
                 try credentials.verify(request, key)
-                return try api.read(request)
+                var order = MailSender.Order(try api.read(request), key, client: request.client, at: request.time)
+                order.socket = socket
+                order.idempotencyKey = try request.repeatKey(credentials)
+                order.isKeyChosen = request.hasChosenName
+                return order
             }
         }
-        return try await (request.body.count > SendingAPI.largeBody ? parser.run(parse) : parse()).get()
+        return try await (request.body.count > SendingAPI.largeBody ? threads.run(for: key.name, parse) : parse()).get()
     }
 
     private func status(_ request: MailAPIRequest, _ key: SendingKey) async throws(RequestError) -> DeliveryStatus {
@@ -125,6 +153,11 @@ struct SendingAPI: HTTPService {
         }
         throw RequestError(.notFound, "this key has no message with the id \(text)")
     }
+}
+
+/// `smtp.maximumMessageSize`, which a reload can change.
+final class MessageSizeLimit: Sendable {
+    let bytes = Atomic(0)
 }
 
 extension Credentials {

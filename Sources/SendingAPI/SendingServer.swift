@@ -1,12 +1,13 @@
 package import Configuration
 package import HTTP
-internal import Platform
+internal import EventLoop
 package import Submission
+internal import Synchronization
 
 /// The listener of the sending API (`api.listen`).
 package final class SendingServer: Sendable {
     private let server: ReloadableServer
-    private let parser = WorkThread("requests-read")
+    private let maximumMessageSize = MessageSizeLimit()
 
     /// Starts listening, if an address is configured.
     package init(
@@ -14,20 +15,26 @@ package final class SendingServer: Sendable {
         cluster: any SendingCluster
     ) throws(HTTPServerError) {
         let sender = MailSender(pipeline: pipeline, cluster: cluster, idempotencyLog: idempotencyLog)
+        let threads = KeyThreads()
+        pipeline.loop.post { _ in pipeline.controlHeaders = ControlledSMTPMail(sender: sender, threads: threads) }
+        maximumMessageSize.bytes.store(Int(configuration.smtp.maximumMessageSize.bytes), ordering: .relaxed)
         server = try ReloadableServer(
             "api.listen", on: configuration.api.listen, try SendingServer.options(configuration),
-            SendingAPI(sender: sender, keys: keys, parser: parser))
+            SendingAPI(sender: sender, keys: keys, threads: threads, maximumMessageSize: maximumMessageSize))
     }
 
     /// Rereads the certificate and binds a changed address.
     package func prepareReload(_ configuration: Configuration) throws(HTTPServerError) -> PreparedChange {
-        try server.prepare(configuration.api.listen, try SendingServer.options(configuration))
+        let change = try server.prepare(configuration.api.listen, try SendingServer.options(configuration))
+        let size = Int(configuration.smtp.maximumMessageSize.bytes)
+        return PreparedChange(
+            commit: { [maximumMessageSize] in
+                maximumMessageSize.bytes.store(size, ordering: .relaxed)
+                await change.commit()
+            }, cancel: change.cancel)
     }
 
-    package func stop() async {
-        await server.stop()
-        parser.stop()
-    }
+    package func stop() async { await server.stop() }
 
     private static func options(_ configuration: Configuration) throws(HTTPServerError) -> HTTPServer.Options {
         var options = HTTPServer.Options()

@@ -13,7 +13,10 @@ enum StoredAnswer {
     static func text(_ results: [Result<AcceptedMail, RequestError>]) -> String {
         let all = results.map { result in
             switch result {
-            case .success(let mail): One(taken: AcceptedMail(id: mail.id, messageID: mail.messageID, to: ""))
+            case .success(let mail):
+                One(
+                    taken: AcceptedMail(
+                        id: mail.id, messageID: mail.messageID, to: "", suppressed: mail.suppressed ?? []))
             case .failure(let error): One(error: error)
             }
         }
@@ -32,11 +35,19 @@ enum StoredAnswer {
             isFound = true
             return replacement
         }
+        func cleaned(_ addresses: [String]?) -> [String]? { addresses?.map { cleaned($0, "erased@invalid") } }
         let erased = results.map { result in
-            result.map { AcceptedMail(id: $0.id, messageID: cleaned($0.messageID, "<erased>"), to: cleaned($0.to, "")) }
-                .mapError {
-                    RequestError($0.kind, cleaned($0.field ?? "", ""), cleaned($0.text, "the message was rejected"))
-                }
+            result.map {
+                AcceptedMail(
+                    id: $0.id, messageID: cleaned($0.messageID, "<erased>"), to: cleaned($0.to, ""),
+                    suppressed: cleaned($0.suppressed) ?? [])
+            }
+            .mapError { old in
+                var error = RequestError(
+                    old.kind, cleaned(old.field ?? "", ""), cleaned(old.text, "the message was rejected"))
+                error.addresses = cleaned(old.addresses)
+                return error
+            }
         }
         return isFound ? StoredAnswer.text(erased) : nil
     }

@@ -34,6 +34,7 @@ package final class ArrivingMessage {
     private var framing: ContentFraming
     private var content = SpooledContent()
     private var loss: Reply?
+    private var isRepaired = false
     private var recognition: Recognition
     /// Signed mail is made 7-bit first, so that no later server has to change it (RFC 6376 §5.3).
     private var sevenBit: SevenBitContent?
@@ -46,9 +47,10 @@ package final class ArrivingMessage {
     package private(set) var summary = ContentSummary()
     package private(set) var fingerprint: Fingerprint?
 
+    /// - Parameter fields: The lower-case names of further header fields to remove.
     package init(
         _ purpose: Purpose, _ collector: consuming ContentCollector, _ envelope: Envelope, in pipeline: Pipeline,
-        rewrite: Configuration.Rewrite? = nil
+        rewrite: Configuration.Rewrite? = nil, removing fields: [[UInt8]] = []
     ) {
         self.pipeline = pipeline
         self.purpose = purpose
@@ -56,7 +58,7 @@ package final class ArrivingMessage {
         self.collector = collector
         framing = .data(declaredSize: envelope.declaredSize)
         let removed = purpose == .mail ? pipeline.removedFields : purpose == .request ? Recognition.blindCopies : []
-        recognition = Recognition(keyField: purpose == .mail ? pipeline.keyField : [], removing: removed)
+        recognition = Recognition(keyField: purpose == .mail ? pipeline.keyField : [], removing: removed, and: fields)
         digest = purpose == .mail || purpose == .request ? pipeline.signer.digest : nil
         content.tail.reserveCapacity(min(Int(clamping: envelope.declaredSize ?? 0), pipeline.contentShare) + 4096)
         hold(content.tail.capacity)
@@ -129,8 +131,10 @@ package final class ArrivingMessage {
     ) async throws(Refusal) -> Submission.Content {
         if let refusal { throw Refusal(reply: refusal) }
         if purpose == .report { return .inline(content.tail) }
-        summary = collector.result
-        if summary.needsRepair { try await repair(envelope) }
+        if !isRepaired {
+            summary = collector.result
+            if summary.needsRepair { try await repair(envelope) }
+        }
         var piece: [UInt8] = []
         var hasHeader = true
         for extent in content.extents {
@@ -149,6 +153,20 @@ package final class ArrivingMessage {
         finish(&piece)
         guard stream != nil || piece.count > Node.inlineLimit else { return .inline(piece) }
         return .streamed(try await send(piece))
+    }
+
+    /// Before `end`: the whole repaired message, dot-stuffed, if its header has one of these fields.
+    package func content(ifHeaderHas names: [[UInt8]], _ envelope: Envelope) async throws(Refusal) -> [UInt8]? {
+        if let refusal { throw Refusal(reply: refusal) }
+        summary = collector.result
+        if summary.needsRepair { try await repair(envelope) }
+        isRepaired = true
+        var (bytes, extents) = ([UInt8](), content.extents[...])
+        while bytes.count < summary.headerSize, let extent = extents.popFirst() { bytes += try await read(extent) }
+        if extents.isEmpty { bytes += content.tail }
+        guard names.contains(where: { !HeaderSection.places(of: $0, inStuffed: bytes).isEmpty }) else { return nil }
+        for extent in extents { bytes += try await read(extent) }
+        return extents.isEmpty ? bytes : bytes + content.tail
     }
 
     private func repair(_ envelope: Envelope) async throws(Refusal) {

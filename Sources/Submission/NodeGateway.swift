@@ -14,6 +14,9 @@ package protocol NodeGateway: AnyObject {
     func suspensionReply(forSender sender: Address?, user: String) -> Reply?
     /// - Parameter stored: The result of looking up the address's `suppressionKeys`.
     func blockedRecipientReply(for address: Address, stored: StoredSuppressions) -> Reply?
+    /// The two parts of that check, for requests that cannot reject a single recipient.
+    func suspensionReply(to address: Address) -> Reply?
+    func suppression(of address: Address, stored: StoredSuppressions) -> Suppression?
 
     // The suppression list on disk.
     /// The entries that may apply to this address; nearly always none.

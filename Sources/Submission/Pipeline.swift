@@ -37,6 +37,8 @@ package final class Pipeline: @unchecked Sendable {
     /// Fields whose values are collected: those that routes match, and the idempotency key.
     package private(set) var headerFields: [[UInt8]] = []
 
+    /// Nil until the sending API has started.
+    package var controlHeaders: (any ControlHeaderHandler)?
     /// No new message is accepted; SMTP transactions in flight still finish.
     package var isDraining = false
     /// The buffer capacity of all arriving messages, in bytes.

@@ -10,12 +10,21 @@ package struct RequestedMailAnswer: Sendable {
     package var answer: SubmissionAnswer
     /// The `Message-ID` of an accepted message.
     package var messageID = ""
+    /// The recipients on the suppression list, in order.
+    package var suppressed: [Address] = []
+}
+
+/// The result of the checks that an SMTP session makes at MAIL and RCPT.
+package struct EnvelopeCheck: Sendable {
+    package var refusal: Reply?
+    /// In the order of the envelope.
+    package var suppressed: [(address: Address, reply: Reply)] = []
 }
 
 /// The entry points for mail submitted over HTTP. They can be called from any thread.
 extension Pipeline {
-    /// The rejection that the message would get now, if any. Nothing is queued or counted.
-    package func refusal(of mail: RequestedMail) async -> Reply? { await loop.perform { await self.check(mail) } }
+    /// What would happen to the message now. Nothing is queued or counted.
+    package func preview(_ mail: RequestedMail) async -> EnvelopeCheck { await loop.perform { await self.check(mail) } }
 
     /// For a request whose messages are accepted all or none. Checks them and counts them against their key's quota.
     package func admit(_ mails: inout [RequestedMail]) async -> Reply? {
@@ -45,11 +54,25 @@ extension Pipeline {
 
     // MARK: On the loop
 
-    /// The checks that an SMTP session makes at MAIL and RCPT.
-    private func check(_ mail: RequestedMail) async -> Reply? {
-        if mail.original != nil { return nil }
+    private func check(_ mail: RequestedMail) async -> EnvelopeCheck {
+        if mail.original != nil { return EnvelopeCheck() }
         let keys = mail.envelope.recipients.prefix(settings.maximumRecipients).flatMap { node.suppressionKeys(of: $0) }
         let stored = keys.isEmpty ? StoredSuppressions() : await node.lookUpSuppressions(keys)
+        var result = EnvelopeCheck(refusal: refusal(of: mail))
+        guard result.refusal == nil else { return result }
+        for address in mail.envelope.recipients {
+            guard let entry = node.suppression(of: address, stored: stored),
+                !(mail.bypassed.contains(entry.cause) && entry.isCaused(by: mail.key.name))
+            else { continue }
+            result.suppressed.append((address, entry.refusal))
+        }
+        if mail.needsUnsuppressedRecipient, result.suppressed.count == mail.envelope.recipients.count {
+            result.refusal = result.suppressed.first?.reply
+        }
+        return result
+    }
+
+    private func refusal(of mail: RequestedMail) -> Reply? {
         if isDraining { return .shuttingDown }
         if let refusal = node.admission() { return refusal }
         let (sender, senders) = (mail.envelope.reversePath, PermittedSenders(mail.key.senders))
@@ -64,7 +87,7 @@ extension Pipeline {
             return Reply(550, 5, 5, 3, "A message can have at most \(settings.maximumRecipients) recipients")
         }
         for recipient in mail.envelope.recipients {
-            if let refusal = node.blockedRecipientReply(for: recipient, stored: stored) { return refusal }
+            if let refusal = node.suspensionReply(to: recipient) { return refusal }
         }
         let (now, longest) = (Clock.wall(), settings.maximumHold ?? .zero)
         guard let release = mail.envelope.options.release(accepted: now), release > now + longest else { return nil }
@@ -85,7 +108,7 @@ extension Pipeline {
         var mails = mails
         for index in mails.indices {
             mails[index] = await markingRetry(mails[index])
-            if let refusal = await check(mails[index]) { return (mails, refusal) }
+            if let refusal = await check(mails[index]).refusal { return (mails, refusal) }
         }
         let new = mails.filter { !$0.isCounted }
         let recipients = new.reduce(0) { $0 + $1.envelope.recipients.count }
@@ -98,13 +121,29 @@ extension Pipeline {
 
     private func receive(_ mail: RequestedMail, startingWith first: [UInt8]) async -> RequestedMailAnswer {
         let mail = await markingRetry(mail)
-        if let refusal = await check(mail) { return RequestedMailAnswer(answer: .refused(refusal)) }
+        let checked = await check(mail)
+        var answer =
+            if let refusal = checked.refusal {
+                RequestedMailAnswer(answer: .refused(refusal))
+            } else {
+                await receive(
+                    mail, startingWith: first, suppressed: Dictionary(checked.suppressed.map { ($0, $1) }) { $1 })
+            }
+        answer.suppressed = checked.suppressed.map(\.address)
+        return answer
+    }
+
+    private func receive(
+        _ mail: RequestedMail, startingWith first: [UInt8], suppressed: [Address: Reply]
+    ) async -> RequestedMailAnswer {
         let envelope = mail.envelope
         let rewrite = rewrites.first(
             user: mail.key.name, sender: envelope.reversePath, client: mail.client, recipients: envelope.recipients)
         let collector = ContentCollector(
             maximumSize: settings.maximumMessageSize.bytes, headerFields: headerFields, malformed: .repair)
-        let message = ArrivingMessage(.request, collector, envelope, in: self, rewrite: rewrite)
+        let message = ArrivingMessage(
+            .request, collector, envelope, in: self, rewrite: rewrite,
+            removing: mail.removedFields.map { Array($0.utf8) })
         defer { message.release() }
         var piece = first
         while !piece.isEmpty {
@@ -116,14 +155,16 @@ extension Pipeline {
         do throws(ArrivingMessage.Refusal) {
             let senders = PermittedSenders(mail.key.senders)
             let content = try await message.end(envelope, user: mail.key.name, senders: senders)
-            return await enqueue(mail, message, content, rewrittenSender: rewrite?.envelopeSender)
+            return await enqueue(
+                mail, message, content, rewrittenSender: rewrite?.envelopeSender, suppressed: suppressed)
         } catch {
             return RequestedMailAnswer(answer: .refused(error.reply))
         }
     }
 
     private func enqueue(
-        _ mail: RequestedMail, _ message: ArrivingMessage, _ content: Submission.Content, rewrittenSender: Address?
+        _ mail: RequestedMail, _ message: ArrivingMessage, _ content: Submission.Content, rewrittenSender: Address?,
+        suppressed: [Address: Reply]
     ) async -> RequestedMailAnswer {
         let client = RequestingClient(mail.socket)
         defer { client?.release() }
@@ -153,7 +194,8 @@ extension Pipeline {
             client?.watch(on: loop) { [node] in node.submitterGone(id) }
             answer = await IncomingMessage(
                 id: id, envelope: envelope, content: content, prefix: prefix, summary: summary, digest: message.digest,
-                fingerprint: mail.fingerprint, client: mail.client, user: mail.key.name
+                fingerprint: mail.fingerprint, client: mail.client, user: mail.key.name,
+                suppressedRecipients: suppressed
             ).submit(to: self, at: trace.time)
         }
         // A retry reports the original's generated Message-ID.

@@ -12,12 +12,15 @@ struct Recognition {
     private let keyField: [UInt8]
     /// The names of the fields that go, in lower case.
     private let removed: [[UInt8]]
+    /// Whether some of them are fields that the content's summary does not report.
+    private let hasUnreportedFields: Bool
     private var checksum = CRC32C()
     private var hasBegun = false
 
-    init(keyField: [UInt8], removing names: [[UInt8]]) {
+    init(keyField: [UInt8], removing names: [[UInt8]], and others: [[UInt8]] = []) {
         self.keyField = keyField
-        removed = names
+        removed = others.isEmpty ? names : names + others
+        hasUnreportedFields = !others.isEmpty
     }
 
     /// A long message's next piece, before it goes to the journal. The first has the whole header.
@@ -34,7 +37,7 @@ struct Recognition {
         _ content: inout [UInt8], _ envelope: Envelope, _ summary: inout ContentSummary, user: String
     ) -> Fingerprint? {
         let key = takeKey(&summary)
-        if !hasBegun, key != nil || summary.hasBlindCopies || summary.hasMailboxLine {
+        if !hasBegun, key != nil || summary.hasBlindCopies || summary.hasMailboxLine || hasUnreportedFields {
             HeaderSection.remove(removed, fromStuffed: &content)
         }
         if let key, !key.isEmpty { return Fingerprint(envelope, key: key, user: user) }

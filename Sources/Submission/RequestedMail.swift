@@ -1,5 +1,5 @@
 internal import Journal
-internal import Node
+package import Node
 internal import Primitives
 package import SMTP
 
@@ -24,6 +24,12 @@ package struct RequestedMail: Sendable {
     package var identity: Identity
     /// `name=value` pairs that are stored with the message but not sent.
     package var labels: [String] = []
+    /// The lower-case names of header fields to remove.
+    package var removedFields: [String] = []
+    /// Suppressions with these causes are ignored, if this key's mail caused them.
+    package var bypassed: Set<Suppression.Cause> = []
+    /// Rejects the message if all recipients are suppressed. Otherwise it is accepted, and they bounce.
+    package var needsUnsuppressedRecipient = false
     /// The client's socket, which stays open until the response; nil if no client is waiting.
     package var socket: Int32?
     /// Returns the next piece of the message; nil at its end.

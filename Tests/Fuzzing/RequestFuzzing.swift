@@ -44,8 +44,12 @@ private func fuzzRequest(_ path: String, _ type: String, _ body: [UInt8]) throws
         return try expect(api.answer(error, now: request.time).status >= 400, "\(error) is told as a success")
     }
     for mail in call.messages.compactMap({ try? $0.get() }) {
-        try expect(mail.digest.count == 32 && !mail.recipients.isEmpty, "a message for nobody is taken")
-        guard let writer = try? MessageWriter(mail, boundary: "=_b"), mail.raw == nil else { continue }
+        try expect(mail.digest().count == 32 && !mail.recipients.isEmpty, "a message for nobody is taken")
+        guard let writer = try? MessageWriter(mail, boundary: "=_b") else {
+            return try expect(false, "a checked message cannot be composed")
+        }
+        // The pipeline repairs what the application composed.
+        if mail.hasRawContent { continue }
         var collector = ContentCollector(maximumSize: 10 << 20)
         var content: [UInt8] = []
         while let piece = writer.next() { piece.withUnsafeBytes { collector.feed(chunk: $0, into: &content) } }

@@ -5,7 +5,9 @@ import Testing
 
 @Suite struct CombiningMarkTests {
     @Test func mergeFieldsAreFilled() throws {
-        #expect(try MergeFields([("a", "x")]).filling(braces: "\u{600}{{ a }}\u{301}", "text") == "\u{600}x\u{301}")
+        var variables = Variables(.braces, "TemplateData")
+        variables.set("a", "x")
+        #expect(try variables.filled("\u{600}{{ a }}\u{301}") == "\u{600}x\u{301}")
     }
 
     @Test func missingRecipientVariableIsRejected() {

@@ -1,5 +1,6 @@
 import Foundation
 import MailAPI
+import Primitives
 import Testing
 
 /// The message that is made of a request.
@@ -150,12 +151,38 @@ import Testing
                 try MailAPIRequest("/v3/example.com/messages", common + wrong, type: type).mail()
             }
         }
-        #expect(throws: RequestError.self) {
-            try MailAPIRequest(
-                "/v3/example.com/messages.mime", "to=b@example.net&message=From:a@example.com" + variables, type: type
-            )
-            .mail()
+        let raw = try MailAPIRequest(
+            "/v3/example.com/messages.mime",
+            "to=b@example.net&message=From:a@example.com%0A%0ACode+%25recipient.n%25" + variables, type: type
+        ).mail()
+        #expect(try raw.message().contains("\r\n\r\nCode 7"))
+    }
+
+    @Test func responseNamesAnActionThatComesLast() throws {
+        let raw = Data(("From: a@example.com\nTo: b@example.net\n\n" + String(repeating: "xx\n", count: 3000)).utf8)
+        let request = MailAPIRequest(
+            "/", "RawMessage.Data=\(raw.base64EncodedString().percentEncoded)&Action=SendRawEmail",
+            type: "application/x-www-form-urlencoded", headers: [(name: "Authorization", value: "AWS4-HMAC-SHA256 x")])
+        let api = MailAPIs.api(for: request).api
+        let answer = api.answer(
+            [.success(AcceptedMail(id: "1", messageID: "", to: ""))], to: try api.read(request), request)
+        #expect(String(decoding: answer.body, as: UTF8.self).hasPrefix("<SendRawEmailResponse"))
+    }
+
+    @Test func formFieldInLegacyCharset() throws {
+        func field(_ name: String, _ value: [UInt8]) -> [UInt8] {
+            let header = "Content-Disposition: form-data; name=\(name)\r\nContent-Type: text/plain; charset=ISO-8859-1"
+            return Array("--b\r\n\(header)\r\n\r\n".utf8) + value + [13, 10]
         }
+        var request = MailAPIRequest("/v3/example.com/messages", "", type: "multipart/form-data; boundary=b")
+        let fields = [
+            field("from", [0xc4] + Array("nn <a@example.com>".utf8)), field("to", Array("Jö <b@example.net>".utf8)),
+            field("text", [0xe4]), Array("--b--".utf8),
+        ]
+        request.body = RequestBody(Array(fields.joined()))
+        let mail = try request.mail()
+        #expect(mail.from?.name == "Änn" && mail.to.map(\.name) == ["Jö"])
+        #expect(try mail.message().hasSuffix("=C3=A4"))
     }
 
     @Test func copyOfAllMail() throws {

@@ -50,11 +50,11 @@ import Testing
         let second = try Sample("ses-v2-retry-2.boto3.http").request
         #expect(try first.repeatKey(.none) == "invocation bc0a4bb6-2798-4e63-92d0-5003e1364981")
         #expect(try first.repeatKey(.none) == second.repeatKey(.none))
-        #expect(try first.mail().digest == second.mail().digest)
+        #expect(try first.mail().digest() == second.mail().digest())
         // The same fields of another client, in another form.
         #expect(
-            try Sample("postmark.node.http").request.mail().digest
-                == Sample("postmark.python.http").request.mail().digest)
+            try Sample("postmark.node.http").request.mail().digest()
+                == Sample("postmark.python.http").request.mail().digest())
     }
 
     @Test func laterMailAndLabels() throws {

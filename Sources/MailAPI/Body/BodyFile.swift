@@ -1,17 +1,17 @@
 internal import SMTP
 
-/// A file within a body: an attachment, or a whole message.
-package struct BodyFile: Sendable {
+/// A file in a request body: an attachment, a text or a whole message.
+struct BodyFile: Sendable {
     var text: BodyText
-    var isBase64: Bool
+    var isBase64 = false
 
-    /// Throws when it is no base64, so that nothing can go wrong once a message is under way.
-    func check(_ field: String) throws(RequestError) {
-        guard isBase64 else { return }
+    /// The first decoded bytes.
+    func prefix(_ count: Int) -> [UInt8] {
         var reader = BodyFileReader(self)
-        var piece: [UInt8] = []
-        while reader.read(into: &piece) { piece.removeAll(keepingCapacity: true) }
-        if reader.isMalformed { throw RequestError(.malformed, field, "expected base64") }
+        var bytes: [UInt8] = []
+        while bytes.count < count, reader.read(into: &bytes) {}
+        bytes.removeLast(max(0, bytes.count - count))
+        return bytes
     }
 }
 

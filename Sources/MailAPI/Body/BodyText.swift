@@ -1,6 +1,6 @@
 internal import Primitives
 
-/// A text within a body, as it came. It is decoded piece by piece: a long one is never there as a whole.
+/// A string in a request body, still encoded. Long ones are decoded piece by piece.
 package struct BodyText: Sendable {
     enum Form: Sendable {
         case plain
@@ -16,7 +16,12 @@ package struct BodyText: Sendable {
     let range: Range<Int>
     let form: Form
 
-    /// The whole, for what is short.
+    /// The limit in bytes for every field except bodies, files and documents.
+    static let maximumField = 1 << 20
+
+    var isEmpty: Bool { range.isEmpty }
+
+    /// Decodes all of it.
     var bytes: [UInt8] {
         var reader = BodyTextReader(self)
         var bytes: [UInt8] = []
@@ -26,6 +31,26 @@ package struct BodyText: Sendable {
 
     /// Nil when it is not UTF-8.
     var string: String? { String(validating: bytes, as: UTF8.self) }
+
+    /// Decodes no more than the limit allows.
+    func bytes(_ field: String, limit: Int) throws(RequestError) -> [UInt8] {
+        var reader = BodyTextReader(self)
+        var bytes: [UInt8] = []
+        while bytes.count <= limit, reader.read(64 << 10, into: &bytes) {}
+        guard bytes.count <= limit else { throw .tooLong(field, limit: limit) }
+        return bytes
+    }
+
+    func string(_ field: String) throws(RequestError) -> String {
+        guard let string = String(validating: try bytes(field, limit: BodyText.maximumField), as: UTF8.self) else {
+            throw RequestError(.malformed, field, "expected UTF-8")
+        }
+        return string
+    }
+}
+
+extension BodyText {
+    init(_ bytes: [UInt8]) { self.init(body: RequestBody(bytes), range: bytes.indices, form: .plain) }
 }
 
 struct BodyTextReader: Sendable {

@@ -1,5 +1,6 @@
-internal import Primitives
 internal import Glibc
+internal import Primitives
+internal import SMTP
 
 /// A field of a form, by whichever of the two ways it came.
 struct FormField: Sendable {
@@ -69,7 +70,10 @@ struct FormField: Sendable {
                     headerEnd - start < maximumHeader
                 else { throw RequestError(.malformed, "part \(fields.count + 1) of the form has no header") }
                 guard let end = find([0x0d, 0x0a] + boundary, in: bytes, from: headerEnd + 2) else { throw ending }
-                let header = String(decoding: bytes[start..<headerEnd], as: UTF8.self)
+                // Older clients send file names in Latin-1.
+                let header =
+                    String(validating: bytes[start..<headerEnd], as: UTF8.self)
+                    ?? String(decoding: Charset.utf8(fromLatin1: Array(bytes[start..<headerEnd])), as: UTF8.self)
                 // An empty part: the line end before the boundary is the one that ended the header.
                 let content = min(headerEnd + 4, end)..<end
                 if let field = field(header, BodyText(body: body, range: content, form: .plain)) {
@@ -152,6 +156,9 @@ struct ParameterList {
 
     func value(_ name: String) -> String? { values[name + "*"] ?? values[name] }
 
+    /// In lower case and in order.
+    var names: [String] { Set(values.keys.map { $0.removing(suffix: "*") ?? $0 }).sorted() }
+
     private static func extended(_ text: String) -> String {
         let parts = text.split(bytes: "'", maxSplits: 2, omittingEmptySubsequences: false)
         guard parts.count == 3 else { return text }
@@ -169,6 +176,6 @@ struct ParameterList {
                 index += 1
             }
         }
-        return String(decoding: decoded, as: UTF8.self)
+        return String(decoding: Charset.utf8(decoded, from: parts[0]) ?? decoded, as: UTF8.self)
     }
 }

@@ -1,51 +1,73 @@
 internal import Primitives
+internal import SMTP
 
-/// The fields of a form, asked for by name, as `ObjectReader` is. A name may stand there more than once.
+/// Reads the fields of a form by name, like `ObjectReader`. A name may occur more than once.
 struct FormReader {
     private var fields: [FormField]
-    private var left: Set<String>
+    private var unread: Set<String>
 
-    init(_ fields: [FormField]) {
-        self.fields = fields
-        left = Set(fields.map(\.name))
+    init(_ request: MailAPIRequest) throws(RequestError) {
+        fields = try FormField.read(request.body, contentType: request.header("Content-Type") ?? "")
+        unread = Set(fields.filter { !$0.value.isEmpty }.map(\.name))
     }
 
-    mutating func all(_ name: String) -> [FormField] { all { $0 == name } }
+    /// Includes `name[0]` and `name[]`, as PHP writes lists.
+    mutating func all(_ name: String) -> [FormField] { all { $0 == name || $0.hasPrefix(bytes: name + "[") } }
 
     mutating func all(_ isWanted: (String) -> Bool) -> [FormField] {
         let found = fields.filter { isWanted($0.name) }
-        left.subtract(found.map(\.name))
+        unread.subtract(found.map(\.name))
         return found
     }
 
-    mutating func text(_ name: String) throws(RequestError) -> String? {
-        guard let field = all(name).last else { return nil }
-        return try FormReader.text(field)
-    }
+    /// The last one that is not empty.
+    mutating func text(_ name: String) throws(RequestError) -> String? { try texts(name).last }
 
-    mutating func texts(_ name: String) throws(RequestError) -> [String] { try texts { $0 == name } }
+    mutating func texts(_ name: String) throws(RequestError) -> [String] { try FormReader.texts(all(name)) }
 
     mutating func texts(_ isWanted: (String) -> Bool) throws(RequestError) -> [String] {
-        var texts: [String] = []
-        for field in all(isWanted) { texts.append(try FormReader.text(field)) }
-        return texts
+        try FormReader.texts(all(isWanted))
+    }
+
+    /// A field that may occur only once, unless the others are empty.
+    mutating func single(_ name: String) throws(RequestError) -> FormField? {
+        let found = all(name)
+        let filled = found.filter { !$0.value.isEmpty }
+        guard filled.count <= 1 else { throw RequestError(.malformed, name, "appears twice") }
+        return filled.first ?? found.first
+    }
+
+    /// A message body.
+    mutating func body(_ name: String) throws(RequestError) -> MessagePart? {
+        guard let field = try single(name) else { return nil }
+        return try MessagePart(text: try FormReader.utf8(field), name)
     }
 
     /// What follows the prefix in each name, with its value.
-    mutating func pairs(prefix: String) throws(RequestError) -> [(name: String, value: String)] {
-        var pairs: [(name: String, value: String)] = []
-        for field in all({ $0.hasPrefix(bytes: prefix) }) {
-            pairs.append((field.name.removing(prefix: prefix) ?? "", try FormReader.text(field)))
+    mutating func pairs(prefix: String) throws(RequestError) -> [NamedValue] {
+        try all { $0.hasPrefix(bytes: prefix) }.map { field throws(RequestError) in
+            (field.name.removing(prefix: prefix) ?? "", try FormReader.utf8(field).string(field.name))
         }
-        return pairs
     }
 
     func end() throws(RequestError) {
-        if let name = left.sorted().first { throw RequestError(.malformed, name, "is not a known field") }
+        if let name = unread.min() { throw RequestError(.malformed, name, "is not a known field") }
     }
 
-    private static func text(_ field: FormField) throws(RequestError) -> String {
-        guard let text = field.value.string else { throw RequestError(.malformed, field.name, "expected UTF-8") }
-        return text
+    private static func texts(_ fields: [FormField]) throws(RequestError) -> [String] {
+        try fields.filter { !$0.value.isEmpty }.map { field throws(RequestError) in try utf8(field).string(field.name) }
+    }
+
+    /// Converts from the charset that the part names (RFC 7578 §4.5). Some clients send UTF-8 under their default label.
+    private static func utf8(_ field: FormField) throws(RequestError) -> BodyText {
+        guard let charset = field.type.flatMap({ ParameterList($0).value("charset") })?.lowercased(),
+            !["utf-8", "utf8", "us-ascii"].contains(charset)
+        else { return field.value }
+        let bytes = try field.value.bytes(field.name, limit: 8 << 20)
+        if charset != "iso-2022-jp", String(validating: bytes, as: UTF8.self) != nil { return field.value }
+        guard let converted = Charset.utf8(bytes, from: charset) else {
+            throw RequestError(.malformed, field.name, "cannot be converted from \(charset): send UTF-8")
+        }
+        return BodyText(converted)
     }
 }

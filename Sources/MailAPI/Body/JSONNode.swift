@@ -22,6 +22,44 @@ enum JSONNode: Sendable {
         case .object: "an object"
         }
     }
+
+    /// Null, `""`, `[]` and `{}`. Clients send these for fields that are not set; PHP also writes an empty object as `[]`.
+    var isEmpty: Bool {
+        switch self {
+        case .null: true
+        case .text(let text): text.isEmpty
+        case .list(let items): items.isEmpty
+        case .object(let members): members.isEmpty
+        case .boolean, .number, .numbers: false
+        }
+    }
+
+    /// A string, number or Boolean as text; nil for anything else.
+    func scalar(_ field: String) throws(RequestError) -> String? {
+        switch self {
+        case .text(let text), .number(let text): try text.string(field)
+        case .boolean(let flag): "\(flag)"
+        default: nil
+        }
+    }
+
+    /// The items of a list; nil for anything else.
+    var items: [JSONNode]? {
+        switch self {
+        case .list(let items): items
+        case .numbers(let text) where text.range.count <= BodyText.maximumField / 16:
+            text.bytes.map { .number(BodyText(Array("\($0)".utf8))) }
+        default: nil
+        }
+    }
+
+    /// Parses a JSON document that is the value of a field.
+    init(document text: BodyText, _ field: String) throws(RequestError) {
+        let bytes = try text.bytes(field, limit: 16 << 20)
+        do { self = try JSONReader.read(RequestBody(bytes)) } catch {
+            throw RequestError(error.kind, field, error.text.replacing(bytes: "the body is", with: "is"))
+        }
+    }
 }
 
 struct JSONReader {

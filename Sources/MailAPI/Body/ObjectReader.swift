@@ -1,64 +1,90 @@
-/// A JSON object, asked for its fields by name. What nobody asked for is refused at the end: a field that is dropped without a word
-/// changes the mail.
+/// Reads the fields of a JSON object by name. `end` rejects those that nobody read, because ignoring one could change the mail.
 struct ObjectReader {
-    /// Where it stands in the body: `to[0]`; empty for the body itself.
+    /// The object's place in the body, such as `to[0]`; empty for the body itself.
     let path: String
-    private var members: [String: JSONNode] = [:]
-    private var left: Set<String>
+    private let ignoresCase: Bool
+    private var members: [String: (name: String, value: JSONNode)] = [:]
+    private var unread: Set<String> = []
 
-    init(_ node: JSONNode, at path: String = "") throws(RequestError) {
-        guard case .object(let members) = node else {
+    /// - Parameter ignoresCase: Applies to nested objects too.
+    init(_ node: JSONNode, at path: String = "", ignoresCase: Bool = false) throws(RequestError) {
+        guard case .object(let all) = node else {
             throw RequestError(.malformed, path, "expected an object, got \(node.kind)")
         }
         self.path = path
-        for (name, value) in members { self.members[name] = value }
-        left = Set(self.members.keys)
+        self.ignoresCase = ignoresCase
+        for member in all where !member.value.isEmpty || members[key(member.name)] == nil {
+            if members.updateValue(member, forKey: key(member.name))?.value.isEmpty == false {
+                throw RequestError(.malformed, self.path(member.name), "appears twice")
+            }
+        }
+        unread = Set(members.keys)
     }
 
     func path(_ name: String) -> String { path.isEmpty ? name : "\(path).\(name)" }
+
+    private func key(_ name: String) -> String { ignoresCase ? name.lowercased() : name }
 
     private func error(_ name: String, _ expectation: String, _ node: JSONNode) -> RequestError {
         RequestError(.malformed, path(name), "expected \(expectation), got \(node.kind)")
     }
 
-    /// Nil for what is missing or null.
+    /// Nil if the field is missing or empty.
     mutating func value(_ name: String) -> JSONNode? {
-        left.remove(name)
-        guard let node = members[name] else { return nil }
-        if case .null = node { return nil }
-        return node
+        unread.remove(key(name))
+        return members[key(name)].flatMap { $0.value.isEmpty ? nil : $0.value }
     }
 
-    /// These change nothing that a recipient would notice.
-    mutating func ignore(_ names: String...) { left.subtract(names) }
+    /// For fields that change nothing that a recipient would notice.
+    mutating func ignore(_ names: String...) { unread.subtract(names.map(key)) }
 
-    mutating func refuse(_ name: String, _ reason: String) throws(RequestError) {
-        if value(name) != nil { throw RequestError(.malformed, path(name), reason) }
+    /// Rejects a field unless it is empty or 0, which clients in typed languages send for an unset id.
+    mutating func reject(_ name: String, _ reason: String, as kind: RequestError.Kind = .malformed) throws(RequestError)
+    {
+        guard let node = value(name) else { return }
+        if case .number(let number) = node, number.string == "0" { return }
+        throw RequestError(kind, path(name), reason)
     }
 
     func end() throws(RequestError) {
-        for name in left.sorted() {
-            if case .null? = members[name] { continue }
-            throw RequestError(.malformed, path(name), "is not a known field")
+        guard let name = unread.compactMap({ members[$0] }).filter({ !$0.value.isEmpty }).map(\.name).min() else {
+            return
         }
+        throw RequestError(.malformed, path(name), "is not a known field")
     }
 
-    // MARK: Plain values
+    // MARK: Single values
 
+    /// A string that is not decoded yet. Unlike the other methods, this one returns an empty value.
     mutating func source(_ name: String) throws(RequestError) -> BodyText? {
-        guard let node = value(name) else { return nil }
-        guard case .text(let text) = node else { throw error(name, "a string", node) }
-        return text
+        let node = value(name)
+        if case .text(let text)? = members[key(name)]?.value { return text }
+        if let node { throw error(name, "a string", node) }
+        return nil
     }
 
     mutating func text(_ name: String) throws(RequestError) -> String? {
-        guard let source = try source(name) else { return nil }
-        return try string(source, path(name))
+        guard let source = try source(name), !source.isEmpty else { return nil }
+        return try source.string(path(name))
     }
 
-    private func string(_ text: BodyText, _ path: String) throws(RequestError) -> String {
-        guard let string = text.string else { throw RequestError(.malformed, path, "expected UTF-8") }
-        return string
+    /// A field that has several names.
+    mutating func firstText(_ names: String...) throws(RequestError) -> String? {
+        try names.map { name throws(RequestError) in try text(name) }.compactMap(\.self).first
+    }
+
+    /// A message body.
+    mutating func body(_ name: String) throws(RequestError) -> MessagePart? {
+        guard let source = try source(name) else { return nil }
+        return try MessagePart(text: source, path(name))
+    }
+
+    /// A required file in base64.
+    mutating func file(_ name: String) throws(RequestError) -> MessagePart {
+        guard let source = try source(name) else {
+            throw RequestError(.malformed, path(name), "is missing: expected base64")
+        }
+        return try MessagePart(BodyFile(text: source, isBase64: true), path(name))
     }
 
     mutating func boolean(_ name: String) throws(RequestError) -> Bool? {
@@ -67,82 +93,103 @@ struct ObjectReader {
         return flag
     }
 
+    /// Also accepts digits in a string.
     mutating func integer(_ name: String) throws(RequestError) -> Int? {
         guard let node = value(name) else { return nil }
-        guard case .number(let text) = node, let value = text.string.flatMap({ Int($0) }) else {
+        guard let number = try node.scalar(path(name)).flatMap({ Int($0) }) else {
             throw error(name, "a whole number", node)
         }
-        return value
+        return number
     }
 
-    // MARK: Several
+    // MARK: Lists and objects
 
-    /// A list of texts; one text alone is a list of one.
+    /// A list of strings, without its empty items. A single string counts as a list of one.
     mutating func texts(_ name: String) throws(RequestError) -> [String] {
         guard let node = value(name) else { return [] }
-        if case .text(let text) = node { return [try string(text, path(name))] }
+        if case .text(let text) = node { return [try text.string(path(name))] }
         guard case .list(let items) = node else { throw error(name, "a list of strings", node) }
         var texts: [String] = []
         for (index, item) in items.enumerated() {
+            if case .null = item { continue }
             guard case .text(let text) = item else { throw error("\(name)[\(index)]", "a string", item) }
-            texts.append(try string(text, path("\(name)[\(index)]")))
+            if !text.isEmpty { texts.append(try text.string(path("\(name)[\(index)]"))) }
         }
         return texts
     }
 
+    mutating func mailboxes(_ name: String) throws(RequestError) -> [Mailbox] {
+        try Mailbox.list(try texts(name), path(name))
+    }
+
+    mutating func mailbox(_ name: String) throws(RequestError) -> Mailbox? {
+        try Mailbox.one(try text(name), path(name))
+    }
+
     mutating func object(_ name: String) throws(RequestError) -> ObjectReader? {
         guard let node = value(name) else { return nil }
-        return try ObjectReader(node, at: path(name))
+        return try ObjectReader(node, at: path(name), ignoresCase: ignoresCase)
     }
 
     mutating func objects(_ name: String) throws(RequestError) -> [ObjectReader] {
         guard let node = value(name) else { return [] }
         guard case .list(let items) = node else { throw error(name, "a list of objects", node) }
-        return try ObjectReader.objects(items, at: path(name))
+        return try ObjectReader.objects(items, at: path(name), ignoresCase: ignoresCase)
     }
 
-    static func objects(_ items: [JSONNode], at path: String) throws(RequestError) -> [ObjectReader] {
-        var objects: [ObjectReader] = []
-        for (index, item) in items.enumerated() { objects.append(try ObjectReader(item, at: "\(path)[\(index)]")) }
-        return objects
+    static func objects(
+        _ items: [JSONNode], at path: String = "", ignoresCase: Bool = false
+    ) throws(RequestError) -> [ObjectReader] {
+        try items.enumerated().map { index, item throws(RequestError) in
+            try ObjectReader(item, at: "\(path)[\(index)]", ignoresCase: ignoresCase)
+        }
     }
 
-    /// A list such as `[{ Name, Value }]`, or an object of texts.
-    mutating func namedValues(_ name: String, name key: String, value valueKey: String) throws(RequestError) -> [(
-        name: String, value: String
-    )] {
-        if case .object? = members[name] { return try pairs(name) }
-        var pairs: [(name: String, value: String)] = []
-        for var object in try objects(name) {
-            guard let name = try object.text(key) else {
-                throw RequestError(.malformed, object.path(key), "is missing")
+    /// A list such as `[{ Name, Value }]`, or an object. Items without these keys are read as objects of pairs.
+    mutating func namedValues(
+        _ name: String, name nameKey: String, value valueKey: String
+    ) throws(RequestError) -> [NamedValue] {
+        guard let node = value(name), case .list(let items) = node else { return try pairs(name) }
+        var pairs: [NamedValue] = []
+        for (index, item) in items.enumerated() where !item.isEmpty {
+            var object = try ObjectReader(item, at: path("\(name)[\(index)]"), ignoresCase: true)
+            guard let key = try object.text(nameKey) else {
+                if object.value(valueKey) != nil { throw RequestError(.malformed, object.path(nameKey), "is missing") }
+                pairs += try ObjectReader.pairs(item, at: object.path)
+                continue
             }
-            pairs.append((name, try object.text(valueKey) ?? ""))
+            let value = object.value(valueKey)
+            guard let text = try value?.scalar(object.path(valueKey)) ?? (value == nil ? "" : nil) else {
+                throw RequestError(.malformed, object.path(valueKey), "expected a string")
+            }
+            pairs.append((key, text))
             try object.end()
         }
         return pairs
     }
 
-    /// Fields whose names are the application's own.
-    mutating func remainingPairs() throws(RequestError) -> [(name: String, value: String)] {
-        var pairs: [(name: String, value: String)] = []
-        for name in left.sorted() { pairs.append((name, try text(name) ?? "")) }
-        return pairs
+    /// An object whose keys the application chooses.
+    mutating func pairs(_ name: String, nullAsEmpty: Bool = false) throws(RequestError) -> [NamedValue] {
+        guard let node = value(name) else { return [] }
+        return try ObjectReader.pairs(node, at: path(name), nullAsEmpty: nullAsEmpty)
     }
 
-    /// An object of texts; numbers and truths are taken for their text.
-    mutating func pairs(_ name: String) throws(RequestError) -> [(name: String, value: String)] {
-        guard let node = value(name) else { return [] }
-        guard case .object(let members) = node else { throw error(name, "an object", node) }
-        var pairs: [(name: String, value: String)] = []
+    private static func pairs(
+        _ node: JSONNode, at path: String, nullAsEmpty: Bool = false
+    ) throws(RequestError) -> [NamedValue] {
+        guard case .object(let members) = node else {
+            throw RequestError(.malformed, path, "expected an object, got \(node.kind)")
+        }
+        var pairs: [NamedValue] = []
         for (key, value) in members {
-            switch value {
-            case .text(let text), .number(let text): pairs.append((key, try string(text, path("\(name).\(key)"))))
-            case .boolean(let flag): pairs.append((key, "\(flag)"))
-            case .null: break
-            default: throw error("\(name).\(key)", "a string", value)
+            if case .null = value, !nullAsEmpty { continue }
+            guard let text = try value.scalar("\(path).\(key)") ?? (value.isEmpty ? "" : nil) else {
+                throw RequestError(.malformed, "\(path).\(key)", "expected a string, got \(value.kind)")
             }
+            pairs.append((key, text))
         }
         return pairs
     }
 }
+
+package typealias NamedValue = (name: String, value: String)

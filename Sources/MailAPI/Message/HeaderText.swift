@@ -1,12 +1,16 @@
 internal import SMTP
 
-/// What users write into a header field: text, and nothing else.
+/// Keeps users' text from changing the structure of a header.
 enum HeaderText {
     private static let maximumLineLength = FoldedField.maximumLineLength
 
-    /// Takes the folds out (§2.2.3). A line end that no blank follows would begin another field: it is refused, as is any other
-    /// control character.
-    static func unfolded(_ text: String, _ field: String) throws(RequestError) -> String {
+    /// In bytes.
+    static let maximumValue = 64 << 10
+
+    /// Removes the folds (RFC 5322 §2.2.3). Any other line end would start a new field, and is rejected like other control
+    /// characters.
+    static func unfolded(_ text: String, _ field: String, limit: Int = maximumValue) throws(RequestError) -> String {
+        guard text.utf8.count <= limit else { throw .tooLong(field, limit: limit) }
         guard text.utf8.contains(where: { $0 < 0x20 || $0 == 0x7f }) else { return text }
         var result: [UInt8] = []
         let bytes = Array(text.utf8)
@@ -36,22 +40,9 @@ enum HeaderText {
         return field
     }
 
-    /// Fields that say how the message is made, or who carried it.
-    private static let reserved: Set<String> = [
-        "bcc", "resent-bcc", "from", "to", "cc", "subject", "mime-version", "content-type",
-        "content-transfer-encoding", "content-disposition", "content-id", "received", "dkim-signature",
-    ]
-
-    /// A field that the application adds by name.
     static func checkName(_ name: String, _ field: String) throws(RequestError) {
         guard (1...76).contains(name.utf8.count), name.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7f && $0 != 0x3a }) else {
             throw RequestError(.malformed, field, "\"\(name)\" is not a valid header field name")
-        }
-        if reserved.contains(name.lowercased()) {
-            throw RequestError(
-                .malformed, field,
-                "\(name) cannot be set as a custom header: the request has a "
-                    + "separate field for it, or baton generates it")
         }
     }
 }

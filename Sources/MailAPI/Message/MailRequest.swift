@@ -1,26 +1,19 @@
 package import Primitives
 package import SMTP
 
-/// A message that an application wants to be sent, whatever API it speaks.
+/// A message that an application wants to send, in any API.
 package struct MailRequest: Sendable {
-    package struct Attachment: Sendable {
-        var name: String
-        var type: String
-        var needsType = false
-        /// Shown within the HTML, which refers to it by its id.
-        var isInline = false
-        var contentID: String?
-        var file: BodyFile
+    /// Which entries of the suppression list the message ignores, among those that its key's mail caused.
+    package struct Bypass: Sendable {
+        package var bounces = false
+        package var complaints = false
     }
 
-    /// What the application knows its mail by: kept with the message, and never part of it.
-    package struct Label: Hashable, Sendable {
-        package var name: String
-        package var value: String
-    }
-
-    private static let maximumLabels = 16 << 10
-    private static let maximumTexts = 64 << 20
+    /// In bytes, for all header fields together.
+    static let maximumHeader = 1 << 20
+    private static let maximumLabelBytes = 16 << 10
+    private static let maximumLabels = 200
+    private static let maximumAttachments = 1000
 
     package var from: Mailbox?
     /// Where bounces go, if not to `from`.
@@ -30,160 +23,143 @@ package struct MailRequest: Sendable {
     package var bcc: [Mailbox] = []
     package var replyTo: [Mailbox] = []
     package var subject: String?
-    package var text: String?
-    package var html: String?
+    package var headers: [NamedValue] = []
+
+    var text: MessagePart?
+    var html: MessagePart?
     /// `text/x-amp-html`
-    package var amp: String?
-    package var headers: [(name: String, value: String)] = []
-    package var attachments: [Attachment] = []
-    /// The whole message as MIME, in place of all the above but the recipients.
-    package var raw: BodyFile?
-    package var labels: [Label] = []
+    var amp: MessagePart?
+    /// Further versions of the body, such as a calendar invitation.
+    var alternatives: [(type: MediaType, part: MessagePart)] = []
+    var attachments: [Attachment] = []
+    /// A whole MIME message, which replaces the content and every header field that it has.
+    var raw: RawMail?
+    /// The content of a raw message that is personalized.
+    var entity: [RawMail.Segment] = []
+
+    /// Mailgun's `recipient-variables`, which ask for a copy for each recipient.
+    var personalization: Personalization?
+    var variables: Variables?
+    /// Placeholders that only the provider can fill in.
+    var unsubscribePlaceholders: [String] = []
+
+    /// Stored with the message for the application, and never sent.
+    package var labels: [NamedValue] = []
     package var sendAt: WallTime?
-    /// From now, in place of `sendAt`.
+    /// From now, instead of `sendAt`.
     package var delay: Duration?
     package var requiresTLS = false
     /// -9 to 9 (RFC 6710).
     package var priority: Int8?
-    /// Read from the composed header.
+    /// It is checked, but not sent.
+    package var isTest = false
+    package var bypass = Bypass()
+    /// Whether it is an error if all recipients are suppressed. Most providers accept such a message, and drop it.
+    package var needsUnsuppressedRecipient = false
+
+    // Set by `check`.
     package private(set) var originators = Originators(ofStuffed: [])
+    /// The size of the message in bytes; a lower bound if a text is encoded.
+    package private(set) var size = 0
+    /// The memory that it takes besides the shared content, in bytes.
+    private(set) var fieldBytes = 0
+    private var isContentPrepared = false
+    /// Whether other messages share its content.
+    private(set) var isCopy = false
 
     package init() {}
 
-    /// Everybody who gets it, once.
+    /// Without duplicates.
     package var recipients: [Address] {
         var seen: Set<[UInt8]> = []
-        return (to + cc + bcc).map(\.address).filter { address in
-            seen.insert(Array(address.localPart) + [0x40] + address.domainKey.utf8).inserted
-        }
+        return (to + cc + bcc).map(\.address).filter { seen.insert($0.key).inserted }
     }
 
-    /// For answers that repeat it.
+    /// For responses that repeat it.
     package var toText: String { to.map(\.text).joined(separator: ", ") }
 
     package var sender: Address? { envelopeSender ?? from?.address }
 
-    /// What it needs of each API alike. Nothing of it can fail later.
-    mutating func check() throws(RequestError) {
-        let rawHeader = try completeFromHeader()
-        guard from != nil else { throw RequestError(.malformed, "from", "is missing") }
-        guard !to.isEmpty || !cc.isEmpty || !bcc.isEmpty else { throw RequestError(.malformed, "to", "is missing") }
-        subject = try subject.map { text throws(RequestError) in try HeaderText.unfolded(text, "subject") }
-        // Whoever delivers a message writes it (RFC 5321 §4.4).
-        headers.removeAll { $0.name.lowercased() == "return-path" }
-        for index in headers.indices {
-            try HeaderText.checkName(headers[index].name, "headers")
-            headers[index].value = try HeaderText.unfolded(headers[index].value, headers[index].name)
-            if headers[index].name.lowercased() == "sender" {
-                _ = try Mailbox.list(headers[index].value, "Sender")
-            }
-        }
-        if raw == nil, text == nil, html == nil, attachments.isEmpty {
+    /// Whether the application composed the MIME structure.
+    package var hasRawContent: Bool { raw != nil || !entity.isEmpty }
+
+    /// The lower-case names of the fields to remove from a raw message.
+    package var removedFields: [String] { raw?.removedFields ?? [] }
+
+    /// The parts in which variables are substituted.
+    var texts: [MessagePart] {
+        [text, html, amp].compactMap(\.self) + alternatives.map(\.part) + entity.compactMap(\.text)
+    }
+
+    /// Does the work that all copies of a personalized message share.
+    mutating func prepareForCopies() throws(RequestError) {
+        try splitRawMessage()
+        try prepareContent()
+        isCopy = true
+    }
+
+    private mutating func prepareContent() throws(RequestError) {
+        guard !isContentPrepared else { return }
+        isContentPrepared = true
+        guard hasRawContent || !texts.isEmpty || !attachments.isEmpty else {
             throw RequestError(.malformed, "text", "is missing: expected text, html or an attachment")
         }
-        for (index, attachment) in attachments.enumerated() {
-            let field = "attachments[\(index)]"
-            try attachment.file.check(field)
-            attachments[index].name = try HeaderText.unfolded(attachment.name, field)
-            let type = attachment.type
-            let isType = type.split(separator: "/").count == 2 && type.utf8.allSatisfy { $0 >= 0x20 && $0 < 0x7f }
-            guard isType else {
-                throw RequestError(.malformed, field, "\"\(type)\" is not a media type such as text/csv")
-            }
-            if var id = attachment.contentID {
-                // As it stands in the header, it comes with its angle brackets.
-                id = id.removing(prefix: "<")?.removing(suffix: ">") ?? id
-                refer(to: try HeaderText.unfolded(id, field), index)
-            }
+        guard attachments.count + alternatives.count <= MailRequest.maximumAttachments else {
+            throw RequestError(.tooLarge, "attachments", "expected at most \(MailRequest.maximumAttachments)")
         }
-        let size = labels.reduce(0) { $0 + $1.name.utf8.count + $1.value.utf8.count }
-        guard size <= MailRequest.maximumLabels, labels.count <= 200 else {
+        // Mail readers show the last alternative, even if it is empty.
+        if amp?.lines.isBlank == true, texts.count > 1 { amp = nil }
+        if html?.lines.isBlank == true, texts.count > 1 { html = nil }
+        if text?.count == 0, texts.count > 1 { text = nil }
+        try normalizeContentIDs()
+    }
+
+    /// Validates and sizes the message, so that composing it cannot fail.
+    mutating func check(maximumSize: Int) throws(RequestError) {
+        try completeFromRawHeader()
+        guard from != nil else { throw RequestError(.malformed, "from", "is missing") }
+        guard !to.isEmpty || !cc.isEmpty || !bcc.isEmpty else { throw RequestError(.malformed, "to", "is missing") }
+        try prepareContent()
+        try normalizeHeaders()
+        try rejectUnsubscribePlaceholders()
+        let labelBytes = labels.reduce(0) { $0 + $1.name.utf8.count + $1.value.utf8.count }
+        guard labelBytes <= MailRequest.maximumLabelBytes, labels.count <= MailRequest.maximumLabels else {
             throw RequestError(
                 .malformed, "labels",
-                "expected at most 200 labels, with at most \(MailRequest.maximumLabels) bytes in total")
+                "expected at most \(MailRequest.maximumLabels) labels, with at most \(MailRequest.maximumLabelBytes) bytes in total"
+            )
         }
-        // Nothing can fail later.
-        originators = Originators(ofStuffed: DotStuffing.stuffed(try MessageWriter.header(self)) + rawHeader)
-        for attachment in attachments { _ = try MessageWriter.header(attachment) }
+        let layout = try MessageLayout(self, boundary: MessageLayout.longestBoundary)
+        originators = Originators(ofStuffed: DotStuffing.stuffed(layout.header + (raw?.header.bytes ?? [])))
+        fieldBytes = layout.literalBytes + labelBytes + (variables?.size ?? 0) + 64 * (headers.count + labels.count)
+        size = layout.size.lowerBound
+        if size <= maximumSize, layout.size.upperBound > maximumSize {
+            size = MessageWriter(layout).measure(upTo: maximumSize)
+        }
+        guard size <= maximumSize else {
+            throw RequestError(.tooLarge, "the message is larger than \(maximumSize) bytes (smtp.maximumMessageSize)")
+        }
     }
 
-    /// A content id is one word (RFC 2392). File names are used for it, spaces and all, and the HTML refers to them.
-    private mutating func refer(to id: String, _ index: Int) {
-        let word = String(
-            decoding: id.utf8.map { $0 > 0x20 && $0 < 0x7f && $0 != 0x3c && $0 != 0x3e && $0 != 0x25 ? $0 : 0x5f },
-            as: UTF8.self)
-        attachments[index].contentID = word
-        guard word != id else { return }
-        let escaped = id.utf8.map {
-            $0 > 0x20 && $0 < 0x7f ? String(UnicodeScalar($0)) : "%" + hexadecimal([$0]).uppercased()
+    private func rejectUnsubscribePlaceholders() throws(RequestError) {
+        let names = unsubscribePlaceholders.filter { variables?.isDefined($0) != true }
+        guard !names.isEmpty else { return }
+        func error(_ name: String, _ field: String) -> RequestError {
+            RequestError(.malformed, field, "contains \(name), but \(RequestError.noUnsubscribeLinks)")
         }
-        html = html?.replacing(bytes: "cid:\(id)", with: "cid:\(word)")
-            .replacing(bytes: "cid:\(escaped.joined())", with: "cid:\(word)")
+        let syntax = Placeholders(names)
+        for part in texts + (try raw?.leadingTexts() ?? []) {
+            guard let name = part.placeholders(syntax).keys.first else { continue }
+            throw error(String(decoding: name, as: UTF8.self), part.field)
+        }
+        let rawFields = raw?.header.fields { $0 == "list-unsubscribe" } ?? []
+        for (field, value) in headers + rawFields + [("subject", subject ?? "")] + (variables?.texts ?? []) {
+            if let name = names.first(where: value.contains(bytes:)) { throw error(name, field) }
+        }
     }
+}
 
-    /// Of these names the new ones count.
-    mutating func replaceHeaders(_ new: [(name: String, value: String)]) {
-        let names = Set(new.map { $0.name.lowercased() })
-        headers.removeAll { names.contains($0.name.lowercased()) }
-        headers += new
-    }
-
-    /// Each recipient gets texts of his own: so many copies are in memory at once.
-    func checkTexts(copies: Int) throws(RequestError) {
-        let size = [subject, text, html, amp].reduce(0) { $0 + ($1?.utf8.count ?? 0) }
-        guard size * copies > MailRequest.maximumTexts else { return }
-        throw RequestError(
-            .tooLarge,
-            "the personalized content totals \(size * copies) bytes, but the limit is "
-                + "\(MailRequest.maximumTexts); send to fewer recipients per request")
-    }
-
-    /// Takes the sender and recipients from a raw message unless the request names them. Returns the repaired header.
-    private mutating func completeFromHeader() throws(RequestError) -> [UInt8] {
-        guard let raw else { return [] }
-        try raw.check("raw")
-        let header = try RawHeader(raw)
-        if from == nil {
-            guard let author = Originators(ofStuffed: header.stuffed).authors.first else {
-                throw RequestError(.malformed, "raw", "the message has no From field with a full address")
-            }
-            // The name is optional: a malformed one is no reason to reject the message.
-            let name = try? header.mailboxes("From").first?.name
-            from = try Mailbox(name: name ?? "", address: author.description, "From")
-        }
-        if to.isEmpty, cc.isEmpty, bcc.isEmpty {
-            (to, cc, bcc) = try (header.mailboxes("To"), header.mailboxes("Cc"), header.mailboxes("Bcc"))
-        }
-        // The request must not add a field that the message already has.
-        if !header.values("Reply-To").isEmpty { replyTo = [] }
-        headers.removeAll { !header.values($0.name).isEmpty }
-        return header.stuffed
-    }
-
-    /// Of everything that the recipients notice: equal for the same request sent again, whatever its form.
-    package var digest: [UInt8] {
-        var hash = SHA256()
-        func add(_ bytes: [UInt8]) {
-            withUnsafeBytes(of: UInt64(bytes.count).littleEndian) { hash.update($0) }
-            bytes.withUnsafeBytes { hash.update($0) }
-        }
-        for part in [from.map { [$0] } ?? [], to, cc, bcc, replyTo] {
-            add(Array(part.map(\.text).joined(separator: ",").utf8))
-        }
-        for text in [subject, text, html, amp] { add(Array((text ?? "").utf8)) }
-        for header in headers { add(Array("\(header.name):\(header.value)".utf8)) }
-        add(Array("\(sendAt?.milliseconds ?? 0) \(delay?.milliseconds ?? 0)".utf8))
-        for attachment in attachments {
-            add(Array("\(attachment.name)/\(attachment.type)/\(attachment.contentID ?? "")".utf8))
-        }
-        for file in attachments.map(\.file) + [raw].compactMap(\.self) {
-            var reader = BodyFileReader(file)
-            var piece: [UInt8] = []
-            while reader.read(into: &piece) {
-                piece.withUnsafeBytes { hash.update($0) }
-                piece.removeAll(keepingCapacity: true)
-            }
-        }
-        return hash.finish()
-    }
+extension Address {
+    /// Equal for addresses that differ only in the case of their domain.
+    var key: [UInt8] { Array(localPart) + [0x40] + domainKey.utf8 }
 }

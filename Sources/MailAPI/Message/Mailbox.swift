@@ -1,33 +1,40 @@
 internal import Primitives
 package import SMTP
 
-/// Somebody in a header: an address, and perhaps a name (RFC 5322 §3.4).
+/// An address with an optional display name (RFC 5322 §3.4).
 package struct Mailbox: Hashable, Sendable {
-    package var name: String
-    package var address: Address
+    /// In bytes: of a display name, and of a whole mailbox as it is written.
+    private static let maximumName = 1024
+    private static let maximumText = 8 * maximumName
+    private static let maximumListed = 100_000
 
-    /// - Parameter field: Where it stands, for the error.
+    package private(set) var name = ""
+    package let address: Address
+
+    /// - Parameter field: The request's field, for errors.
     init(name: String = "", address text: String, _ field: String) throws(RequestError) {
         do throws(PathError) {
-            address = try Address(path: text.utf8, isLenient: true)
+            address = try Address(path: text.trimmingScalars { $0 == " " }.utf8, isLenient: true)
         } catch {
-            throw RequestError(.malformed, field, "\"\(text)\" is not a valid mail address")
+            throw .invalidAddress(text, field)
         }
-        guard !address.domain.isEmpty else { throw RequestError(.malformed, field, "\"\(text)\" has no domain") }
-        self.name = try HeaderText.unfolded(name, field)
+        guard !address.domain.isEmpty else { throw .invalidAddress(text, field) }
+        try setName(name, field)
+    }
+
+    mutating func setName(_ new: String, _ field: String) throws(RequestError) {
+        name = try HeaderText.unfolded(new, field, limit: Mailbox.maximumName)
     }
 
     /// `"Ann, A." <ann@example.com>, bob@example.com`
     static func list(_ text: String, _ field: String) throws(RequestError) -> [Mailbox] {
         var mailboxes: [Mailbox] = []
-        for piece in pieces(Array(try HeaderText.unfolded(text, field).utf8)) {
+        for piece in pieces(Array(try HeaderText.unfolded(text, field, limit: .max).utf8)) {
+            guard piece.count <= maximumText else { throw .tooLong(field, limit: maximumText) }
             let addresses = MailboxList.addresses(in: piece)
             // `undisclosed-recipients:;`
             if addresses.isEmpty, piece.contains(0x3a), piece.last(where: { $0 != 0x20 }) == 0x3b { continue }
-            guard addresses.count == 1 else {
-                let shown = String(decoding: piece, as: UTF8.self)
-                throw RequestError(.malformed, field, "\"\(shown)\" is not a valid mail address")
-            }
+            guard addresses.count == 1 else { throw .invalidAddress(String(decoding: piece, as: UTF8.self), field) }
             var name = ""
             if let angle = end(ofName: piece) {
                 name = DecodedText.decoded(unquoted(piece[..<angle]))
@@ -39,7 +46,12 @@ package struct Mailbox: Hashable, Sendable {
 
     static func list(_ texts: [String], _ field: String) throws(RequestError) -> [Mailbox] {
         var mailboxes: [Mailbox] = []
-        for text in texts { mailboxes += try list(text, field) }
+        for text in texts {
+            mailboxes += try list(text, field)
+            guard mailboxes.count <= maximumListed else {
+                throw RequestError(.tooLarge, field, "has more than \(maximumListed) addresses")
+            }
+        }
         return mailboxes
     }
 

@@ -4,7 +4,7 @@ internal import Primitives
 package struct MediaTypes: Sendable {
     static let unknown = "application/octet-stream"
 
-    /// Applied when a request is parsed. These types are part of `MailRequest.digest`, so they must be the same on every node
+    /// Applied when a request is parsed. These types are part of `MailRequest.digest()`, so they must be the same on every node
     /// and in every version, whatever the system's table says.
     static let builtIn = MediaTypes(
         table: """
@@ -32,11 +32,9 @@ package struct MediaTypes: Sendable {
         }
     }
 
-    /// Attachments are sent in base64, which composite types do not allow (RFC 2045 §6.4).
+    /// A file name is no proof that the content has the structure that a composite type promises.
     private static func isUsable(_ type: String) -> Bool {
-        let parts = type.split(bytes: "/")
-        return parts.count == 2 && !["message", "multipart"].contains(parts[0])
-            && type.utf8.allSatisfy { $0 < 0x7f && !#"()<>@,;:\"[]?="#.utf8.contains($0) }
+        (try? MediaType(type, "")).map { !$0.isComposite && $0.parameters.isEmpty } ?? false
     }
 
     func type(ofFile name: String) -> String {
@@ -44,21 +42,38 @@ package struct MediaTypes: Sendable {
     }
 }
 
-extension MailRequest.Attachment {
-    /// Guesses the type from the name if none is declared.
-    init(name: String, declaredType: String?, isInline: Bool = false, contentID: String? = nil, file: BodyFile) {
-        self.init(
-            name: name, type: declaredType ?? MediaTypes.builtIn.type(ofFile: name), isInline: isInline,
-            contentID: contentID, file: file)
-        needsType = declaredType == nil && type == MediaTypes.unknown
-    }
-}
+/// The value of a `Content-Type` field (RFC 2045 §5.1).
+struct MediaType: Sendable {
+    /// `text/calendar`, in lower case.
+    var name: String
+    var parameters: [NamedValue] = []
 
-extension MailRequest {
-    /// Looks up the attachments whose type is neither declared nor built in. Call it after taking the `digest`.
-    package mutating func guessAttachmentTypes(from table: @autoclosure () -> MediaTypes) {
-        for index in attachments.indices where attachments[index].needsType {
-            attachments[index].type = table().type(ofFile: attachments[index].name)
-        }
+    init(name: String) { self.name = name }
+
+    init(_ text: String, _ field: String) throws(RequestError) {
+        let text = try HeaderText.unfolded(text, "the type of \(field)", limit: 4096)
+        name = (text.split(atFirst: ";")?.before ?? text).trimmingBlanks.lowercased()
+        let list = ParameterList(text)
+        parameters = list.names.map { ($0, list.value($0) ?? "") }
+        let words = name.split(bytes: "/", omittingEmptySubsequences: false)
+        guard words.count == 2, (words + list.names).allSatisfy(MediaType.isToken),
+            parameters.allSatisfy({ $0.value.utf8.allSatisfy { $0 >= 0x20 && $0 != 0x7f } })
+        else { throw RequestError(.malformed, field, "\"\(text)\" is not a media type such as text/csv") }
+    }
+
+    /// Composite types cannot be encoded (RFC 2045 §6.4).
+    var isComposite: Bool { name.hasPrefix("message/") || name.hasPrefix("multipart/") }
+
+    subscript(parameter: String) -> String? {
+        get { parameters.first { $0.name == parameter }?.value }
+        set { parameters = parameters.filter { $0.name != parameter } + (newValue.map { [(parameter, $0)] } ?? []) }
+    }
+
+    var text: String {
+        name + parameters.map { "; \($0)=\($0 != "name" && MediaType.isToken($1) ? $1 : $1.doubleQuoted)" }.joined()
+    }
+
+    private static func isToken(_ text: String) -> Bool {
+        !text.isEmpty && text.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7f && !#"()<>@,;:\"/[]?="#.utf8.contains($0) }
     }
 }

@@ -2,165 +2,128 @@ internal import Primitives
 internal import SMTP
 internal import Synchronization
 
-/// Makes the message of a request, piece by piece: MIME (RFC 2045, 2046, 2183, 2387), all of it ASCII but for a whole message that
-/// the application made.
+/// Encodes the pieces of a `MessageLayout` one after another, with little memory however large they are.
 package final class MessageWriter: Sendable {
-    private enum Part {
-        case bytes([UInt8])
-        /// As base64, in lines.
-        case file(BodyFile)
-        /// A raw message, which the relay repairs if necessary.
-        case message(BodyFile)
-    }
-
-    private enum Running {
-        case file(BodyFileReader, rest: [UInt8])
-        case message(BodyFileReader, isAtStart: Bool)
-    }
+    /// `next` returns at least this many bytes, except at the end.
+    private static let piece = 64 << 10
+    /// In bytes: up to this size, the copies of a message keep their shared parts in encoded form.
+    private static let maximumCached = 8 << 20
 
     private struct State {
-        var parts: ArraySlice<Part>
-        var running: Running?
+        var pieces: ArraySlice<MessageLayout.Piece>
+        var encoder: PartEncoder?
     }
-
-    /// So much goes out at once.
-    private static let piece = 64 << 10
-    /// So many bytes make a line of base64 of so many characters (RFC 2045 §6.8).
-    private static let row = 57
-    private static let line = 76
 
     private let state: Mutex<State>
+    private let cachesParts: Bool
 
-    /// - Parameters:
-    ///   - request: Has been checked.
-    ///   - boundary: Chance, which nobody can have written into a text.
-    package init(_ request: MailRequest, boundary: String) throws(RequestError) {
-        let header = try MessageWriter.header(request)
-        let parts: [Part] =
-            if let raw = request.raw {
-                [.bytes(header), .message(raw)]
-            } else {
-                [.bytes(header)] + (try MessageWriter.content(request, boundary: boundary))
-            }
-        state = Mutex(State(parts: parts[...]))
+    init(_ layout: MessageLayout, cachesParts: Bool = false) {
+        state = Mutex(State(pieces: layout.pieces[...]))
+        self.cachesParts = cachesParts
     }
 
-    /// All fields but those of the content; of a whole message, what is added to it.
-    static func header(_ request: MailRequest) throws(RequestError) -> [UInt8] {
-        var header: [UInt8] = []
-        func add(_ name: String, _ mailboxes: [Mailbox]) throws(RequestError) {
-            guard !mailboxes.isEmpty else { return }
-            header += try HeaderText.line(name, mailboxes.map(\.text).joined(separator: ", "))
-        }
-        let isWhole = request.raw != nil
-        if !isWhole {
-            try add("From", request.from.map { [$0] } ?? [])
-            try add("To", request.to)
-            try add("Cc", request.cc)
-        }
-        try add("Reply-To", request.replyTo)
-        if !isWhole, let subject = request.subject { header += try HeaderText.line("Subject", subject) }
-        for (name, value) in request.headers { header += try HeaderText.line(name, value) }
-        if !isWhole { header += Array("MIME-Version: 1.0\r\n".utf8) }
-        return header
+    /// - Parameter boundary: Random, so that it cannot occur in the content.
+    package convenience init(_ mail: MailRequest, boundary: String) throws(RequestError) {
+        self.init(
+            try MessageLayout(mail, boundary: boundary),
+            cachesParts: mail.isCopy && mail.size <= MessageWriter.maximumCached)
     }
-
-    // MARK: The tree of parts
-
-    private static func content(_ request: MailRequest, boundary: String) throws(RequestError) -> [Part] {
-        var texts: [[Part]] = []
-        for (type, text) in [("plain", request.text), ("x-amp-html", request.amp), ("html", request.html)] {
-            if let text { texts.append([.bytes(leaf("text/\(type)", text))]) }
-        }
-        let inline = request.attachments.filter { $0.isInline && request.html != nil }
-        let others = request.attachments.filter { !($0.isInline && request.html != nil) }
-        if !inline.isEmpty, let html = texts.popLast() {
-            var parts = [html]
-            for attachment in inline { parts.append([.bytes(try header(attachment)), .file(attachment.file)]) }
-            texts.append(multipart("related", parts, "\(boundary)r"))
-        }
-        var parts = texts.count > 1 ? [multipart("alternative", texts, "\(boundary)a")] : texts
-        for attachment in others { parts.append([.bytes(try header(attachment)), .file(attachment.file)]) }
-        return parts.count > 1 ? multipart("mixed", parts, "\(boundary)m") : parts[0]
-    }
-
-    private static func multipart(_ kind: String, _ parts: [[Part]], _ boundary: String) -> [Part] {
-        var result = [Part.bytes(Array("Content-Type: multipart/\(kind); boundary=\"\(boundary)\"\r\n\r\n".utf8))]
-        for part in parts {
-            result.append(.bytes(Array("--\(boundary)\r\n".utf8)))
-            result += part
-            // The line end before a delimiter belongs to it (RFC 2046 §5.1.1).
-            result.append(.bytes([0x0d, 0x0a]))
-        }
-        return result + [.bytes(Array("--\(boundary)--\r\n".utf8))]
-    }
-
-    private static func leaf(_ type: String, _ text: String) -> [UInt8] {
-        var ends = LineEnds()
-        let lines = ends.normalized(Array(text.utf8)) + ends.finish()
-        let isPlain =
-            lines.split(separator: 0x0a, omittingEmptySubsequences: false).allSatisfy { $0.count <= 990 }
-            && lines.allSatisfy { $0 < 0x80 && $0 != 0 }
-        let encoding = isPlain ? "7bit" : "quoted-printable"
-        let charset = isPlain ? "us-ascii" : "utf-8"
-        var result = Array(
-            "Content-Type: \(type); charset=\(charset)\r\nContent-Transfer-Encoding: \(encoding)\r\n\r\n".utf8)
-        guard !isPlain else { return result + lines }
-        var encoder = QuotedPrintableLines()
-        lines.withUnsafeBytes { encoder.append($0, to: &result) }
-        encoder.finish(&result)
-        return result
-    }
-
-    /// Its fields.
-    static func header(_ attachment: MailRequest.Attachment) throws(RequestError) -> [UInt8] {
-        let quoted = attachment.name.doubleQuoted
-        let name = attachment.name.isEmpty ? "" : "; name=\(quoted)"
-        var header = try HeaderText.line("Content-Type", attachment.type + name)
-        let disposition = attachment.isInline ? "inline" : "attachment"
-        let fileName = attachment.name.isEmpty ? "" : "; filename=\(quoted)"
-        header += try HeaderText.line("Content-Disposition", disposition + fileName)
-        if let id = attachment.contentID { header += try HeaderText.line("Content-ID", "<\(id)>") }
-        header += Array("Content-Transfer-Encoding: base64\r\n\r\n".utf8)
-        return header
-    }
-
-    // MARK: Writing
 
     /// Nil at the end.
     package func next() -> [UInt8]? {
         state.withLock { state in
             var output: [UInt8] = []
-            while output.count < MessageWriter.piece, MessageWriter.advance(&state, &output) {}
+            while output.count < MessageWriter.piece {
+                if state.encoder?.append(to: &output) == true { continue }
+                guard let piece = state.pieces.popFirst() else { break }
+                state.encoder = encoder(for: piece)
+            }
             return output.isEmpty ? nil : output
         }
     }
 
-    private static func advance(_ state: inout State, _ output: inout [UInt8]) -> Bool {
-        switch state.running.take() {
-        case .file(var reader, var rest):
+    /// The exact size, or any size above the limit.
+    func measure(upTo limit: Int) -> Int {
+        var size = 0
+        while size <= limit, let piece = next() { size += piece.count }
+        return size
+    }
+
+    private func encoder(for piece: MessageLayout.Piece) -> PartEncoder {
+        let shared: MessagePart? =
+            switch piece {
+            case .base64(let part): part
+            case .text(let text) where text.variables == nil: text.part
+            default: nil
+            }
+        guard cachesParts, let shared else { return PartEncoder(piece) }
+        let encoded = shared.encoded {
+            var (encoder, bytes) = (PartEncoder(piece), [UInt8]())
+            while encoder.append(to: &bytes) {}
+            return bytes
+        }
+        return PartEncoder(.literal(encoded))
+    }
+}
+
+/// The progress through one piece.
+private enum PartEncoder {
+    case literal(ArraySlice<UInt8>)
+    case text(FilledText.Reader, LineEnds, QuotedPrintableLines?)
+    case base64(BodyFileReader, rest: [UInt8])
+    case lines(BodyFileReader, LineEnds)
+    case verbatim(BodyFileReader, skipsMailboxLine: Bool)
+
+    /// 57 bytes make a line of 76 characters (RFC 2045 §6.8).
+    private static let row = 57
+    private static let line = 76
+
+    init(_ piece: MessageLayout.Piece) {
+        self =
+            switch piece {
+            case .literal(let bytes): .literal(bytes[...])
+            case .text(let text):
+                .text(FilledText.Reader(text), LineEnds(), text.isSevenBit ? nil : QuotedPrintableLines())
+            case .base64(let part): .base64(BodyFileReader(part.file), rest: [])
+            case .lines(let part): .lines(BodyFileReader(part.file), LineEnds())
+            case .verbatim(let part): .verbatim(BodyFileReader(part.file), skipsMailboxLine: false)
+            case .raw(let part): .verbatim(BodyFileReader(part.file), skipsMailboxLine: true)
+            }
+    }
+
+    /// Appends the next bytes. Returns false once there are no more.
+    mutating func append(to output: inout [UInt8]) -> Bool {
+        let end = PartEncoder.literal([])
+        var piece: [UInt8] = []
+        switch self {
+        case .literal(let bytes):
+            output += bytes.prefix(64 << 10)
+            self = .literal(bytes.dropFirst(64 << 10))
+            return !bytes.isEmpty
+        case .text(var reader, var ends, var encoder):
+            let next = reader.next()
+            piece = next.map { ends.normalized($0) } ?? ends.finish()
+            // The pointer does not outlive the closure.
+            if encoder == nil { output += piece } else { piece.withUnsafeBytes { encoder?.append($0, to: &output) } }
+            if next == nil { encoder?.finish(&output) }
+            self = next == nil ? end : .text(reader, ends, encoder)
+        case .base64(var reader, var rest):
             let hasMore = reader.read(into: &rest)
-            let count = hasMore ? rest.count / row * row : rest.count
+            let count = hasMore ? rest.count / PartEncoder.row * PartEncoder.row : rest.count
             let text = Base64.encode(Array(rest[..<count]))
-            for start in stride(from: 0, to: text.count, by: line) {
-                output += text[start..<min(start + line, text.count)]
+            for start in stride(from: 0, to: text.count, by: PartEncoder.line) {
+                output += text[start...].prefix(PartEncoder.line)
                 output += [0x0d, 0x0a]
             }
-            if hasMore { state.running = .file(reader, rest: Array(rest[count...])) }
-            return true
-        case .message(var reader, let isAtStart):
-            var piece: [UInt8] = []
-            if reader.read(into: &piece) { state.running = .message(reader, isAtStart: false) }
+            self = hasMore ? .base64(reader, rest: Array(rest[count...])) : end
+        case .lines(var reader, var ends):
+            let hasMore = reader.read(into: &piece)
+            output += hasMore ? ends.normalized(piece) : ends.finish()
+            self = hasMore ? .lines(reader, ends) : end
+        case .verbatim(var reader, let skipsMailboxLine):
+            self = reader.read(into: &piece) ? .verbatim(reader, skipsMailboxLine: false) : end
             // Below the fields that the request adds, an mbox line would end the header.
-            output += piece.dropFirst(isAtStart ? MessageRepair.headerOffset(in: RawMessage(piece)) : 0)
-            return true
-        case nil: break
-        }
-        switch state.parts.popFirst() {
-        case .bytes(let bytes): output += bytes
-        case .file(let file): state.running = .file(BodyFileReader(file), rest: [])
-        case .message(let file): state.running = .message(BodyFileReader(file), isAtStart: true)
-        case nil: return false
+            output += piece.dropFirst(skipsMailboxLine ? MessageRepair.headerOffset(in: RawMessage(piece)) : 0)
         }
         return true
     }

@@ -1,4 +1,5 @@
 internal import Primitives
+internal import SMTP
 
 /// Baton's own API (`/api/v1/openapi.json` describes it).
 struct BatonAPI: MailAPI {
@@ -7,12 +8,7 @@ struct BatonAPI: MailAPI {
     func read(_ request: MailAPIRequest) throws(RequestError) -> MailCall {
         let node = try JSONReader.read(request.body)
         guard request.path.hasSuffix("/batch") else {
-            let (mail, isTest) = try message(try ObjectReader(node))
-            var checked = mail
-            try checked.check()
-            var call = MailCall(checked)
-            call.isTest = isTest
-            return call
+            return try MailCall(message(ObjectReader(node)), maximumMessageSize: request.maximumMessageSize)
         }
         var fields = try ObjectReader(node)
         let entries = try fields.objects("messages")
@@ -22,47 +18,33 @@ struct BatonAPI: MailAPI {
             throw RequestError(
                 .malformed, "messages", "expected 1 to \(BatonAPI.maximumBatch) messages, got \(entries.count)")
         }
-        var call = MailCall([])
-        for (index, entry) in entries.enumerated() {
-            let result = attempt { () throws(RequestError) in
-                let (mail, isTest) = try message(entry)
-                if isTest { call.testEntries.insert(index) }
-                return mail
-            }
-            call.messages.append(result)
-        }
-        call.isWhole = false
-        call.isTest = isTest || call.testEntries.count == entries.count
+        var call = MailCall(isWhole: false, maximumMessageSize: request.maximumMessageSize)
+        for entry in entries { try call.add { () throws(RequestError) in try message(entry, isTest: isTest) } }
         return call
     }
 
-    private func message(_ fields: ObjectReader) throws(RequestError) -> (mail: MailRequest, isTest: Bool) {
+    private func message(_ fields: ObjectReader, isTest: Bool = false) throws(RequestError) -> MailRequest {
         var fields = fields
         var mail = MailRequest()
-        mail.from = try Mailbox.one(try fields.text("from"), fields.path("from"))
-        mail.to = try Mailbox.list(try fields.texts("to"), fields.path("to"))
-        mail.cc = try Mailbox.list(try fields.texts("cc"), fields.path("cc"))
-        mail.bcc = try Mailbox.list(try fields.texts("bcc"), fields.path("bcc"))
-        mail.replyTo = try Mailbox.list(try fields.texts("replyTo"), fields.path("replyTo"))
-        mail.envelopeSender = try Mailbox.one(try fields.text("bouncesTo"), fields.path("bouncesTo"))?.address
+        mail.needsUnsuppressedRecipient = true
+        mail.from = try fields.mailbox("from")
+        (mail.to, mail.cc, mail.bcc) = try (fields.mailboxes("to"), fields.mailboxes("cc"), fields.mailboxes("bcc"))
+        mail.replyTo = try fields.mailboxes("replyTo")
+        mail.envelopeSender = try fields.mailbox("bouncesTo")?.address
         mail.subject = try fields.text("subject")
-        mail.text = try fields.text("text")
-        mail.html = try fields.text("html")
+        mail.text = try fields.body("text")
+        mail.html = try fields.body("html")
         mail.headers = try fields.pairs("headers")
-        mail.labels = try fields.pairs("labels").map { MailRequest.Label(name: $0.name, value: $0.value) }
+        mail.labels = try fields.pairs("labels")
         mail.requiresTLS = try fields.boolean("requireTls") ?? false
-        if let raw = try fields.source("raw") { mail.raw = BodyFile(text: raw, isBase64: true) }
+        if fields.value("raw") != nil { try mail.setRaw(fields.file("raw")) }
         for var file in try fields.objects("attachments") {
-            guard let content = try file.source("content") else {
-                throw RequestError(.malformed, file.path("content"), "is missing: expected base64")
-            }
-            var attachment = MailRequest.Attachment(
-                name: try file.text("name") ?? "", type: try file.text("type") ?? "application/octet-stream",
-                file: BodyFile(text: content, isBase64: true))
-            attachment.contentID = try file.text("contentId")
-            attachment.isInline = attachment.contentID != nil
+            let id = try file.text("contentId")
+            mail.attachments.append(
+                try Attachment(
+                    file.file("content"), name: file.text("name"), type: file.text("type") ?? MediaTypes.unknown,
+                    isInline: id != nil, contentID: id))
             try file.end()
-            mail.attachments.append(attachment)
         }
         if let text = try fields.text("sendAt") {
             guard let time = WallTime(rfc3339: text) else {
@@ -77,9 +59,9 @@ struct BatonAPI: MailAPI {
             }
             mail.priority = priority
         }
-        let isTest = try fields.boolean("test") ?? false
+        mail.isTest = try fields.boolean("test") == true || isTest
         try fields.end()
-        return (mail, isTest)
+        return mail
     }
 
     private struct Failure: Encodable {
@@ -90,6 +72,7 @@ struct BatonAPI: MailAPI {
     private struct Taken: Encodable {
         var id: String?
         var messageId: String?
+        var suppressed: [String]?
         var error: String?
         var field: String?
     }
@@ -101,7 +84,7 @@ struct BatonAPI: MailAPI {
     {
         let taken = results.map { result in
             switch result {
-            case .success(let mail): Taken(id: mail.id, messageId: mail.messageID)
+            case .success(let mail): Taken(id: mail.id, messageId: mail.messageID, suppressed: mail.suppressed)
             case .failure(let error): Taken(error: error.text, field: error.field)
             }
         }

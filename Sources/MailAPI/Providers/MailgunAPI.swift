@@ -2,149 +2,74 @@ internal import Primitives
 
 /// Mailgun's v3 API: `POST /v3/DOMAIN/messages` and `…/messages.mime`.
 struct MailgunAPI: MailAPI {
-    private static let maximumRecipients = 1000
-
     func read(_ request: MailAPIRequest) throws(RequestError) -> MailCall {
-        var form = FormReader(try FormField.read(request.body, contentType: request.header("Content-Type") ?? ""))
+        var form = try FormReader(request)
         var mail = MailRequest()
-        mail.from = try Mailbox.one(try form.text("from"), "from")
-        mail.to = try Mailbox.list(try form.texts("to"), "to")
-        mail.cc = try Mailbox.list(try form.texts("cc"), "cc")
-        mail.bcc = try Mailbox.list(try form.texts("bcc"), "bcc")
-        if request.path.hasSuffix(".mime") {
-            guard let message = form.all("message").last else {
+        mail.unsubscribePlaceholders = MailgunOptions.unsubscribePlaceholders
+        mail.from = try Mailbox.one(form.text("from"), "from")
+        mail.to = try Mailbox.list(form.texts("to"), "to")
+        mail.cc = try Mailbox.list(form.texts("cc"), "cc")
+        mail.bcc = try Mailbox.list(form.texts("bcc"), "bcc")
+        if request.path.split(bytes: "/").last == "messages.mime" {
+            guard let message = try form.single("message") else {
                 throw RequestError(.malformed, "message", "is missing")
             }
-            mail.raw = BodyFile(text: message.value, isBase64: false)
+            try mail.setRaw(MessagePart(BodyFile(text: message.value), "message"))
+            // The message's own subject counts.
+            _ = form.all("subject")
         } else {
-            mail.subject = try form.text("subject")
-            mail.text = try form.text("text")
-            mail.html = try form.text("html")
-            mail.amp = try form.text("amp-html")
-            readFiles(&form, into: &mail)
+            try readContent(&form, into: &mail)
         }
-        for (name, value) in try form.pairs(prefix: "h:") {
-            if name.lowercased() == "reply-to" {
-                mail.replyTo = try Mailbox.list(value, "h:Reply-To")
-            } else {
-                mail.headers.append((name, value))
-            }
+        mail.headers = try form.pairs(prefix: "h:")
+        dropUnsubscribePlaceholders(from: &mail.headers)
+        for (name, option) in MailgunOptions.byField {
+            for value in try form.texts(name) { try MailgunOptions.apply(option, value, field: name, to: &mail) }
         }
-        try readOptions(&form, into: &mail)
-        let isTest = try readTestMode(&form, mail)
-        let variables = try form.text("recipient-variables")
-        if form.all({ $0 == "template" || $0.hasPrefix("t:") }).contains(where: { !$0.value.range.isEmpty }) {
-            throw RequestError(.unknownTemplate, "template", "baton does not store templates: send text and html")
+        mail.labels += try form.pairs(prefix: "v:")
+        if try form.text("template") != nil {
+            throw RequestError(.unknownTemplate, "template", RequestError.noTemplates)
+        }
+        // Options of a template have no effect without one. Mailgun ignores `sender`.
+        _ = form.all { $0.hasPrefix("t:") || $0 == "sender" }
+        if let variables = try form.single("recipient-variables"), !variables.value.isEmpty {
+            try mail.personalize(
+                by: .mailgun(JSONNode(document: variables.value, variables.name), field: variables.name))
         }
         try form.end()
-        var call = MailCall(try personalized(mail, variables))
-        call.isTest = isTest
-        return call
+        mail.personalization = try mail.obeyControlHeaders()
+        if mail.personalization == nil, mail.raw == nil {
+            // The built-in variables are defined only if there is one recipient for them to describe.
+            let field = "recipient-variables"
+            try mail.fill(mail.to.count == 1 ? Variables(builtInFor: mail.to[0], field) : Variables(.mailgun, field))
+        }
+        return try MailCall(mail, maximumMessageSize: request.maximumMessageSize)
     }
 
-    /// Named `attachment`, `attachment[0]`, or `inline`; an inline file is referred to by its name.
-    private func readFiles(_ form: inout FormReader, into mail: inout MailRequest) {
+    private func readContent(_ form: inout FormReader, into mail: inout MailRequest) throws(RequestError) {
+        mail.subject = try form.text("subject")
+        mail.text = try form.body("text")
+        mail.html = try form.body("html")
+        mail.amp = try form.body("amp-html")
         for isInline in [false, true] {
-            let name = isInline ? "inline" : "attachment"
-            for field in form.all({ $0 == name || $0.hasPrefix("\(name)[") }) {
-                let fileName = field.fileName ?? ""
+            // A browser sends an empty field without a name when no file was chosen.
+            for field in form.all(isInline ? "inline" : "attachment")
+            where !field.value.isEmpty || field.fileName?.isEmpty == false {
                 mail.attachments.append(
-                    MailRequest.Attachment(
-                        name: fileName, declaredType: field.type, isInline: isInline,
-                        contentID: isInline ? fileName : nil, file: BodyFile(text: field.value, isBase64: false)))
+                    try Attachment(
+                        MessagePart(BodyFile(text: field.value), field.name), name: field.fileName,
+                        type: field.type?.isEmpty == true ? nil : field.type, isInline: isInline,
+                        contentID: isInline ? field.fileName : nil))
             }
         }
     }
 
-    private func readOptions(_ form: inout FormReader, into mail: inout MailRequest) throws(RequestError) {
-        mail.labels = try form.texts { $0 == "o:tag" || $0.hasPrefix("o:tag[") }.map {
-            MailRequest.Label(name: "tag", value: $0)
+    /// Ghost lists Mailgun's unsubscribe address beside its own link, which is enough. A placeholder by itself is rejected later.
+    private func dropUnsubscribePlaceholders(from headers: inout [NamedValue]) {
+        for index in headers.indices where headers[index].name.lowercased() == "list-unsubscribe" {
+            let items = headers[index].value.split(bytes: ",")
+            let own = items.filter { !MailgunOptions.unsubscribePlaceholders.contains(where: $0.contains(bytes:)) }
+            if !own.isEmpty { headers[index].value = own.joined(separator: ",").trimmingBlanks }
         }
-        mail.labels += try form.pairs(prefix: "v:").map { MailRequest.Label(name: $0.name, value: $0.value) }
-        if let text = try form.text("o:deliverytime") {
-            guard let time = DateText.time(rfc5322: text) else {
-                throw RequestError(
-                    .malformed, "o:deliverytime",
-                    "expected a date such as Fri, 25 Dec 2026 08:00:00 +0000, got \"\(text)\"")
-            }
-            mail.sendAt = time
-        }
-        mail.requiresTLS = isYes(try form.text("o:require-tls"))
-        // Tracking, pools and signatures: nothing that recipients notice.
-        let harmless = [
-            "o:dkim", "o:tracking", "o:sending-ip", "o:skip-verification", "o:deliver-within", "o:archive-to",
-        ]
-        _ = form.all { name in harmless.contains { name.hasPrefix($0) } }
-    }
-
-    /// Mailgun's test mode is set by an option or by a header field. An unclear value must not send the message.
-    private func readTestMode(_ form: inout FormReader, _ mail: MailRequest) throws(RequestError) -> Bool {
-        let field = "X-Mailgun-Drop-Message"
-        var flags = try form.texts("o:testmode").map { (name: "o:testmode", value: $0) }
-        flags += mail.headers.filter { $0.name.lowercased() == field.lowercased() }
-        if let raw = mail.raw { flags += try RawHeader(raw).values(field).map { (name: field, value: $0) } }
-        var isTest = false
-        for (name, value) in flags where !TestFlag.isOff(value) && !value.isEmpty {
-            guard isYes(value.trimmingBlanks) else {
-                throw RequestError(.malformed, name, "expected yes or no, got \"\(value)\"")
-            }
-            isTest = true
-        }
-        return isTest
-    }
-
-    private func isYes(_ text: String?) -> Bool { ["yes", "true", "1"].contains(text?.lowercased() ?? "") }
-
-    /// With variables everybody gets a message of his own: without, each would see all other addresses.
-    private func personalized(_ mail: MailRequest, _ variables: String?) throws(RequestError) -> [Result<
-        MailRequest, RequestError
-    >] {
-        for text in [mail.subject, mail.text, mail.html] + mail.headers.map(\.value)
-        where text?.contains(bytes: "unsubscribe_url%") == true {
-            throw RequestError(
-                .malformed, "text", "baton does not generate unsubscribe links: replace the variable with your own link"
-            )
-        }
-        guard let variables, !variables.isEmpty else {
-            var mail = mail
-            try mail.check()
-            return [.success(mail)]
-        }
-        if mail.raw != nil {
-            throw RequestError(
-                .malformed, "recipient-variables",
-                "baton does not substitute variables in a MIME message: use /messages")
-        }
-        try mail.checkTexts(copies: mail.to.count)
-        guard mail.to.count <= MailgunAPI.maximumRecipients else {
-            throw RequestError(.malformed, "to", "expected at most \(MailgunAPI.maximumRecipients) recipients")
-        }
-        let node: JSONNode
-        do throws(RequestError) { node = try JSONReader.read(RequestBody(Array(variables.utf8))) } catch {
-            throw RequestError(.malformed, "recipient-variables", error.text)
-        }
-        var all = try ObjectReader(node, at: "recipient-variables")
-        var messages: [Result<MailRequest, RequestError>] = []
-        for recipient in mail.to {
-            var own = mail
-            own.to = [recipient]
-            let address = recipient.address.description
-            var pairs = try all.pairs(address).map { (name: "%recipient.\($0.name)%", value: $0.value) }
-            pairs += [
-                ("%recipient%", recipient.text), ("%recipient_email%", address), ("%recipient_name%", recipient.name),
-            ]
-            let fields = MergeFields(pairs)
-            try fields.fill(&own) { text, _ throws(RequestError) in fields.replacing(text) }
-            own.headers = own.headers.map { ($0.name, fields.replacing($0.value) ?? "") }
-            for text in [own.subject, own.text, own.html] + own.headers.map(\.value)
-            where text?.contains(bytes: "%recipient.") == true {
-                throw RequestError(
-                    .malformed, "recipient-variables", "a %recipient.…% variable has no value for \(address)")
-            }
-            try own.check()
-            messages.append(.success(own))
-        }
-        return messages
     }
 
     private struct Taken: Encodable {

@@ -1,74 +1,81 @@
 internal import Primitives
+internal import SMTP
+
+/// Postmark's public test token, with which messages are validated and never sent.
+package let postmarkTestToken = "POSTMARK_API_TEST"
 
 /// Postmark's API: `POST /email` and `/email/batch`.
 struct PostmarkAPI: MailAPI {
     private static let maximumBatch = 500
 
     func read(_ request: MailAPIRequest) throws(RequestError) -> MailCall {
-        var call = try readMessages(request)
-        // Postmark's test token, which gets this far if the operator has added it as a key.
-        call.isTest = request.header("X-Postmark-Server-Token") == "POSTMARK_API_TEST"
-        return call
-    }
-
-    private func readMessages(_ request: MailAPIRequest) throws(RequestError) -> MailCall {
-        let path = request.path.lowercased()
-        if path.contains("withtemplate") {
-            throw RequestError(
-                .unknownTemplate, "TemplateId", "baton does not store templates: send TextBody and HtmlBody")
+        if request.path.lowercased().contains("withtemplate") {
+            throw RequestError(.unknownTemplate, "TemplateId", RequestError.noTemplates)
         }
+        let isTest = request.header("X-Postmark-Server-Token") == postmarkTestToken
         let node = try JSONReader.read(request.body)
-        guard path.contains("batch") else {
-            var mail = try message(try ObjectReader(node))
-            try mail.check()
-            return MailCall(mail)
+        guard isBatch(request) else {
+            let mail = try message(ObjectReader(node, ignoresCase: true), isTest: isTest)
+            return try MailCall(mail, maximumMessageSize: request.maximumMessageSize)
         }
         guard case .list(let items) = node, (1...PostmarkAPI.maximumBatch).contains(items.count) else {
             throw RequestError(.malformed, "expected a list of 1 to \(PostmarkAPI.maximumBatch) messages")
         }
-        let objects = try ObjectReader.objects(items, at: "")
-        var call = MailCall(objects.map { object in attempt { () throws(RequestError) in try message(object) } })
-        call.isWhole = false
+        var call = MailCall(isWhole: false, maximumMessageSize: request.maximumMessageSize)
+        for item in items {
+            try call.add { () throws(RequestError) in try message(ObjectReader(item, ignoresCase: true), isTest: isTest)
+            }
+        }
         return call
     }
 
-    private func message(_ fields: ObjectReader) throws(RequestError) -> MailRequest {
+    private func isBatch(_ request: MailAPIRequest) -> Bool { request.path.lowercased().contains("batch") }
+
+    private func message(_ fields: ObjectReader, isTest: Bool) throws(RequestError) -> MailRequest {
         var fields = fields
         var mail = MailRequest()
-        mail.from = try Mailbox.one(try fields.text("From"), "From")
-        mail.to = try Mailbox.list(try fields.texts("To"), "To")
-        mail.cc = try Mailbox.list(try fields.texts("Cc"), "Cc")
-        mail.bcc = try Mailbox.list(try fields.texts("Bcc"), "Bcc")
-        mail.replyTo = try Mailbox.list(try fields.texts("ReplyTo"), "ReplyTo")
+        (mail.isTest, mail.needsUnsuppressedRecipient) = (isTest, true)
+        mail.unsubscribePlaceholders = ["pm:unsubscribe"]
+        mail.from = try fields.mailbox("From")
+        // The test token has no permitted senders to check.
+        if isTest, let from = mail.from?.address, !from.domain.contains(0x2e) {
+            throw .invalidAddress(from.description, "From")
+        }
+        try readRecipients(&fields, into: &mail)
+        mail.replyTo = try fields.mailboxes("ReplyTo")
         mail.subject = try fields.text("Subject")
-        mail.text = try fields.text("TextBody")
-        mail.html = try fields.text("HtmlBody")
+        mail.text = try fields.body("TextBody")
+        mail.html = try fields.body("HtmlBody")
         mail.headers = try fields.namedValues("Headers", name: "Name", value: "Value")
         for var file in try fields.objects("Attachments") {
-            guard let content = try file.source("Content") else {
-                throw RequestError(.malformed, file.path("Content"), "is missing: expected base64")
-            }
-            var attachment = MailRequest.Attachment(
-                name: try file.text("Name") ?? "", type: try file.text("ContentType") ?? "application/octet-stream",
-                file: BodyFile(text: content, isBase64: true))
-            if let id = try file.text("ContentID"), !id.isEmpty {
-                attachment.contentID = id.removing(prefix: "cid:") ?? id
-                attachment.isInline = id.hasPrefix(bytes: "cid:")
-            }
+            let (id, disposition) = try (file.text("ContentID"), file.text("Disposition")?.lowercased())
+            mail.attachments.append(
+                try Attachment(
+                    file.file("Content"), name: file.text("Name"), type: file.text("ContentType") ?? MediaTypes.unknown,
+                    isInline: disposition.map { $0 == "inline" } ?? (id?.hasPrefix(bytes: "cid:") == true),
+                    contentID: id?.removing(prefix: "cid:") ?? id))
             file.ignore("ContentLength")
             try file.end()
-            mail.attachments.append(attachment)
         }
-        if let tag = try fields.text("Tag"), !tag.isEmpty {
-            mail.labels.append(MailRequest.Label(name: "tag", value: tag))
-        }
-        mail.labels += try fields.pairs("Metadata").map { MailRequest.Label(name: $0.name, value: $0.value) }
+        if let tag = try fields.text("Tag") { mail.labels.append(("tag", tag)) }
+        mail.labels += try fields.pairs("Metadata")
         fields.ignore("TrackOpens", "TrackLinks", "MessageStream", "InlineCss")
         for name in ["TemplateId", "TemplateAlias", "TemplateModel"] {
-            try fields.refuse(name, "baton does not store templates: send TextBody and HtmlBody")
+            try fields.reject(name, RequestError.noTemplates)
         }
         try fields.end()
         return mail
+    }
+
+    private func readRecipients(_ fields: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
+        do throws(RequestError) {
+            (mail.to, mail.cc, mail.bcc) = try (fields.mailboxes("To"), fields.mailboxes("Cc"), fields.mailboxes("Bcc"))
+        } catch var error {
+            // Anymail takes Postmark's wording to mean that only this address failed, and reports success for the others.
+            let all = try fields.texts("To") + fields.texts("Cc") + fields.texts("Bcc")
+            if all.map(\.trimmingBlanks) != error.addresses { error.addresses = nil }
+            throw error
+        }
     }
 
     private struct Outcome: Encodable {
@@ -90,15 +97,39 @@ struct PostmarkAPI: MailAPI {
     func answer(_ results: [Result<AcceptedMail, RequestError>], to call: MailCall, _ request: MailAPIRequest)
         -> MailAPIAnswer
     {
-        let answers = results.map { result in
+        let answers = results.enumerated().map { index, result in
             switch result {
             case .success(let mail):
-                Outcome(to: mail.to, submittedAt: request.time.rfc3339, messageID: mail.id, errorCode: 0, message: "OK")
-            case .failure(let error): Outcome(errorCode: PostmarkAPI.code(error).code, message: error.sentence)
+                Outcome(
+                    to: mail.to.isEmpty ? nil : mail.to, submittedAt: request.time.rfc3339,
+                    messageID: mail.uuid(at: index, of: request), errorCode: 0,
+                    message: mail.suppressed.map {
+                        "Message OK, but will not deliver to these \(PostmarkAPI.inactive($0))"
+                    }
+                        ?? (mail.id == "test" ? "Test job accepted" : "OK"))
+            case .failure(let error):
+                Outcome(errorCode: PostmarkAPI.code(error).code, message: PostmarkAPI.wording(error))
             }
         }
-        return request.path.contains("batch")
-            ? MailAPIAnswer(status: 200, answers) : MailAPIAnswer(status: 200, answers[0])
+        return isBatch(request) ? MailAPIAnswer(status: 200, answers) : MailAPIAnswer(status: 200, answers[0])
+    }
+
+    /// Clients extract the addresses between the colon and the next sentence.
+    private static func inactive(_ addresses: [String]) -> String {
+        "inactive addresses: \(addresses.joined(separator: ", ").lowercased()). Inactive recipients are ones that have "
+            + "generated a hard bounce, a spam complaint, or a manual suppression."
+    }
+
+    /// Clients match these texts.
+    private static func wording(_ error: RequestError) -> String {
+        switch (error.kind, error.addresses) {
+        case (.suppressedRecipient, let addresses?):
+            "You tried to send to recipient(s) that have been marked as inactive. Found \(inactive(addresses))"
+        case (.malformed, let addresses?):
+            "Invalid '\(error.field ?? "")' address: '\(addresses.joined(separator: ", "))'."
+        case (.missingKey, _), (.wrongKey, _): "Request does not contain a valid Server token: \(error.text)"
+        default: error.sentence
+        }
     }
 
     private static func code(_ error: RequestError) -> (status: Int, code: Int) {
@@ -106,7 +137,8 @@ struct PostmarkAPI: MailAPI {
         case .malformed, .refusedContent, .tooLarge, .otherContent: (422, 300)
         case .missingKey, .wrongKey, .wrongSignature: (401, 10)
         case .foreignSender: (422, 400)
-        case .suppressedRecipient: (422, 406)
+        // Without addresses, clients would take 406 for a success.
+        case .suppressedRecipient: (422, error.addresses == nil ? 300 : 406)
         case .unknownTemplate: (422, 1101)
         case .tooFast: (429, 429)
         case .notNow: (503, 100)
@@ -117,6 +149,6 @@ struct PostmarkAPI: MailAPI {
 
     func answer(_ error: RequestError) -> MailAPIAnswer {
         let (status, code) = PostmarkAPI.code(error)
-        return MailAPIAnswer(status: status, Outcome(errorCode: code, message: error.sentence))
+        return MailAPIAnswer(status: status, Outcome(errorCode: code, message: PostmarkAPI.wording(error)))
     }
 }

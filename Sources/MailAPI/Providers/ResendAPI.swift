@@ -6,58 +6,38 @@ struct ResendAPI: MailAPI {
 
     func read(_ request: MailAPIRequest) throws(RequestError) -> MailCall {
         let node = try JSONReader.read(request.body)
-        guard request.path.hasSuffix("batch") else {
-            var mail = try message(try ObjectReader(node))
-            try mail.check()
-            return MailCall(mail)
+        guard isBatch(request) else {
+            return try MailCall(message(ObjectReader(node)), maximumMessageSize: request.maximumMessageSize)
         }
         guard case .list(let items) = node, (1...ResendAPI.maximumBatch).contains(items.count) else {
             throw RequestError(.malformed, "expected a list of 1 to \(ResendAPI.maximumBatch) emails")
         }
-        let isWhole = request.header("x-batch-validation")?.lowercased() != "permissive"
-        var messages: [Result<MailRequest, RequestError>] = []
-        for object in try ObjectReader.objects(items, at: "") {
-            let read = attempt { () throws(RequestError) in try message(object) }
-            if isWhole, case .failure(let error) = read { throw error }
-            messages.append(read)
+        var call = MailCall(
+            isWhole: request.header("x-batch-validation")?.lowercased() != "permissive",
+            maximumMessageSize: request.maximumMessageSize)
+        for object in try ObjectReader.objects(items) {
+            try call.add { () throws(RequestError) in try message(object) }
         }
-        var call = MailCall(messages)
-        call.isWhole = isWhole
         return call
     }
 
+    private func isBatch(_ request: MailAPIRequest) -> Bool { request.path.split(bytes: "/").last == "batch" }
+
+    /// Some libraries use the names of the Node SDK's options, such as `replyTo`.
     private func message(_ fields: ObjectReader) throws(RequestError) -> MailRequest {
         var fields = fields
         var mail = MailRequest()
-        mail.from = try Mailbox.one(try fields.text("from"), fields.path("from"))
-        mail.to = try Mailbox.list(try fields.texts("to"), fields.path("to"))
-        mail.cc = try Mailbox.list(try fields.texts("cc"), fields.path("cc"))
-        mail.bcc = try Mailbox.list(try fields.texts("bcc"), fields.path("bcc"))
-        mail.replyTo = try Mailbox.list(try fields.texts("reply_to"), fields.path("reply_to"))
+        mail.unsubscribePlaceholders = ["{{{RESEND_UNSUBSCRIBE_URL}}}"]
+        mail.from = try fields.mailbox("from")
+        (mail.to, mail.cc, mail.bcc) = try (fields.mailboxes("to"), fields.mailboxes("cc"), fields.mailboxes("bcc"))
+        mail.replyTo = try fields.mailboxes("reply_to") + fields.mailboxes("replyTo")
         mail.subject = try fields.text("subject")
-        mail.text = try fields.text("text")
-        mail.html = try fields.text("html")
-        mail.headers = try fields.pairs("headers")
-        for var file in try fields.objects("attachments") {
-            try file.refuse("path", "baton does not fetch URLs: send the content in the request")
-            let name = try file.text("filename") ?? ""
-            var attachment = MailRequest.Attachment(
-                name: name, declaredType: try file.text("content_type"),
-                file: try ResendAPI.content(&file))
-            attachment.contentID = try file.text("content_id")
-            attachment.isInline = attachment.contentID != nil
-            try file.end()
-            mail.attachments.append(attachment)
-        }
-        for var tag in try fields.objects("tags") {
-            if let name = try tag.text("name") {
-                mail.labels.append(MailRequest.Label(name: name, value: try tag.text("value") ?? ""))
-            } else {
-                // As Symfony sends them.
-                mail.labels += try tag.remainingPairs().map { MailRequest.Label(name: $0.name, value: $0.value) }
-            }
-        }
-        if let text = try fields.text("scheduled_at") {
+        mail.text = try fields.body("text")
+        mail.html = try fields.body("html")
+        mail.headers = try fields.namedValues("headers", name: "name", value: "value")
+        mail.attachments = try fields.objects("attachments").map(attachment)
+        mail.labels = try fields.namedValues("tags", name: "name", value: "value")
+        if let text = try fields.firstText("scheduled_at", "scheduledAt") {
             mail.sendAt = WallTime(rfc3339: text)
             mail.delay = ResendAPI.delay(text)
             if mail.sendAt == nil, mail.delay == nil {
@@ -66,25 +46,43 @@ struct ResendAPI: MailAPI {
                     "expected ISO 8601 or words such as \"in 10 min\", got \"\(text)\"")
             }
         }
-        try fields.refuse("template", "baton does not store templates: send the content in the request")
-        try fields.refuse(
+        try fields.reject("template", RequestError.noTemplates)
+        try fields.reject(
             "topic_id", "baton does not support topics, so recipients who unsubscribed would get this message")
         try fields.end()
         return mail
     }
 
-    /// Base64, or the bytes as numbers, which is what becomes of a buffer in JavaScript.
-    private static func content(_ file: inout ObjectReader) throws(RequestError) -> BodyFile {
+    private func attachment(_ file: ObjectReader) throws(RequestError) -> Attachment {
+        var file = file
+        try file.reject("path", "baton does not fetch URLs: send the content in the request")
+        let name = try file.text("filename")
+        let type = try file.firstText("content_type", "contentType", "type")
+        let id = try file.firstText("content_id", "contentId", "inline_content_id")
+        let isText = (type ?? MediaTypes.builtIn.type(ofFile: name ?? "")).lowercased().hasPrefix("text/")
+        let attachment = try Attachment(
+            content(&file, mayBePlain: isText), name: name, type: type, isInline: id != nil, contentID: id)
+        file.ignore("disposition")
+        try file.end()
+        return attachment
+    }
+
+    /// Base64; the bytes as numbers, as JavaScript writes a buffer; or plain text, as Laravel sends an invitation.
+    private func content(_ file: inout ObjectReader, mayBePlain: Bool) throws(RequestError) -> MessagePart {
+        let field = file.path("content")
         switch file.value("content") {
-        case .text(let text): return BodyFile(text: text, isBase64: true)
-        case .numbers(let numbers): return BodyFile(text: numbers, isBase64: false)
+        case .text(let text) where mayBePlain:
+            let encoded = BodyFile(text: text, isBase64: true)
+            return try MessagePart(MessagePart.read(encoded) { _ in } ? encoded : BodyFile(text: text), field)
+        case .text, nil: return try file.file("content")
+        case .numbers(let numbers): return try MessagePart(BodyFile(text: numbers), field)
         case .object(let members):
             if case .numbers(let numbers)? = members.first(where: { $0.name == "data" })?.value {
-                return BodyFile(text: numbers, isBase64: false)
+                return try MessagePart(BodyFile(text: numbers), field)
             }
         default: break
         }
-        throw RequestError(.malformed, file.path("content"), "expected base64 or a list of bytes")
+        throw RequestError(.malformed, field, "expected base64 or a list of bytes")
     }
 
     /// `in 1 min`, `in 2 hours`, `in 3 days`.
@@ -122,8 +120,8 @@ struct ResendAPI: MailAPI {
     func answer(_ results: [Result<AcceptedMail, RequestError>], to call: MailCall, _ request: MailAPIRequest)
         -> MailAPIAnswer
     {
-        let taken = results.compactMap { try? $0.get() }.map { Taken(id: $0.id) }
-        guard request.path.hasSuffix("batch") else { return MailAPIAnswer(status: 200, taken[0]) }
+        let taken = results.compactMap { try? $0.get() }.enumerated().map { Taken(id: $1.uuid(at: $0, of: request)) }
+        guard isBatch(request) else { return MailAPIAnswer(status: 200, taken[0]) }
         var errors: [Batch.Failure] = []
         for (index, result) in results.enumerated() {
             if case .failure(let error) = result { errors.append(.init(index: index, message: error.sentence)) }
@@ -131,7 +129,7 @@ struct ResendAPI: MailAPI {
         return MailAPIAnswer(status: 200, Batch(data: taken, errors: call.isWhole ? nil : errors))
     }
 
-    /// With names that its SDKs know: of others one takes a refusal for a success.
+    /// Uses only names that the SDKs know: the PHP one reports success for any other.
     func answer(_ error: RequestError) -> MailAPIAnswer {
         let (status, name) =
             switch error.kind {
@@ -146,6 +144,7 @@ struct ResendAPI: MailAPI {
             case .notFound: (404, "not_found")
             case .wrongMethod: (405, "method_not_allowed")
             }
-        return MailAPIAnswer(status: status, Failure(statusCode: status, name: name, message: error.sentence))
+        let message = error.kind == .wrongKey ? "API key is invalid: \(error.text)" : error.sentence
+        return MailAPIAnswer(status: status, Failure(statusCode: status, name: name, message: message))
     }
 }

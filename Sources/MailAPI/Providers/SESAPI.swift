@@ -1,4 +1,5 @@
 internal import Primitives
+internal import SMTP
 
 /// Amazon SES v2: `SendEmail` and `SendBulkEmail`.
 struct SESAPI: MailAPI {
@@ -6,16 +7,18 @@ struct SESAPI: MailAPI {
 
     func read(_ request: MailAPIRequest) throws(RequestError) -> MailCall {
         let fields = try ObjectReader(try JSONReader.read(request.body))
-        if request.path.hasSuffix("outbound-bulk-emails") { return try readBulk(fields) }
-        var mail = try readSingle(fields)
-        try mail.check()
-        try SESAPI.refuseTestAddress(mail)
-        return MailCall(mail)
+        if request.path.hasSuffix("outbound-bulk-emails") { return try readBulk(fields, request) }
+        return try SESAPI.call(readSingle(fields), request)
     }
 
-    /// A client that wants to know whether its key is good sends to `invalid@invalid`, and expects to be refused.
-    static func refuseTestAddress(_ mail: MailRequest) throws(RequestError) {
-        guard mail.recipients.allSatisfy({ $0.domainKey == "invalid" }) else { return }
+    /// The last step for one message, in both versions of the API.
+    static func call(_ mail: MailRequest, _ request: MailAPIRequest) throws(RequestError) -> MailCall {
+        var mail = mail
+        mail.unsubscribePlaceholders = ["{{amazonSESUnsubscribeUrl}}"]
+        try mail.useReturnPath()
+        let call = try MailCall(mail, maximumMessageSize: request.maximumMessageSize)
+        // Nodemailer verifies its key by sending to `invalid@invalid`, and expects a rejection.
+        guard try call.messages[0].get().recipients.allSatisfy({ $0.domainKey == "invalid" }) else { return call }
         throw RequestError(.refusedContent, "mail to the domain \"invalid\" is not accepted")
     }
 
@@ -27,151 +30,140 @@ struct SESAPI: MailAPI {
         guard var content = try fields.object("Content") else {
             throw RequestError(.malformed, "Content", "is missing")
         }
-        mail.labels = try fields.namedValues("EmailTags", name: "Name", value: "Value").map {
-            MailRequest.Label(name: $0.name, value: $0.value)
-        }
-        try fields.refuse(
-            "ListManagementOptions", "baton does not support contact lists, so the unsubscribe link would be missing")
+        mail.labels = try fields.namedValues("EmailTags", name: "Name", value: "Value")
+        try fields.reject("ListManagementOptions", RequestError.noUnsubscribeLinks)
         try fields.end()
         if var raw = try content.object("Raw") {
-            guard let data = try raw.source("Data") else {
-                throw RequestError(.malformed, raw.path("Data"), "is missing")
-            }
-            mail.raw = BodyFile(text: data, isBase64: true)
+            try mail.setRaw(raw.file("Data"))
             try raw.end()
         } else if var simple = try content.object("Simple") {
             try readSimple(&simple, into: &mail)
         } else if var template = try content.object("Template") {
-            let data = try readTemplate(&template, into: &mail)
-            try data.fill(&mail) { text, field throws(RequestError) in try data.filling(braces: text, field) }
+            let variables = try readTemplate(&template, into: &mail)
+            try mail.fill(variables)
         }
         try content.end()
         return mail
     }
 
     private func readCommon(_ fields: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
-        mail.from = try Mailbox.one(try fields.text("FromEmailAddress"), "FromEmailAddress")
-        mail.replyTo = try Mailbox.list(try fields.texts("ReplyToAddresses"), "ReplyToAddresses")
-        mail.envelopeSender = try Mailbox.one(
-            try fields.text("FeedbackForwardingEmailAddress"), "FeedbackForwardingEmailAddress")?.address
+        mail.from = try fields.mailbox("FromEmailAddress")
+        mail.replyTo = try fields.mailboxes("ReplyToAddresses")
+        mail.envelopeSender = try fields.mailbox("FeedbackForwardingEmailAddress")?.address
         fields.ignore(
             "FromEmailAddressIdentityArn", "FeedbackForwardingEmailAddressIdentityArn", "ConfigurationSetName",
-            "EndpointId",
-            "TenantName")
+            "ConfigurationOverrides", "EndpointId", "TenantName")
     }
 
     private func readDestination(_ fields: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
         guard var destination = try fields.object("Destination") else { return }
-        mail.to = try Mailbox.list(try destination.texts("ToAddresses"), destination.path("ToAddresses"))
-        mail.cc = try Mailbox.list(try destination.texts("CcAddresses"), destination.path("CcAddresses"))
-        mail.bcc = try Mailbox.list(try destination.texts("BccAddresses"), destination.path("BccAddresses"))
+        mail.to = try destination.mailboxes("ToAddresses")
+        mail.cc = try destination.mailboxes("CcAddresses")
+        mail.bcc = try destination.mailboxes("BccAddresses")
         try destination.end()
     }
 
     private func readSimple(_ simple: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
-        mail.subject = try content("Subject", of: &simple)
+        mail.subject = try content("Subject", of: &simple) { fields throws(RequestError) in try fields.text("Data") }
         if var body = try simple.object("Body") {
-            mail.text = try content("Text", of: &body)
-            mail.html = try content("Html", of: &body)
+            mail.text = try content("Text", of: &body) { fields throws(RequestError) in try fields.body("Data") }
+            mail.html = try content("Html", of: &body) { fields throws(RequestError) in try fields.body("Data") }
             try body.end()
         }
         try readExtras(&simple, into: &mail)
         try simple.end()
     }
 
-    /// `{ Data, Charset }`. JSON is UTF-8 whatever the charset says: that is of the message to be made.
-    private func content(_ name: String, of fields: inout ObjectReader) throws(RequestError) -> String? {
+    /// Reads `{ Data, Charset }`. The data is UTF-8, like all JSON, and is sent as such.
+    private func content<Value>(
+        _ name: String, of fields: inout ObjectReader, read: (inout ObjectReader) throws(RequestError) -> Value?
+    ) throws(RequestError) -> Value? {
         guard var content = try fields.object(name) else { return nil }
         content.ignore("Charset")
-        let text = try content.text("Data")
+        let value = try read(&content)
         try content.end()
-        return text
+        return value
     }
 
     private func readExtras(_ fields: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
         mail.headers = try fields.namedValues("Headers", name: "Name", value: "Value")
         for var file in try fields.objects("Attachments") {
-            guard let content = try file.source("RawContent") else {
-                throw RequestError(.malformed, file.path("RawContent"), "is missing: expected base64")
-            }
-            let name = try file.text("FileName") ?? ""
             mail.attachments.append(
-                MailRequest.Attachment(
-                    name: name, declaredType: try file.text("ContentType"),
-                    isInline: try file.text("ContentDisposition") == "INLINE", contentID: try file.text("ContentId"),
-                    file: BodyFile(text: content, isBase64: true)))
+                try Attachment(
+                    file.file("RawContent"), name: file.text("FileName"), type: file.text("ContentType"),
+                    isInline: file.text("ContentDisposition") == "INLINE", contentID: file.text("ContentId")))
             file.ignore("ContentDescription", "ContentTransferEncoding")
             try file.end()
         }
     }
 
-    /// Its texts, still with their fields; what they are to be filled in with.
+    /// Reads the template's content into the message, and returns its default values.
     private func readTemplate(_ template: inout ObjectReader, into mail: inout MailRequest) throws(RequestError)
-        -> MergeFields
+        -> Variables
     {
         for name in ["TemplateName", "TemplateArn"] {
-            guard template.value(name) == nil else {
-                throw RequestError(
-                    .unknownTemplate, template.path(name), "baton does not store templates: use TemplateContent")
-            }
+            try template.reject(name, "baton does not store templates: use TemplateContent", as: .unknownTemplate)
         }
         if var content = try template.object("TemplateContent") {
             mail.subject = try content.text("Subject")
-            mail.text = try content.text("Text")
-            mail.html = try content.text("Html")
+            mail.text = try content.body("Text")
+            mail.html = try content.body("Html")
             try content.end()
         }
         try readExtras(&template, into: &mail)
-        let data = try MergeFields(json: try template.text("TemplateData"), template.path("TemplateData"))
-        try template.end()
-        return data
+        var variables = Variables(.braces, template.path("TemplateData"))
+        try readData("TemplateData", of: &template, into: &variables)
+        return variables
     }
 
-    // MARK: Many at once
+    private func readData(_ name: String, of template: inout ObjectReader, into variables: inout Variables)
+        throws(RequestError)
+    {
+        if let data = try template.source(name), !data.isEmpty {
+            try variables.add(JSONNode(document: data, template.path(name)))
+        }
+        try template.end()
+    }
 
-    private func readBulk(_ fields: ObjectReader) throws(RequestError) -> MailCall {
+    // MARK: Bulk mail
+
+    private func readBulk(_ fields: ObjectReader, _ request: MailAPIRequest) throws(RequestError) -> MailCall {
         var (fields, common) = (fields, MailRequest())
         try readCommon(&fields, into: &common)
-        let tags = try fields.namedValues("DefaultEmailTags", name: "Name", value: "Value")
+        common.labels = try fields.namedValues("DefaultEmailTags", name: "Name", value: "Value")
         guard var content = try fields.object("DefaultContent"), var template = try content.object("Template") else {
             throw RequestError(.malformed, "DefaultContent.Template", "is missing")
         }
-        let data = try readTemplate(&template, into: &common)
+        let defaults = try readTemplate(&template, into: &common)
         let entries = try fields.objects("BulkEmailEntries")
         try content.end()
         try fields.end()
         guard (1...SESAPI.maximumBulk).contains(entries.count) else {
             throw RequestError(.malformed, "BulkEmailEntries", "expected 1 to \(SESAPI.maximumBulk) entries")
         }
-        try common.checkTexts(copies: entries.count)
-        let mail = common
-        var call = MailCall(
-            entries.map { entry in
-                attempt { () throws(RequestError) in
-                    var (entry, mail, data) = (entry, mail, data)
-                    try readDestination(&entry, into: &mail)
-                    var values = MergeFields(tags)
-                    values.merge(MergeFields(try entry.namedValues("ReplacementTags", name: "Name", value: "Value")))
-                    mail.labels = values.values.sorted { $0.key < $1.key }.map { .init(name: $0.key, value: $0.value) }
-                    mail.replaceHeaders(try entry.namedValues("ReplacementHeaders", name: "Name", value: "Value"))
-                    if var content = try entry.object("ReplacementEmailContent"),
-                        var template = try content.object("ReplacementTemplate")
-                    {
-                        data.merge(
-                            try MergeFields(
-                                json: try template.text("ReplacementTemplateData"),
-                                template.path("ReplacementTemplateData")))
-                        try template.end()
-                        try content.end()
-                    }
-                    try entry.end()
-                    let own = data
-                    try own.fill(&mail) { text, field throws(RequestError) in try own.filling(braces: text, field) }
-                    return mail
-                }
-            })
-        call.isWhole = false
+        try common.prepareForCopies()
+        var call = MailCall(isWhole: false, maximumMessageSize: request.maximumMessageSize)
+        for entry in entries { try call.add { () throws(RequestError) in try personalized(common, defaults, entry) } }
         return call
+    }
+
+    private func personalized(_ common: MailRequest, _ defaults: Variables, _ entry: ObjectReader) throws(RequestError)
+        -> MailRequest
+    {
+        var (mail, variables, entry) = (common, defaults, entry)
+        try readDestination(&entry, into: &mail)
+        mail.labels = try mail.labels.replacing(
+            with: entry.namedValues("ReplacementTags", name: "Name", value: "Value"))
+        mail.replaceHeaders(try entry.namedValues("ReplacementHeaders", name: "Name", value: "Value"))
+        if var content = try entry.object("ReplacementEmailContent") {
+            if var template = try content.object("ReplacementTemplate") {
+                try readData("ReplacementTemplateData", of: &template, into: &variables)
+            }
+            try content.end()
+        }
+        try entry.end()
+        try mail.fill(variables)
+        return mail
     }
 
     // MARK: Answers
@@ -227,22 +219,31 @@ struct SESAPI: MailAPI {
         }
     }
 
-    /// The SDKs make their exceptions of the name.
+    /// Starts with Amazon's text where clients match it.
+    static func wording(_ error: RequestError) -> String {
+        switch error.kind {
+        case .wrongKey: "The security token included in the request is invalid: \(error.sentence)"
+        case .foreignSender: "Email address is not verified. \(error.sentence)"
+        case .tooFast: "Maximum sending rate exceeded. \(error.sentence)"
+        default: error.sentence
+        }
+    }
+
+    /// The SDKs choose their exception by the name.
     func answer(_ error: RequestError) -> MailAPIAnswer {
         let (status, name) =
             switch error.kind {
             case .malformed, .tooLarge, .otherContent: (400, "BadRequestException")
-            case .refusedContent, .suppressedRecipient: (400, "MessageRejected")
+            case .refusedContent, .suppressedRecipient, .foreignSender: (400, "MessageRejected")
             case .missingKey: (403, "MissingAuthenticationTokenException")
             case .wrongKey: (403, "UnrecognizedClientException")
             case .wrongSignature: (403, "InvalidSignatureException")
-            case .foreignSender: (400, "MailFromDomainNotVerifiedException")
             case .unknownTemplate, .notFound: (404, "NotFoundException")
             case .tooFast: (429, "TooManyRequestsException")
             case .notNow: (503, "ServiceUnavailable")
             case .wrongMethod: (405, "BadRequestException")
             }
-        var answer = MailAPIAnswer(status: status, Failure(message: error.sentence))
+        var answer = MailAPIAnswer(status: status, Failure(message: SESAPI.wording(error)))
         answer.headers.append(("x-amzn-ErrorType", name))
         return answer
     }

@@ -1,9 +1,10 @@
 internal import Primitives
+internal import SMTP
 
 /// Amazon SES v1, the query API: `SendRawEmail` and `SendEmail`. Its lists are called `Destinations.member.1`.
 struct SESQueryAPI: MailAPI {
     func read(_ request: MailAPIRequest) throws(RequestError) -> MailCall {
-        var form = FormReader(try FormField.read(request.body, contentType: request.header("Content-Type") ?? ""))
+        var form = try FormReader(request)
         let action = try form.text("Action") ?? ""
         guard action == "SendRawEmail" || action == "SendEmail" else {
             throw RequestError(.notFound, "Action", "expected SendRawEmail or SendEmail, got \"\(action)\"")
@@ -12,10 +13,10 @@ struct SESQueryAPI: MailAPI {
         mail.from = try Mailbox.one(try form.text("Source"), "Source")
         if action == "SendRawEmail" {
             mail.to = try Mailbox.list(try list("Destinations", &form), "Destinations")
-            guard let data = form.all("RawMessage.Data").last else {
+            guard let data = try form.single("RawMessage.Data") else {
                 throw RequestError(.malformed, "RawMessage.Data", "is missing")
             }
-            mail.raw = BodyFile(text: data.value, isBase64: true)
+            try mail.setRaw(MessagePart(BodyFile(text: data.value, isBase64: true), data.name))
         } else {
             mail.to = try Mailbox.list(try list("Destination.ToAddresses", &form), "Destination.ToAddresses")
             mail.cc = try Mailbox.list(try list("Destination.CcAddresses", &form), "Destination.CcAddresses")
@@ -23,39 +24,33 @@ struct SESQueryAPI: MailAPI {
             mail.replyTo = try Mailbox.list(try list("ReplyToAddresses", &form), "ReplyToAddresses")
             mail.envelopeSender = try Mailbox.one(try form.text("ReturnPath"), "ReturnPath")?.address
             mail.subject = try form.text("Message.Subject.Data")
-            mail.text = try form.text("Message.Body.Text.Data")
-            mail.html = try form.text("Message.Body.Html.Data")
+            mail.text = try form.body("Message.Body.Text.Data")
+            mail.html = try form.body("Message.Body.Html.Data")
         }
-        let names = try list("Tags", &form, ".Name")
-        let values = try list("Tags", &form, ".Value")
-        mail.labels = zip(names, values).map { MailRequest.Label(name: $0, value: $1) }
+        let tags = try form.pairs(prefix: "Tags.member.")
+        let values = Dictionary(tags.map { ($0.name, $0.value) }) { $1 }
+        for (key, name) in tags {
+            if let member = key.removing(suffix: ".Name") {
+                mail.labels.append((name, values["\(member).Value"] ?? ""))
+            }
+        }
         _ = form.all {
             $0.hasSuffix("Arn") || $0.hasSuffix(".Charset") || $0 == "Version" || $0 == "ConfigurationSetName"
         }
         try form.end()
-        try mail.check()
-        try SESAPI.refuseTestAddress(mail)
-        return MailCall(mail)
+        var call = try SESAPI.call(mail, request)
+        call.action = action
+        return call
     }
 
-    private func list(_ name: String, _ form: inout FormReader, _ suffix: String = "") throws(RequestError) -> [String]
-    {
-        let prefix = "\(name).member."
-        return try form.texts { key in
-            // An empty list comes as its bare name.
-            if key == name { return true }
-            guard key.hasPrefix(prefix), key.hasSuffix(suffix) else { return false }
-            return key.dropFirst(prefix.count).dropLast(suffix.count).allSatisfy(\.isNumber)
-        }
+    private func list(_ name: String, _ form: inout FormReader) throws(RequestError) -> [String] {
+        try form.texts { $0.removing(prefix: "\(name).member.")?.allSatisfy(\.isNumber) == true }
     }
 
     func answer(_ results: [Result<AcceptedMail, RequestError>], to call: MailCall, _ request: MailAPIRequest)
         -> MailAPIAnswer
     {
-        let isRaw = request.body.withBytes(0..<min(request.body.count, 4096)) { bytes in
-            String(decoding: bytes, as: UTF8.self).contains("Action=SendRawEmail")
-        }
-        let (action, id) = (isRaw ? "SendRawEmail" : "SendEmail", (try? results[0].get())?.id ?? "")
+        let (action, id) = (call.action, (try? results[0].get())?.id ?? "")
         return xml(
             200,
             "<\(action)Response xmlns=\"\(SESQueryAPI.space)\"><\(action)Result><MessageId>\(id)</MessageId></\(action)Result>"
@@ -68,18 +63,17 @@ struct SESQueryAPI: MailAPI {
         let (status, code) =
             switch error.kind {
             case .malformed, .tooLarge, .otherContent: (400, "InvalidParameterValue")
-            case .refusedContent, .suppressedRecipient: (400, "MessageRejected")
+            case .refusedContent, .suppressedRecipient, .foreignSender: (400, "MessageRejected")
             case .missingKey: (403, "MissingAuthenticationToken")
             case .wrongKey: (403, "InvalidClientTokenId")
             case .wrongSignature: (403, "SignatureDoesNotMatch")
-            case .foreignSender: (400, "MailFromDomainNotVerifiedException")
             case .unknownTemplate: (400, "TemplateDoesNotExist")
             case .tooFast: (400, "Throttling")
             case .notNow: (503, "ServiceUnavailable")
             case .notFound: (400, "InvalidAction")
             case .wrongMethod: (405, "InvalidAction")
             }
-        let text = error.sentence.xmlEscaped
+        let text = SESAPI.wording(error).xmlEscaped
         return xml(
             status,
             "<ErrorResponse xmlns=\"\(SESQueryAPI.space)\"><Error><Type>\(status < 500 ? "Sender" : "Receiver")</Type>"

@@ -2,144 +2,143 @@ internal import Primitives
 
 /// SendGrid's v3 API: `POST /v3/mail/send`.
 struct SendGridAPI: MailAPI {
+    static let unsubscribePlaceholders = ["global_unsubscribe", "group_unsubscribe", "preferences"].flatMap { name in
+        ["<%asm_\(name)_url%>", "%asm_\(name)_raw_url%"]
+    }
+    static let changesContent = "is not supported, and ignoring it would change what recipients get"
     private static let maximumPersonalizations = 1000
 
     func read(_ request: MailAPIRequest) throws(RequestError) -> MailCall {
-        var fields = try ObjectReader(try JSONReader.read(request.body))
+        var fields = try ObjectReader(try JSONReader.read(request.body), ignoresCase: true)
         var common = MailRequest()
-        common.from = try fields.object("from").map { object throws(RequestError) in try mailbox(object) }
-        common.replyTo = try mailboxes(try fields.objects("reply_to_list"))
-        if let replyTo = try fields.object("reply_to") { common.replyTo.append(try mailbox(replyTo)) }
+        common.unsubscribePlaceholders = SendGridAPI.unsubscribePlaceholders
+        common.from = try mailboxes(fields.object("from").map { [$0] } ?? []).first
+        common.replyTo = try mailboxes(fields.objects("reply_to_list") + (fields.object("reply_to").map { [$0] } ?? []))
         common.subject = try fields.text("subject")
         try readContent(&fields, into: &common)
         common.headers = try fields.pairs("headers")
-        common.sendAt = try time(&fields)
-        common.labels = try fields.texts("categories").map { MailRequest.Label(name: "category", value: $0) }
-        let arguments = try fields.pairs("custom_args")
-        try fields.refuse("template_id", "baton does not store templates: send the content in the request")
-        try fields.refuse("asm", "baton does not support unsubscribe groups, so the unsubscribe link would be missing")
-        fields.ignore("tracking_settings", "ip_pool_name", "batch_id")
-        let isTest = try readSettings(&fields, into: &common)
+        common.sendAt = try fields.integer("send_at").map(DateText.time(unix:))
+        common.labels = try fields.texts("categories").map { ("category", $0) }
+        if let id = try fields.text("batch_id") { common.labels.append(("batch_id", id)) }
+        let (arguments, sections) = try (fields.pairs("custom_args"), fields.pairs("sections"))
+        try fields.reject("template_id", RequestError.noTemplates)
+        if var groups = try fields.object("asm") { try groups.reject("group_id", RequestError.noUnsubscribeLinks) }
+        fields.ignore("ip_pool_name")
+        if var settings = try fields.object("mail_settings") { try readMailSettings(&settings, into: &common) }
+        if var settings = try fields.object("tracking_settings") { try readTracking(&settings, into: &common) }
         let entries = try fields.objects("personalizations")
         try fields.end()
         guard (1...SendGridAPI.maximumPersonalizations).contains(entries.count) else {
             throw RequestError(
                 .malformed, "personalizations", "expected 1 to \(SendGridAPI.maximumPersonalizations) entries")
         }
-        var messages: [Result<MailRequest, RequestError>] = []
-        for entry in entries {
-            messages.append(.success(try personalized(common, arguments, entry, copies: entries.count)))
+        guard entries.count > 1 else {
+            let mail = try personalized(common, arguments, sections, entries[0])
+            return try MailCall(mail, maximumMessageSize: request.maximumMessageSize)
         }
-        var call = MailCall(messages)
-        call.isTest = isTest
+        try common.prepareForCopies()
+        var call = MailCall(maximumMessageSize: request.maximumMessageSize)
+        for entry in entries {
+            try call.add { () throws(RequestError) in try personalized(common, arguments, sections, entry) }
+        }
         return call
     }
 
     private func personalized(
-        _ common: MailRequest, _ arguments: [(name: String, value: String)], _ entry: ObjectReader, copies: Int
+        _ common: MailRequest, _ arguments: [NamedValue], _ sections: [NamedValue], _ entry: ObjectReader
     ) throws(RequestError) -> MailRequest {
         var (mail, entry) = (common, entry)
-        mail.to = try mailboxes(try entry.objects("to"))
-        mail.cc = try mailboxes(try entry.objects("cc"))
-        mail.bcc += try mailboxes(try entry.objects("bcc"))
-        if let from = try entry.object("from") { mail.from = try mailbox(from) }
+        mail.to = try mailboxes(entry.objects("to"))
+        mail.cc = try mailboxes(entry.objects("cc"))
+        mail.bcc += try mailboxes(entry.objects("bcc"))
+        if let from = try entry.object("from") { mail.from = try mailboxes([from]).first ?? mail.from }
         if let subject = try entry.text("subject") { mail.subject = subject }
         mail.replaceHeaders(try entry.pairs("headers"))
-        if let time = try time(&entry) { mail.sendAt = time }
-        var own = MergeFields(arguments)
-        own.merge(MergeFields(try entry.pairs("custom_args")))
-        mail.labels += own.values.sorted { $0.key < $1.key }.map { MailRequest.Label(name: $0.key, value: $0.value) }
-        try entry.refuse("dynamic_template_data", "baton does not store templates: send the content in the request")
-        let substitutions = MergeFields(try entry.pairs("substitutions"))
-        if !substitutions.values.isEmpty {
-            try mail.checkTexts(copies: copies)
-            try substitutions.fill(&mail) { text, _ throws(RequestError) in substitutions.replacing(text) }
-        }
+        if let time = try entry.integer("send_at"), time > 0 { mail.sendAt = DateText.time(unix: time) }
+        mail.labels += try arguments.replacing(with: entry.pairs("custom_args"))
+        try entry.reject("dynamic_template_data", RequestError.noTemplates)
+        let substitutions = try entry.pairs("substitutions", nullAsEmpty: true)
         try entry.end()
-        try mail.check()
+        try mail.fill(Variables(substitutions: substitutions, sections: sections, entry.path("substitutions")))
         return mail
     }
 
     private func readContent(_ fields: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
+        var types: Set<String> = []
         for var content in try fields.objects("content") {
-            let type = try content.text("type") ?? ""
-            guard let value = try content.text("value") else {
+            let type = try MediaType(try content.text("type") ?? "", content.path("type"))
+            guard let part = try content.body("value") else {
                 throw RequestError(.malformed, content.path("value"), "is missing")
             }
-            switch type.prefix(while: { $0 != ";" }).lowercased() {
-            case "text/plain": mail.text = value
-            case "text/html": mail.html = value
-            case "text/x-amp-html": mail.amp = value
-            default:
+            guard types.insert(type.name).inserted, !type.isComposite else {
                 throw RequestError(
-                    .malformed, content.path("type"), "expected text/plain or text/html, got \"\(type)\"")
+                    .malformed, content.path("type"), "expected each type of text once, got \(type.name)")
+            }
+            switch type.name {
+            case "text/plain": mail.text = part
+            case "text/html": mail.html = part
+            case "text/x-amp-html": mail.amp = part
+            default: mail.alternatives.append((type, part))
             }
             try content.end()
         }
         for var file in try fields.objects("attachments") {
-            guard let content = try file.source("content") else {
-                throw RequestError(.malformed, file.path("content"), "is missing: expected base64")
-            }
             mail.attachments.append(
-                MailRequest.Attachment(
-                    name: try file.text("filename") ?? "", type: try file.text("type") ?? "application/octet-stream",
-                    isInline: try file.text("disposition") == "inline", contentID: try file.text("content_id"),
-                    file: BodyFile(text: content, isBase64: true)))
+                try Attachment(
+                    file.file("content"), name: file.text("filename"), type: file.text("type") ?? MediaTypes.unknown,
+                    isInline: file.text("disposition")?.lowercased() == "inline", contentID: file.text("content_id")))
+            // The Go library has this field, which SendGrid ignores.
+            file.ignore("name")
             try file.end()
         }
     }
 
-    /// Whether nothing is to be sent.
-    private func readSettings(_ fields: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) -> Bool {
-        guard var settings = try fields.object("mail_settings") else { return false }
-        var isTest = false
+    private func readMailSettings(_ settings: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
         if var sandbox = try settings.object("sandbox_mode") {
-            isTest = try sandbox.boolean("enable") ?? false
+            mail.isTest = try sandbox.boolean("enable") ?? false
             try sandbox.end()
         }
-        for name in [
-            "footer", "bypass_list_management", "bypass_spam_management", "bypass_bounce_management",
-            "bypass_unsubscribe_management",
-        ] {
-            guard var setting = try settings.object(name), try setting.boolean("enable") == true else { continue }
-            throw RequestError(
-                .malformed, settings.path(name), "is not supported, and ignoring it would change what recipients get")
+        if try enabled("footer", in: &settings) != nil {
+            throw RequestError(.malformed, settings.path("footer"), SendGridAPI.changesContent)
         }
-        settings.ignore("spam_check")
-        if var copy = try settings.object("bcc"), try copy.boolean("enable") == true {
-            mail.bcc.append(try Mailbox(address: try copy.text("email") ?? "", copy.path("email")))
+        let bypassesAll = try enabled("bypass_list_management", in: &settings) != nil
+        mail.bypass.bounces = try enabled("bypass_bounce_management", in: &settings) != nil || bypassesAll
+        mail.bypass.complaints = try enabled("bypass_spam_management", in: &settings) != nil || bypassesAll
+        if var copy = try enabled("bcc", in: &settings) {
+            mail.bcc.append(try Mailbox(address: copy.text("email") ?? "", copy.path("email")))
         }
+        settings.ignore("spam_check", "bypass_unsubscribe_management")
         try settings.end()
-        return isTest
     }
 
-    private func mailbox(_ object: ObjectReader) throws(RequestError) -> Mailbox {
-        var object = object
-        let mailbox = try Mailbox(
-            name: try object.text("name") ?? "", address: try object.text("email") ?? "", object.path("email"))
-        try object.end()
-        return mailbox
+    private func readTracking(_ settings: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
+        guard var subscription = try enabled("subscription_tracking", in: &settings) else { return }
+        // SendGrid replaces the tag with its link, or without a tag appends one.
+        guard let tag = try subscription.text("substitution_tag"), tag.utf8.count <= Placeholders.maximumLength else {
+            throw RequestError(.malformed, subscription.path, RequestError.noUnsubscribeLinks)
+        }
+        mail.unsubscribePlaceholders.append(tag)
+    }
+
+    private func enabled(_ name: String, in settings: inout ObjectReader) throws(RequestError) -> ObjectReader? {
+        guard var setting = try settings.object(name), try setting.boolean("enable") == true else { return nil }
+        return setting
     }
 
     private func mailboxes(_ objects: [ObjectReader]) throws(RequestError) -> [Mailbox] {
         var mailboxes: [Mailbox] = []
-        for object in objects { mailboxes.append(try mailbox(object)) }
+        for var object in objects {
+            let (name, address) = try (object.text("name"), object.text("email"))
+            try object.end()
+            if name == nil, address == nil { continue }
+            // Some clients put a whole mailbox into `email`.
+            guard var mailbox = try Mailbox.one(address, object.path("email")) else {
+                throw RequestError(.malformed, object.path("email"), "is missing")
+            }
+            if let name { try mailbox.setName(name, object.path("name")) }
+            mailboxes.append(mailbox)
+        }
         return mailboxes
-    }
-
-    private func time(_ fields: inout ObjectReader) throws(RequestError) -> WallTime? {
-        try fields.integer("send_at").map {
-            WallTime(milliseconds: Int64(clamping: $0).multipliedReportingOverflow(by: 1000).partialValue)
-        }
-    }
-
-    private struct Failure: Encodable {
-        struct One: Encodable {
-            var message: String
-            var field: String?
-            var help: String?
-        }
-        var errors: [One]
     }
 
     func answer(_ results: [Result<AcceptedMail, RequestError>], to call: MailCall, _ request: MailAPIRequest)
@@ -150,6 +149,24 @@ struct SendGridAPI: MailAPI {
     }
 
     func answer(_ error: RequestError) -> MailAPIAnswer {
-        MailAPIAnswer(status: error.status, Failure(errors: [.init(message: error.text, field: error.field)]))
+        let wording: String? =
+            switch error.kind {
+            case .wrongKey: "The provided authorization grant is invalid, expired, or revoked"
+            case .foreignSender: "The from address does not match a verified Sender Identity"
+            default: nil
+            }
+        let message = wording.map { "\($0): \(error.text)" } ?? error.text
+        // Clients read all three keys, so missing values are null.
+        return MailAPIAnswer(
+            status: error.status, ["errors": [["message": message, "field": error.field, "help": nil]]])
+    }
+}
+
+extension [NamedValue] {
+    /// Both lists, sorted by name. Of equal names, the last one counts.
+    func replacing(with other: [NamedValue]) -> [NamedValue] {
+        Dictionary((self + other).map { ($0.name, $0.value) }) { $1 }.sorted { $0.key < $1.key }.map {
+            ($0.key, $0.value)
+        }
     }
 }

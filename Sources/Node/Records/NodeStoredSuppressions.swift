@@ -67,14 +67,14 @@ extension Node {
 
     /// The keys to look up for `blockedRecipientReply`; nearly always none.
     package mutating func keysToCheck(atRCPT address: Address) -> [String] {
-        guard shared.suppressions.index.mayHaveEntries else { return [] }
-        let check = configuration.suppressions.check
-        return check == .rcpt || check == .auto ? storedKeys(of: address) : []
+        shared.suppressions.index.mayHaveEntries && checksAtSubmission ? storedKeys(of: address) : []
     }
 
     /// The keys to look up for `Submission.suppressions`.
     package mutating func keysToCheck(atAcceptanceOf submission: Submission) -> [String] {
-        guard shared.suppressions.index.mayHaveEntries, configuration.suppressions.check == .auto else { return [] }
+        guard shared.suppressions.index.mayHaveEntries, configuration.suppressions.check == .auto,
+            submission.suppressedRecipients == nil
+        else { return [] }
         return submission.envelope.recipients.map { Suppression.key($0.description) }
             .filter { shared.suppressions.index.mayContain($0) }
     }

@@ -121,29 +121,43 @@ extension Node {
     /// Moves whenever a record of this kind changes.
     package func recordChanges(ofKind kind: String) -> UInt64 { shared.records.changes(ofKind: kind) }
 
-    /// What a client hears at RCPT; nil: it may be accepted.
+    /// The reply to RCPT; nil if the recipient may be accepted.
     package mutating func blockedRecipientReply(
         for address: Address, stored: StoredSuppressions = StoredSuppressions(), at now: Now
     ) -> Reply? {
-        if let refusal = shared.rules.suspensionReply(to: address, at: now.wall) { return refusal }
-        let check = configuration.suppressions.check
-        guard check == .rcpt || check == .auto, let entry = suppression(of: address, stored: stored, at: now),
-            check == .rcpt || !entry.isAutomatic
+        if let refusal = suspensionReply(to: address, at: now) { return refusal }
+        guard let entry = suppression(atSubmissionTo: address, stored: stored, at: now),
+            configuration.suppressions.check == .rcpt || !entry.isAutomatic
         else { return nil }
         statistics.counters.suppressed += 1
         return entry.refusal
     }
 
+    package mutating func suspensionReply(to address: Address, at now: Now) -> Reply? {
+        shared.rules.suspensionReply(to: address, at: now.wall)
+    }
+
+    /// Nil also if `suppressions.check` says that the list is not checked at submission.
+    package mutating func suppression(
+        atSubmissionTo address: Address, stored: StoredSuppressions, at now: Now
+    ) -> Suppression? {
+        checksAtSubmission ? suppression(of: address, stored: stored, at: now) : nil
+    }
+
+    var checksAtSubmission: Bool {
+        configuration.suppressions.check == .auto || configuration.suppressions.check == .rcpt
+    }
+
     // MARK: Bouncing at acceptance
 
-    /// Whether new messages have to be checked for automatically suppressed recipients.
+    /// Whether new messages have to be checked for suppressed recipients.
     mutating func mayBounceSuppressed() -> Bool {
-        configuration.suppressions.check == .auto
+        checksAtSubmission
             && (shared.suppressions.index.mayHaveEntries || shared.records.has(kind: Suppression.kind))
     }
 
-    /// Bounces the automatically suppressed recipients of a message whose accept frame was just appended. Rejecting them at
-    /// RCPT would make clients such as curl and Symfony Mailer abandon the other recipients too.
+    /// Bounces the suppressed recipients of a message whose accept frame was just appended. Rejecting them would make SMTP
+    /// clients such as curl and Symfony Mailer abandon the other recipients, and would fail a whole HTTP request.
     ///
     /// The outcome is committed before the client's 250, so every later owner of the journal obeys it, whatever its version.
     ///
@@ -152,13 +166,18 @@ extension Node {
         of key: MessageKey, _ submission: Submission, content: [UInt8], _ now: Now, _ effects: inout [NodeEffect]
     ) {
         let (prefix, stored) = (submission.prefix, submission.suppressions)
-        guard maySuppress(stored) else { return }
+        guard submission.suppressedRecipients != nil || configuration.suppressions.check == .auto && maySuppress(stored)
+        else { return }
         var settlement = Settlement(message: key, verdicts: [])
         for position in queue[key].recipients.indices {
             let address = queue[key].recipients[position].address
-            guard let entry = suppression(key: Suppression.key(address.description), stored, at: now), entry.isAutomatic
-            else { continue }
-            settlement.verdicts.append((UInt32(position), .suppressed(entry.refusal)))
+            var reply = submission.suppressedRecipients?[address]
+            if submission.suppressedRecipients == nil,
+                let entry = suppression(key: Suppression.key(address.description), stored, at: now), entry.isAutomatic
+            {
+                reply = entry.refusal
+            }
+            if let reply { settlement.verdicts.append((UInt32(position), .suppressed(reply))) }
         }
         guard !settlement.verdicts.isEmpty else { return }
         statistics.counters.suppressed += UInt64(settlement.verdicts.count)

@@ -1,6 +1,6 @@
 package import Cluster
 package import Primitives
-internal import SMTP
+package import SMTP
 
 /// An address that gets no mail, or a whole domain: a cluster record `suppression/ADDRESS`.
 package struct Suppression: Hashable, Sendable {
@@ -85,7 +85,7 @@ package struct Suppression: Hashable, Sendable {
     package static let maximumReason = 400
 
     /// What the client, or the sender by a bounce, is told.
-    var refusal: Reply {
+    package var refusal: Reply {
         let why = reason.isEmpty ? "" : ": " + reason.printableASCII(160)
         let what = address.removing(prefix: "@").map { "All of \($0)" } ?? "This address"
         return Reply(

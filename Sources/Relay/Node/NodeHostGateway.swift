@@ -18,6 +18,14 @@ extension NodeHost: NodeGateway {
         borrow { $0.blockedRecipientReply(for: address, stored: stored, at: Clock.now()) }
     }
 
+    package func suspensionReply(to address: Address) -> Reply? {
+        borrow { $0.suspensionReply(to: address, at: Clock.now()) }
+    }
+
+    package func suppression(of address: Address, stored: StoredSuppressions) -> Suppression? {
+        borrow { $0.suppression(atSubmissionTo: address, stored: stored, at: Clock.now()) }
+    }
+
     package func suppressionKeys(of address: Address) -> [String] { borrow { $0.keysToCheck(atRCPT: address) } }
 
     package func lookUpSuppressions(_ keys: [String]) async -> StoredSuppressions {

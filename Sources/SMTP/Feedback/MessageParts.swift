@@ -4,6 +4,9 @@ struct MessageParts {
         var type: String
         var charset: String
         var content: [UInt8]
+        /// Where its header and its encoded body are in the message.
+        var header: Range<Int>
+        var body: Range<Int>
     }
 
     static let maximumParts = 32
@@ -19,19 +22,23 @@ struct MessageParts {
         self.bytes = bytes
         header = HeaderFields(bytes, in: 0..<bytes.count)
         type = ContentType(header.value("content-type"))
-        collect(header.end..<bytes.count, header, type, depth: 0)
+        collect(0..<bytes.count, header, type, depth: 0)
     }
 
     var body: ArraySlice<UInt8> { bytes[header.end...] }
 
     func has(_ type: String) -> Bool { parts.contains { $0.type == type } }
 
-    private mutating func collect(_ range: Range<Int>, _ header: HeaderFields, _ type: ContentType, depth: Int) {
+    private mutating func collect(_ entity: Range<Int>, _ header: HeaderFields, _ type: ContentType, depth: Int) {
         guard parts.count < MessageParts.maximumParts else { return }
+        let range = header.end..<entity.upperBound
         guard type.type.hasPrefix("multipart/") else {
             let encoding = header.value("content-transfer-encoding")?.lowercased() ?? ""
             let content = TransferDecoding.decoded(bytes, in: range, encoding)
-            parts.append(Part(type: type.type, charset: type.parameter("charset") ?? "", content: content))
+            parts.append(
+                Part(
+                    type: type.type, charset: type.parameter("charset") ?? "", content: content,
+                    header: entity.lowerBound..<header.end, body: range))
             return
         }
         guard depth < MessageParts.maximumDepth, let boundary = type.parameter("boundary"), !boundary.isEmpty else {
@@ -39,7 +46,7 @@ struct MessageParts {
         }
         for part in pieces(range, boundary: Array("--\(boundary)".utf8)) {
             let header = HeaderFields(bytes, in: part)
-            collect(header.end..<part.upperBound, header, ContentType(header.value("content-type")), depth: depth + 1)
+            collect(part, header, ContentType(header.value("content-type")), depth: depth + 1)
         }
     }
 

@@ -6,19 +6,22 @@ package enum Charset {
     /// gain line breaks.
     private static let supported = Set(
         ["iso-2022-jp", "shift_jis", "euc-jp", "euc-kr", "gb2312", "gbk", "gb18030", "big5", "koi8-r", "koi8-u"]
-            + ["tis-620"] + (2...16).map { "iso-8859-\($0)" } + (1250...1258).map { "windows-\($0)" })
+            + ["tis-620", "windows-874"] + (2...16).map { "iso-8859-\($0)" } + (1250...1258).map { "windows-\($0)" })
 
     /// Nil if the charset is not supported, or the bytes are not valid in it.
-    static func utf8(_ bytes: [UInt8], from charset: String) -> [UInt8]? {
+    package static func utf8(_ bytes: [UInt8], from charset: String) -> [UInt8]? {
         switch charset.lowercased() {
         case "utf-8", "us-ascii": String(validating: bytes, as: UTF8.self) == nil ? nil : bytes
         case "iso-8859-1", "windows-1252": utf8(fromLatin1: bytes)
+        // Outlook's names for Korean and Japanese.
+        case "ks_c_5601-1987": convert(bytes, from: "cp949")
+        case "windows-31j": convert(bytes, from: "cp932")
         case let name: supported.contains(name) ? convert(bytes, from: name) : nil
         }
     }
 
     /// Text labelled Latin-1 is usually in its superset Windows-1252.
-    static func utf8(fromLatin1 bytes: [UInt8]) -> [UInt8] {
+    package static func utf8(fromLatin1 bytes: [UInt8]) -> [UInt8] {
         convert(bytes, from: "windows-1252") ?? bytes.flatMap { Unicode.Scalar($0).utf8 }
     }
 

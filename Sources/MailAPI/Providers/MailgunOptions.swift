@@ -1,0 +1,71 @@
+internal import Primitives
+
+/// Mailgun's sending options, which are either `o:` fields of the form or `X-Mailgun-` header fields.
+enum MailgunOptions {
+    enum Option {
+        case tag, variables, recipientVariables, deliveryTime, testMode, requireTLS, suppressHeaders, template
+        /// Tracking, IP pools, signing, archiving, and timing by data that Baton does not have.
+        case harmless
+    }
+
+    /// The name after `o:`, the name after `X-Mailgun-`, and the meaning.
+    private static let all: [(field: String?, header: String, option: Option)] = [
+        ("tag", "tag", .tag), (nil, "variables", .variables), (nil, "recipient-variables", .recipientVariables),
+        ("deliverytime", "deliver-by", .deliveryTime), ("testmode", "drop-message", .testMode),
+        ("require-tls", "require-tls", .requireTLS), ("suppress-headers", "suppress-headers", .suppressHeaders),
+        (nil, "template-name", .template), (nil, "template-version", .template), (nil, "template-variables", .harmless),
+        ("tracking", "track", .harmless), ("tracking-clicks", "track-clicks", .harmless),
+        ("tracking-opens", "track-opens", .harmless),
+        ("tracking-pixel-location-top", "track-pixel-location-top", .harmless), ("dkim", "dkim", .harmless),
+        ("secondary-dkim", "secondary-dkim", .harmless), ("secondary-dkim-public", "secondary-dkim-public", .harmless),
+        ("sending-ip", "sending-ip", .harmless), ("sending-ip-pool", "sending-ip-pool", .harmless),
+        ("skip-verification", "skip-verification", .harmless), ("deliver-within", "deliver-within", .harmless),
+        ("archive-to", "archive-to", .harmless), ("campaign", "campaign-id", .harmless),
+        ("native-send", "native-send", .harmless), ("time-zone-localize", "time-zone-localize", .harmless),
+        ("deliverytime-optimize-period", "delivery-time-optimize-period", .harmless),
+    ]
+
+    static let byHeader = Dictionary(uniqueKeysWithValues: all.map { ("x-mailgun-\($0.header)", $0.option) })
+    static let byField = all.compactMap { entry in entry.field.map { (name: "o:\($0)", option: entry.option) } }
+
+    static let unsubscribePlaceholders = ["", "tag_", "mailing_list_"].flatMap { prefix in
+        ["%\(prefix)unsubscribe_url%", "%\(prefix)unsubscribe_email%"]
+    }
+
+    static func apply(_ option: Option, _ value: String, field: String, to mail: inout MailRequest) throws(RequestError)
+    {
+        switch option {
+        case .tag: mail.labels.append(("tag", value))
+        case .variables:
+            guard case .object(let members) = try JSONNode(document: BodyText(Array(value.utf8)), field) else {
+                throw RequestError(.malformed, field, "expected a JSON object")
+            }
+            for (name, node) in members { mail.labels.append((name, try node.scalar(field) ?? node.kind)) }
+        case .recipientVariables:
+            mail.unsubscribePlaceholders += unsubscribePlaceholders
+            try mail.personalize(by: .mailgun(try JSONNode(document: BodyText(Array(value.utf8)), field), field: field))
+        case .deliveryTime:
+            guard let time = DateText.time(rfc5322: value) ?? Int(value).map(DateText.time(unix:)) else {
+                throw RequestError(
+                    .malformed, field, "expected a date such as Fri, 25 Dec 2026 08:00:00 +0000, got \"\(value)\"")
+            }
+            mail.sendAt = time
+        case .testMode: if try isYes(value, field) { mail.isTest = true }
+        case .requireTLS: if try isYes(value, field) { mail.requiresTLS = true }
+        case .suppressHeaders:
+            let names = value.lowercased().split(bytes: ",").map(\.trimmingBlanks).filter { $0.hasPrefix("x-") }
+                .filter { !ControlHeaders.names.contains($0) }.prefix(100)
+            mail.headers.removeAll { names.contains($0.name.lowercased()) }
+            mail.raw?.removedFields += names
+        case .template: throw RequestError(.unknownTemplate, field, RequestError.noTemplates)
+        case .harmless: break
+        }
+    }
+
+    /// An unclear value must not send a test message, or send without TLS.
+    private static func isYes(_ value: String, _ field: String) throws(RequestError) -> Bool {
+        if TestFlag.isOff(value) { return false }
+        if ["yes", "true", "1"].contains(value.trimmingBlanks.lowercased()) { return true }
+        throw RequestError(.malformed, field, "expected yes or no, got \"\(value)\"")
+    }
+}

@@ -1,0 +1,113 @@
+#!/usr/bin/env python3
+"""Requests that expand enormously cost bounded memory, delay no other key, and can be resumed."""
+
+import base64
+import gzip
+import http.client
+import json
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from urllib.parse import urlencode
+
+from api_client import API, MESSAGE
+from support import Stage, check, command, equal, main, until
+
+MIB = 1 << 20
+SENDGRID = "/v3/mail/send"
+
+
+def start(stage):
+    """A node whose mail stays in the queue."""
+    api = API(stage, stage.sink())
+    command(api.node, "upstreams", "disable", "up1", "--yes").check_returncode()
+    return api
+
+
+def batch(count, text="hello", **fields):
+    people = [{"to": [{"email": f"{number}@example.net"}]} for number in range(count)]
+    return {"from": {"email": "shop@example.com"}, "personalizations": people,
+            "content": [{"type": "text/plain", "value": text}]} | fields
+
+
+def check_memory(node):
+    peak = node.memory("VmHWM") / MIB
+    check(peak < 256, f"the node used {peak:.0f} MiB")
+    return f"at most {peak:.0f} MiB"
+
+
+def too_large():
+    """a request that would expand past a limit is rejected before anything is built"""
+    with Stage() as stage:
+        api = start(stage)
+        bomb = batch(2, "x" * 17_000)
+        bomb["personalizations"][1]["substitutions"] = {"x": "y" * 17_000}
+        subject = bomb | {"subject": "x" * 900, "content": [{"type": "text/plain", "value": "a"}]}
+        named = batch(1, attachments=[{"filename": "ä" * 400_000, "content": "eA=="}])
+        # Quoted-printable makes three characters of each of these bytes.
+        encoded = batch(2, "x" * 10_000)
+        encoded["personalizations"][1]["substitutions"] = {"x": "ä" * 1000}
+        for body, word in ((bomb, "maximumMessageSize"), (encoded, "maximumMessageSize"), (subject, "substitutions"),
+                           (named, "file name"), (batch(1000, "x" * 3 * MIB), "together")):
+            status, text = api.post(SENDGRID, body)
+            check(status == 413 and word in text and len(text) < 2000, f"{word}: {status} {text[:300]}")
+        with closing(http.client.HTTPConnection("127.0.0.1", api.port, timeout=120)) as connection:
+            connection.request("POST", SENDGRID, gzip.compress(json.dumps(batch(1, "\n" * 30 * MIB)).encode()),
+                               {"Authorization": f"Bearer {api.key}", "Content-Encoding": "gzip"})
+            equal(connection.getresponse().status, 413, "compressed line ends")
+        equal(api.node.queued(), 0, "queued messages")
+        return check_memory(api.node)
+
+
+def newsletter():
+    """1,000 personalized copies of a 100 kB newsletter are accepted"""
+    with Stage() as stage:
+        api = start(stage)
+        readers = {f"{number}@example.net": {"n": number} for number in range(1000)}
+        form = {"from": "shop@example.com", "to": list(readers), "html": "%recipient.n%" + "<p>abcde</p>\n" * 8000,
+                "recipient-variables": json.dumps(readers)}
+        equal(api.post("/v3/example.com/messages", urlencode(form, doseq=True))[0], 200, "status")
+        until(lambda: api.node.queued() == 1000, "all copies are queued")
+        return check_memory(api.node)
+
+
+def fairness():
+    """another key's mail is accepted while 200 copies of a 1 MiB attachment are"""
+    with Stage() as stage, ThreadPoolExecutor(1) as pool:
+        api = start(stage)
+        key = json.loads(command(api.node, "key", "add", "other", "--sender", "example.com", "--json").stdout)["key"]
+        other = {"Authorization": f"Bearer {key}"}
+        until(lambda: api.post("/api/v1/messages", {}, other)[0] != 401, "the key is known")
+        large = pool.submit(api.post, SENDGRID, batch(200, attachments=[
+            {"filename": "a.bin", "content": base64.b64encode(bytes(MIB)).decode()}]))
+        until(lambda: api.node.queued() > 0, "the first copy is queued")
+        served = 0
+        while not large.done():
+            equal(api.post("/api/v1/messages", MESSAGE, other)[0], 202, "the other key's status")
+            served += 1
+        equal(large.result()[0], 202, "the large request's status")
+        check(served >= 3, f"only {served} other requests were served meanwhile")
+        return check_memory(api.node)
+
+
+def resumed():
+    """after a kill, a retry adds only the missing copies; after a success, the same request sends them again"""
+    with Stage() as stage, ThreadPoolExecutor(1) as pool:
+        api, request = start(stage), batch(600, "a line of text\n" * 7000)
+        first = pool.submit(api.post, SENDGRID, request)
+        until(lambda: api.node.queued() > 0, "the first copies are queued")
+        api.node.kill()
+        api.node.start()
+        accepted = until(lambda: max(0, api.node.queued()), "the queue is recovered")
+        until(lambda: api.post("/api/v1/messages", {})[0] != 401, "the key is known")
+        # On a busy machine the kill can come too late.
+        if accepted < 600:
+            check(first.exception(), "a partial request succeeded")
+            equal(api.post(SENDGRID, request)[0], 202, "the retry")
+            equal(api.node.queued(), 600, "messages after the retry")
+            equal(api.post(SENDGRID, request)[0], 202, "the same request again")
+            equal(api.node.queued(), 1200, "messages after the second request")
+        return f"killed after {accepted} of 600"
+
+
+if __name__ == "__main__":
+    main(too_large, newsletter, fairness, resumed)

@@ -138,6 +138,18 @@ package final class Submission: Sendable {
         case streamed(StreamID)
     }
 
+    /// A hold that is committed together with the acceptance.
+    package struct Hold: Sendable {
+        package var reason: String
+        /// The message may have been delivered already.
+        package var isUncertain: Bool
+
+        package init(reason: String, isUncertain: Bool = false) {
+            self.reason = reason
+            self.isUncertain = isUncertain
+        }
+    }
+
     /// From `Node.allotMessageID`, so that `Received` can name it.
     package let id: MessageID
     package let envelope: Envelope
@@ -161,13 +173,14 @@ package final class Submission: Sendable {
     package let suppressions: StoredSuppressions
     /// The recipients to bounce at acceptance, if the submitter has checked the suppression list itself.
     package let suppressedRecipients: [Address: Reply]?
+    package let hold: Hold?
 
     package init(
         id: MessageID, envelope: Envelope, prefix: [UInt8], content: Content, size: UInt64, hasEightBit: Bool,
         messageIDField: [UInt8] = [], headerFields: [[UInt8]] = [], fingerprint: Fingerprint? = nil,
         clientAddress: String = "", helo: [UInt8] = [], user: String = "",
         tls: String = "", author: UInt32 = 0, suppressions: StoredSuppressions = StoredSuppressions(),
-        suppressedRecipients: [Address: Reply]? = nil
+        suppressedRecipients: [Address: Reply]? = nil, hold: Hold? = nil
     ) {
         self.id = id
         self.envelope = envelope
@@ -185,6 +198,7 @@ package final class Submission: Sendable {
         self.author = author
         self.suppressions = suppressions
         self.suppressedRecipients = suppressedRecipients
+        self.hold = hold
     }
 
     /// A copy with these parts replaced.
@@ -196,7 +210,7 @@ package final class Submission: Sendable {
             hasEightBit: hasEightBit,
             messageIDField: messageIDField, headerFields: headerFields, fingerprint: fingerprint,
             clientAddress: clientAddress, helo: helo, user: user, tls: tls, author: author,
-            suppressions: suppressions ?? self.suppressions, suppressedRecipients: suppressedRecipients)
+            suppressions: suppressions ?? self.suppressions, suppressedRecipients: suppressedRecipients, hold: hold)
     }
 }
 

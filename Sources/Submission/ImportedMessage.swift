@@ -4,7 +4,7 @@ internal import Node
 package import Primitives
 package import SMTP
 
-/// An unfinished message from another data directory (`baton journal import`).
+/// An unfinished message from another data directory (`baton journal import`) or from a backup.
 package struct ImportedMessage: Sendable {
     /// Its id there. A message that is imported twice is queued once.
     package var id: String
@@ -16,6 +16,13 @@ package struct ImportedMessage: Sendable {
     package var content: [UInt8]
     /// Why it is to be held; nil to deliver it at once.
     package var holdReason: String?
+    /// Marks a held message as possibly delivered.
+    package var isUncertain = false
+    package var options = EnvelopeOptions()
+    /// Recorded in place of a client's address.
+    package var client = "import"
+    /// Its id in this cluster, if the caller has allotted one.
+    package var newID: MessageID?
 
     package init(
         id: String, sender: String, recipients: [String], user: String, content: [UInt8], holdReason: String?
@@ -37,14 +44,12 @@ package enum ImportOutcome: Sendable {
 
 extension Pipeline {
     /// Queues the message unchanged: it was signed and given its header fields when it was first accepted.
-    ///
-    /// A message with a `holdReason` is scheduled a minute ahead, in which time the caller must hold it.
     package func submit(_ imported: ImportedMessage) async -> ImportOutcome {
         if let refusal = node.admission() { return .refused(refusal) }
         var envelope = Envelope(
             reversePath: imported.sender.isEmpty ? nil : Address(parsed: Array(imported.sender.utf8)),
             recipients: imported.recipients.map { Address(parsed: Array($0.utf8)) }, body: .eightBit)
-        if imported.holdReason != nil { envelope.options.hold = .interval(60) }
+        envelope.options = imported.options
         let collector = ContentCollector(maximumSize: settings.maximumMessageSize.bytes, headerFields: headerFields)
         let message = ArrivingMessage(.imported, collector, envelope, in: self)
         defer { message.release() }
@@ -57,11 +62,12 @@ extension Pipeline {
             return .refused(error.reply)
         }
         envelope.smtputf8 = message.summary.hasInternationalizedField
-        let id = node.allotMessageID()
+        let id = imported.newID ?? node.allotMessageID()
         let incoming = IncomingMessage(
             id: id, envelope: envelope, content: content, summary: message.summary,
             fingerprint: Fingerprint(envelope, key: Array("import \(imported.id)".utf8), user: imported.user),
-            client: "import", user: imported.user)
+            client: imported.client, user: imported.user,
+            hold: imported.holdReason.map { Submission.Hold(reason: $0, isUncertain: imported.isUncertain) })
         switch await incoming.submit(to: self, at: Clock.wall()) {
         case .queued(let queued): return .queued(queued, isRepeat: queued != id)
         case .refused(let reply): return .refused(reply)

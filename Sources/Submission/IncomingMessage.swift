@@ -19,14 +19,15 @@ package struct IncomingMessage {
         id: MessageID, envelope: Envelope, content: Submission.Content, prefix: [UInt8] = [],
         summary: borrowing ContentSummary,
         digest: MessageDigest? = nil, fingerprint: Fingerprint? = nil, client: String, helo: [UInt8] = [],
-        tls: String = "", user: String = "", quota: Quota? = nil, suppressedRecipients: [Address: Reply]? = nil
+        tls: String = "", user: String = "", quota: Quota? = nil, suppressedRecipients: [Address: Reply]? = nil,
+        hold: Submission.Hold? = nil
     ) {
         submission = Submission(
             id: id, envelope: envelope, prefix: prefix, content: content, size: summary.size,
             hasEightBit: summary.hasEightBit,
             messageIDField: summary.messageID, headerFields: summary.headerFields, fingerprint: fingerprint,
             clientAddress: client, helo: helo, user: user, tls: tls, author: summary.author,
-            suppressedRecipients: suppressedRecipients)
+            suppressedRecipients: suppressedRecipients, hold: hold)
         self.quota = quota
         _digest = Rare(wrappedValue: digest)
     }

@@ -536,12 +536,13 @@ struct Draft {
     var clientAddress = ""
     var user = ""
     var author: UInt32 = 0
+    var hold: Submission.Hold?
 
     var submission: Submission {
         Submission(
             id: id, envelope: envelope, prefix: prefix, content: content, size: size, hasEightBit: hasEightBit,
             messageIDField: messageIDField,
             headerFields: headerFields, fingerprint: fingerprint, clientAddress: clientAddress, user: user,
-            author: author)
+            author: author, hold: hold)
     }
 }

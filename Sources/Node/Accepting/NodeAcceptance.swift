@@ -99,12 +99,15 @@ extension Node {
             headerFields: submission.headerFields, clientAddress: submission.clientAddress, helo: submission.helo,
             user: submission.user, tls: submission.tls, options: submission.envelope.options)
         record.author = submission.author
+        record.isUncertain = submission.hold?.isUncertain == true
         let key: MessageKey
         switch submission.content {
         case .inline(let content):
             guard let current = journals.current else { preconditionFailure("admission was given without a journal") }
             key = accept(&record, prefix: submission.prefix, content: content, in: current, now)
-            if mayBounceSuppressed() {
+            if let hold = submission.hold {
+                holdAtAcceptance(key, by: submission.clientAddress, reason: hold.reason, now, &effects)
+            } else if mayBounceSuppressed() {
                 bounceSuppressed(of: key, submission, content: content, now, &effects)
             }
         case .streamed(let stream):
@@ -113,7 +116,9 @@ extension Node {
                 return
             }
             key = acceptStream(&record, arriving, stream, prefix: submission.prefix, now, &effects)
-            if mayBounceSuppressed() {
+            if let hold = submission.hold {
+                holdAtAcceptance(key, by: submission.clientAddress, reason: hold.reason, now, &effects)
+            } else if mayBounceSuppressed() {
                 bounceSuppressed(of: key, submission, content: arriving.header, now, &effects)
             }
             endStream(in: arriving.journal, now, &effects)

@@ -235,6 +235,17 @@ extension Node {
             &effects)
     }
 
+    /// Holds the message whose `accept` frame was just appended. The submission is answered once both frames are committed.
+    mutating func holdAtAcceptance(
+        _ key: MessageKey, by: String, reason: String, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        let journal = queue[key].journal
+        let acceptEnd = journals.end(of: journal)
+        let command = Command(.hold, queue[key].id, by: by, reason: reason)
+        append(.hold, command, to: Array(queue[key].recipients.indices), of: key, nil, now, &effects)
+        journals.commitTogether(from: acceptEnd, in: journal)
+    }
+
     /// As a damaged journal had it.
     mutating func appendRedirect(
         _ key: MessageKey, _ recipients: [Int], upstream: String, _ now: Now, _ effects: inout [NodeEffect]

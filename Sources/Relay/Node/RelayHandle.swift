@@ -215,13 +215,7 @@ package final class RelayHandle: @unchecked Sendable {
 
     /// Queues a message from another data directory.
     package func submit(_ imported: ImportedMessage) async -> ImportOutcome {
-        await onLoopAsync { [pipeline] host in
-            let answer = await pipeline.submit(imported)
-            if case .queued(let id, _) = answer, let reason = imported.holdReason {
-                _ = await host.command(Command(.hold, id, by: "import", reason: reason))
-            }
-            return answer
-        }
+        await onLoopAsync { [pipeline] _ in await pipeline.submit(imported) }
     }
 
     /// Forgets, on all nodes, what is held against an upstream (nil: all) at a provider (nil: everywhere).

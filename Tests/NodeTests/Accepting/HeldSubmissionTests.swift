@@ -1,0 +1,26 @@
+import Node
+import Primitives
+import Testing
+
+@Suite("Messages that are held at acceptance")
+struct HeldSubmissionTests {
+    @Test("it is never tried before its release, even after a crash right after the answer", arguments: [false, true])
+    func held(isUncertain: Bool) throws {
+        let first = NodeProbe("up").started()
+        first.diskAnswers = .onDemand
+        let (id, ticket) = first.submit(to: "a@b.example", "c@d.example") {
+            $0.hold = Submission.Hold(reason: "restored", isUncertain: isUncertain)
+        }
+        #expect(first.answer(ticket) == nil)
+        first.answerDisk()
+        #expect(first.answer(ticket) == 250 && first.wanted.isEmpty)
+
+        let probe = try first.restarted(losingUnsynced: true)
+        probe.advance(.days(1))
+        #expect(probe.message(id)?.recipients.map(\.state) == ["held", "held"])
+        #expect(probe.message(id)?.isUncertain == isUncertain && probe.wanted.isEmpty)
+        probe.command(.release, id)
+        try probe.connect("up")
+        #expect(probe.runningCount == 1)
+    }
+}

@@ -144,7 +144,7 @@ let package = Package(
             dependencies: [
                 "Primitives", "SMTP", "Journal", "Cluster", "Node", "Routing", "Authentication", "Platform",
                 "EventLoop", "DNS", "HTTP", "Configuration", "Logging", "SendingAPI", "Relay", "Admin",
-                "CEmbeddedFiles",
+                "CEmbeddedFiles", "MailHistory", "SQLiteDatabase",
                 "CJemalloc", "CLinux",
             ],
             swiftSettings: lesser),

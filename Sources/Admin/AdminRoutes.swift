@@ -5,7 +5,8 @@ internal import Primitives
 extension AdminAPI {
     private typealias Routes = [HTTPRoute<AdminAPI>]
 
-    static let routes = RouteTable(prefix: "/api/v1/", cluster + upstreams + queue + history + policy + replication)
+    static let routes = RouteTable(
+        prefix: "/api/v1/", cluster + upstreams + queue + history + policy + backup + replication)
 
     private static let cluster: Routes = [
         .get("me", .read) { try $0.currentUser($1) },
@@ -84,7 +85,16 @@ extension AdminAPI {
         },
     ]
 
+    private static let backup: Routes = [
+        .post("backup", .administer, audit: "backup") { try await $0.beginBackup($1) },
+        .get("backup/{part}", .administer, response: { try await $0.backupPage($1) }),
+        .post("restore", .administer, audit: "restore", dryRun: .supported) { try await $0.beginRestore($1) },
+        .post("restore/parts", .administer, audit: "restore") { try await $0.restorePart($1) },
+        .post("restore/finish", .administer, audit: "restore") { try await $0.finishRestore($1) },
+    ]
+
     private static let replication: Routes = [
+        .peer("POST", "history/compare") { api, _ in api.services.compareHistory() },
         .peer("POST", "audit") { try await $0.storeAudit($1) },
         .peer("GET", "history/{part}") { try await $0.services.exportHistory($1) },
         .peer("GET", "requests") { try await $0.services.listRequests($1) },

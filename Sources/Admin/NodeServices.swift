@@ -24,6 +24,7 @@ package struct NodeServices: Sendable {
     var compactJournals: @Sendable () async -> Void = {}
     /// How late the event loop is. Never blocks.
     var loopDelay: @Sendable () -> Duration = { .zero }
+    var backup: BackupAccess?
 
     /// Nil while `history.retention` is "off".
     var history: HistoryFollower? { follower?.isKept == true ? follower : nil }

@@ -20,6 +20,7 @@ extension NodeServices {
             suppressionStore: { await relay.suppressionStore() },
             compactJournals: { await relay.compactJournals() },
             loopDelay: { [health = relay.health] in health.loopDelay })
+        backup = BackupAccess(relay)
     }
 }
 

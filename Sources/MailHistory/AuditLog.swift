@@ -37,6 +37,8 @@ package struct AuditEntry: Codable, Hashable, Sendable {
 package struct AuditLog: Sendable {
     package struct Query: Hashable, Sendable {
         package var since = WallTime(milliseconds: 0)
+        /// Only entries with a lower id.
+        package var before: String?
         package var by: String?
         /// A part of what was done, or to what.
         package var text: String?
@@ -86,6 +88,10 @@ package struct AuditLog: Sendable {
         let first = ULID(high: UInt64(max(0, query.since.milliseconds)) << 16, low: 0)
         var conditions = ["id >= ?"]
         var values: [Database.Value] = [.text(first.description)]
+        if let before = query.before {
+            conditions.append("id < ?")
+            values.append(.text(before))
+        }
         if let by = query.by {
             conditions.append("who = ?")
             values.append(.text(by))

@@ -210,7 +210,10 @@ package final class HistoryWriter {
                 changed: accept.id.ulid.time, isReport: accept.concerns != nil)
             erasures.redact(&row)
             day.add(row)
-            if !row.isReport { day.count(key(row)) { $0.accepted += 1 } }
+            // The restored totals already include a restored message.
+            if !row.isReport, accept.clientAddress != MailHistory.restoreClient {
+                day.count(key(row)) { $0.accepted += 1 }
+            }
         }
     }
 

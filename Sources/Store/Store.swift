@@ -139,13 +139,6 @@ package final class Store: @unchecked Sendable {
         }
     }
 
-    /// Copies a consistent snapshot to a new file, which can serve as any node's `store.db`. It blocks the calling thread, and
-    /// the store keeps working meanwhile.
-    package func backUp(to path: String) throws {
-        try Database(directory + "/" + Store.fileName, .write).run("VACUUM INTO ?", [.text(path)])
-        try OpenFile(path, .read).synchronize()
-    }
-
     // MARK: Replication
 
     package func receive(_ bytes: [UInt8], from peer: String) {

@@ -27,6 +27,9 @@ REJECTING = {
     "salvage": {"lost": []},
     "queue/import": {"id": "1", "sender": "", "recipients": ["a@example.net"], "content": "DQp4DQo="},
     "reload": {},
+    "backup": {},
+    "restore/parts": {},
+    "restore/finish": {},
     **{f"upstreams/{path}": {} for path in ("up1/disable", "up1/enable", "up1/reset", "reset")},
     **{f"nodes/a/{verb}": {} for verb in ("drain", "resume", "forget")},
 }

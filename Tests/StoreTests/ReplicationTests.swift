@@ -1,4 +1,5 @@
 import Primitives
+import SQLiteDatabase
 import Testing
 
 @testable import Store
@@ -193,9 +194,7 @@ struct ReplicationTests {
         }
         try simulation.start("a", on: StoreFile(folder.path + "/store.db"))
         try write("1")
-        let store = TestStore(folder.path).store
-        defer { store.stop() }
-        try store.backUp(to: folder.path + "/copy.db")
+        try Database(folder.path + "/store.db", .write).run("VACUUM INTO ?", [.text(folder.path + "/copy.db")])
         try write("2")
         try simulation.heal()
         try simulation.start("a", on: StoreFile(folder.path + "/copy.db"))

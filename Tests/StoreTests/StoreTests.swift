@@ -69,22 +69,6 @@ struct StoreTests {
         #expect(keys == ["key11"] + (13...19).map { "key\($0)" })
     }
 
-    @Test("a backup taken during writes holds whole transactions")
-    func backup() async throws {
-        let folder = try TemporaryFolder()
-        let store = TestStore(folder.path).store
-        defer { store.stop() }
-        #expect(await store.write(TestStore.entries(0..<100), within: .zero) == .success(true))
-        for batch in 1..<20 { store.merge({ TestStore.entries(batch * 100..<batch * 100 + 100) }, done: { _ in }) }
-        for number in 0..<3 {
-            try store.backUp(to: "\(folder.path)/copy\(number)")
-            let copy = try StoreFile("\(folder.path)/copy\(number)")
-            let count = try copy.keys(in: "x", after: "", limit: 10_000).count
-            #expect(count >= 100 && count % 100 == 0 && copy.log.head.position == Int64(count))
-        }
-        #expect(throws: DatabaseError.self) { try store.backUp(to: "\(folder.path)/copy0") }
-    }
-
     @Test("a file of a later schema is left alone")
     func laterSchema() async throws {
         let folder = try TemporaryFolder()

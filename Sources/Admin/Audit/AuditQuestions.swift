@@ -68,6 +68,7 @@ extension AdminAPI {
         for (name, value) in request.query {
             switch name {
             case "since": query.since = try AdminAPI.past(value, name, now)
+            case "before": query.before = value
             case "by": query.by = value
             case "text": query.text = value
             case "limit", "scope": break
@@ -117,7 +118,7 @@ extension AuditAnswer.Entry {
 }
 
 extension AuditEntry {
-    fileprivate init?(_ entry: AuditAnswer.Entry) {
+    init?(_ entry: AuditAnswer.Entry) {
         guard let id = ULID(text: entry.id) else { return nil }
         self.init(
             id: id, by: entry.by, from: entry.from, node: entry.node, action: entry.action, subject: entry.subject,

@@ -33,6 +33,7 @@ final class HistoryReplicator: Sendable {
     private struct Situation: Equatable {
         var members: [String]
         var quarantines: Int
+        var restores: Int
     }
 
     /// The days that had enough copies, which need no comparison while their state stays the same. They are kept separately
@@ -48,12 +49,13 @@ final class HistoryReplicator: Sendable {
     private let log: LogWriter
     private let sleeper = Sleeper("history-timer")
     private let state = Mutex(State())
+    private let restores = Atomic(0)
 
     init(log: LogWriter) { self.log = log }
 
     /// A result from before the cluster changed does not count. Asking for it starts a new round.
     func progress(_ members: [Membership.Member], _ history: HistoryFollower) -> HistoryProgress {
-        let situation = HistoryReplicator.situation(members, history)
+        let situation = self.situation(members, history)
         return state.withLock { state in
             guard state.progress.state == .complete, state.situation != situation else { return state.progress }
             sleeper.wake()
@@ -61,11 +63,17 @@ final class HistoryReplicator: Sendable {
         }
     }
 
-    private static func situation(_ members: [Membership.Member], _ history: HistoryFollower) -> Situation {
+    /// A node got history from a backup, so earlier comparisons do not count.
+    func noteRestore() {
+        restores.add(1, ordering: .relaxed)
+        sleeper.wake()
+    }
+
+    private func situation(_ members: [Membership.Member], _ history: HistoryFollower) -> Situation {
         Situation(
             members: members.map {
                 "\($0.status.replica) \($0.isReachable) \($0.says("version") ?? "") \($0.says("protocols") ?? "")"
-            }, quarantines: history.condition.quarantines)
+            }, quarantines: history.condition.quarantines, restores: restores.load(ordering: .relaxed))
     }
 
     /// Returns when its task is cancelled.
@@ -91,7 +99,7 @@ final class HistoryReplicator: Sendable {
     ) async -> Bool {
         let facts = await services.state.facts()
         let members = Membership(await services.state.status(), me: facts.name).others
-        let situation = HistoryReplicator.situation(members, history)
+        let situation = self.situation(members, history)
         let isNew = state.withLock { state in
             guard state.situation != situation else { return false }
             if state.progress.state == .complete { state.progress = HistoryProgress() }

@@ -56,7 +56,7 @@ enum Baton {
         + queueCommands
         + suppressionCommands + traceCommands + findCommands + reportCommands + auditCommands + upstreamCommands
         + routingCommands
-        + classifyCommands + journalCommands
+        + classifyCommands + journalCommands + backupCommands
         + userCommands + keyCommands + dkimCommands + domainCommands + drillCommands + miscellaneousCommands
 
     /// The words after the program's name; the exit code.

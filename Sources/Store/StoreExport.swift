@@ -1,0 +1,48 @@
+package import Primitives
+package import SQLiteDatabase
+
+/// A page of the change log, for a backup. Merging all pages, in any order, gives the store as it was at the last one.
+package struct StoreExport: Sendable {
+    /// Where a page starts. Like a peer's cursor, it stays valid if the file is replaced.
+    package struct Cursor: Sendable {
+        package var session: Int64
+        package var position: Int64
+
+        package init(session: Int64, position: Int64) {
+            self.session = session
+            self.position = position
+        }
+    }
+
+    /// As replication encodes them, removal markers included.
+    package var entries: [UInt8]
+    /// Nil after the last page.
+    package var next: Cursor?
+
+    package static func decode(_ bytes: [UInt8]) throws(MalformedBytes) -> [StoreEntry] {
+        var reader = ByteReader(bytes)
+        var entries: [StoreEntry] = []
+        while !reader.isAtEnd { entries.append(try StoreEntry(from: &reader)) }
+        return entries
+    }
+}
+
+extension StoreFile {
+    /// The end of this node's log.
+    package var head: Int64 { log.head.position }
+
+    /// How far the log of each peer has been applied.
+    package var applied: [String: Int64] { log.cursors.mapValues(\.position) }
+
+    package func export(after cursor: StoreExport.Cursor, bytes: Int) throws(DatabaseError) -> StoreExport {
+        let after = LogMark(session: cursor.session, position: cursor.position)
+        // A page omits what its requester sent. Sessions are odd, and local writes have the source 0.
+        let nobody: Int64 = 2
+        var page = StorePage(after: after, requester: nobody, sender: 0, through: head, head: log.head, entries: [])
+        try fill(&page, after: log.position(of: after), bytes: bytes)
+        var writer = ByteWriter()
+        for entry in page.entries { entry.write(to: &writer) }
+        let next = StoreExport.Cursor(session: page.end.session, position: page.end.position)
+        return StoreExport(entries: writer.bytes, next: page.end == page.head ? nil : next)
+    }
+}

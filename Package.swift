@@ -52,7 +52,7 @@ let package = Package(
         cTarget("CChecksum", linking: ["m"]),
         cTarget("CEmbeddedFiles"),
         cTarget("CLinux"),
-        cTarget("CMicroHTTPD", linking: ["microhttpd"]),
+        cTarget("CMicroHTTPD", linking: ["microhttpd", "gnutls"]),
         .systemLibrary(name: "CByteScan", path: "Sources/System/CByteScan"),
         library("CTLS", pkgConfig: "libssl", apt: "libssl-dev"),
         library("CCrypto", pkgConfig: "libcrypto", apt: "libssl-dev"),
@@ -135,6 +135,7 @@ let package = Package(
             dependencies: [
                 "Primitives", "SMTP", "Cluster", "Routing", "Node", "Feedback", "MailHistory", "Platform",
                 "EventLoop", "HTTP", "Configuration", "Logging", "Submission", "SMTPServer", "SendingAPI", "Relay",
+                "MailAPI",
                 "SQLiteDatabase", "CEmbeddedFiles",
             ],
             exclude: ["Dashboard/index.html", "Dashboard/dashboard.js", "Dashboard/dashboard.css"],

@@ -40,6 +40,11 @@ package struct AdminAPI: HTTPService {
         }
     }
 
+    package func isAuthenticated(_ head: HTTPRequest) -> Bool {
+        guard case .remote(let users) = scope else { return true }
+        return head.bearer.flatMap(users.user) != nil
+    }
+
     package func immediateAnswer(to request: HTTPRequest) -> HTTPResponse? {
         HealthAPI(services).immediateAnswer(to: request)
     }

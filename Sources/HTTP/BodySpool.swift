@@ -13,6 +13,8 @@ final class BodySpool: @unchecked Sendable {
     private var size = 0
     private var descriptor: Int32 = -1
     private var inflater: Inflater?
+    /// Of the compressed bytes, which a request signature covers.
+    private var hash: SHA256?
     /// Why the body is rejected. The rest is still read, so that the client receives the response.
     private(set) var refusal: (status: Int, text: String)?
 
@@ -20,6 +22,7 @@ final class BodySpool: @unchecked Sendable {
         self.directory = directory
         self.limit = limit
         inflater = isCompressed ? Inflater() : nil
+        hash = isCompressed ? SHA256() : nil
     }
 
     deinit { if descriptor >= 0 { close(descriptor) } }
@@ -27,6 +30,7 @@ final class BodySpool: @unchecked Sendable {
     func append(_ piece: UnsafeRawBufferPointer) {
         guard refusal == nil else { return }
         guard let inflater else { return store(piece) }
+        hash?.update(piece)
         if !inflater.append(
             piece,
             {
@@ -76,6 +80,9 @@ final class BodySpool: @unchecked Sendable {
         refusal = (503, "the request cannot be written to disk: \(String(cString: strerror(errno)))")
         bytes = []
     }
+
+    /// Call it once, when the body is complete; nil if it was not compressed.
+    func finishCompressedHash() -> [UInt8]? { hash?.finish() }
 
     /// Call it when the body is complete; nil if it was rejected.
     func finish() -> RequestBody? {

@@ -6,19 +6,27 @@ final class HTTPExchange: Sendable {
     private struct Contents {
         var request: HTTPRequest
         var isTooLarge = false
+        var isAuthenticated = false
+        var isBodyUnread = false
         var response: HTTPResponse?
     }
 
     private let contents: Mutex<Contents>
     private let maximumBody: Int
+    /// From `Content-Length`; 0 without it.
+    private let declaredLength: UInt64
     /// In place of the request's `body`, on servers that store large bodies on disk.
     private let spool: BodySpool?
 
     /// On the daemon's thread, with the request's head.
     init(method: String, path: String, _ connection: OpaquePointer, _ options: HTTPServer.Options) {
         maximumBody = options.maximumBody
+        declaredLength =
+            MHD_lookup_connection_value(connection, .HEADER_KIND, "Content-Length")
+            .flatMap { UInt64(String(cString: $0)) } ?? 0
         // HEAD is GET of which the daemon sends only the head.
         var request = HTTPRequest(method: method == "HEAD" ? "GET" : method, path: path)
+        request.isTLS = options.tls != nil
         withUnsafeMutablePointer(to: &request) { pointer in
             _ = MHD_get_connection_values(connection, .GET_ARGUMENT_KIND, addArgument, pointer)
         }
@@ -31,11 +39,7 @@ final class HTTPExchange: Sendable {
                 _ = MHD_get_connection_values(connection, .HEADER_KIND, addHeader, pointer)
             }
             request.socket = baton_http_socket(connection)
-            var client = [CChar](repeating: 0, count: 64)
-            if baton_http_client(connection, &client, client.count) != 0 {
-                request.client = String(
-                    decoding: client.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
-            }
+            request.client = clientAddress(of: connection)
         }
         let isCompressed = request.header("Content-Encoding")?.lowercased() == "gzip"
         spool = options.spoolDirectory.map {
@@ -47,12 +51,29 @@ final class HTTPExchange: Sendable {
     var request: HTTPRequest { contents.withLock { $0.request } }
     var response: HTTPResponse? { contents.withLock { $0.response } }
 
+    var isAuthenticated: Bool {
+        get { contents.withLock { $0.isAuthenticated } }
+        set { contents.withLock { $0.isAuthenticated = newValue } }
+    }
+
+    /// Whether the response was sent without reading the body.
+    var isBodyUnread: Bool {
+        get { contents.withLock { $0.isBodyUnread } }
+        set { contents.withLock { $0.isBodyUnread = newValue } }
+    }
+
+    /// The error if `Content-Length` alone exceeds the limit.
+    var lengthError: BadRequest? { declaredLength > maximumBody ? tooLarge : nil }
+
+    private var tooLarge: BadRequest { BadRequest("the request is larger than \(maximumBody) bytes", status: 413) }
+
     /// Call it when the body is complete. Returns the reason if it is rejected.
     func finishBody() -> BadRequest? {
         contents.withLock { contents in
-            if contents.isTooLarge { return BadRequest("the request is larger than \(maximumBody) bytes", status: 413) }
+            if contents.isTooLarge { return tooLarge }
             guard let spool else { return nil }
             contents.request.spooled = spool.finish()
+            contents.request.compressedBodyHash = spool.finishCompressedHash()
             return spool.refusal.map { BadRequest($0.text, status: $0.status) }
         }
     }
@@ -71,6 +92,13 @@ final class HTTPExchange: Sendable {
     }
 
     func answer(with response: HTTPResponse) { contents.withLock { $0.response = response } }
+}
+
+/// Empty on a Unix socket.
+func clientAddress(of connection: OpaquePointer) -> String {
+    var text = [CChar](repeating: 0, count: 64)
+    guard baton_http_client(connection, &text, text.count) != 0 else { return "" }
+    return String(decoding: text.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
 }
 
 private func addArgument(

@@ -8,6 +8,9 @@ package struct HTTPRequest: Sendable {
     package var body: [UInt8] = []
     /// Replaces `body` on servers that have a `spoolDirectory`.
     package var spooled: RequestBody?
+    /// The SHA-256 of the body as it was sent, if `spooled` was decompressed.
+    package var compressedBodyHash: [UInt8]?
+    package var isTLS = false
     /// The token of `Authorization: Bearer`.
     package var bearer: [UInt8]?
 

@@ -17,7 +17,7 @@ package final class HTTPServer: Sendable {
     package struct Options: Hashable, Sendable {
         /// In bytes. The default fits a bulk action with many ids.
         package var maximumBody = 4 << 20
-        /// The limit per IP address, so that one client cannot use all connections; 0 for none.
+        /// The limit per IP address, so that one client cannot evict the connections of others; 0 for none.
         package var connectionsOfAddress: UInt32 = 0
         /// Whether the service needs header fields and the client's address.
         package var wantsHeaders = false
@@ -52,7 +52,8 @@ package final class HTTPServer: Sendable {
 
     let listener: HTTPListener
     fileprivate let service: any HTTPService
-    private let present: Mutex<Options>
+    private let present: Mutex<(options: Options, credentials: TLSCredentials?)>
+    private let connections: Mutex<ConnectionTable>
     private let state = Mutex(State())
 
     private struct State {
@@ -65,10 +66,20 @@ package final class HTTPServer: Sendable {
         var isStopping = false
     }
 
-    var options: Options { present.withLock { $0 } }
+    var options: Options { present.withLock { $0.options } }
 
     /// From the next request on.
-    package func limitBody(to bytes: Int) { present.withLock { $0.maximumBody = bytes } }
+    package func limitBody(to bytes: Int) { present.withLock { $0.options.maximumBody = bytes } }
+
+    /// Prepares a change of the certificate and the body limit, which closes no connection. Nil if anything else differs.
+    func prepareUpdate(to new: Options) throws(HTTPServerError) -> PreparedChange? {
+        var old = options
+        guard (old.tls == nil) == (new.tls == nil) else { return nil }
+        (old.tls, old.maximumBody) = (new.tls, new.maximumBody)
+        guard old == new else { return nil }
+        let credentials = try new.tls.map(TLSCredentials.init)
+        return PreparedChange(commit: { [self] in present.withLock { $0 = (new, credentials) } }, cancel: {})
+    }
 
     /// The real port of a TCP listener.
     package var port: UInt16 { listener.port }
@@ -79,16 +90,18 @@ package final class HTTPServer: Sendable {
     ) throws(HTTPServerError) {
         self.listener = listener
         self.service = service
-        present = Mutex(options)
+        present = Mutex((options, nil))
+        connections = Mutex(
+            ConnectionTable(limit: Int(options.connections), limitPerAddress: Int(options.connectionsOfAddress)))
         // The daemon keeps this object alive until `stop` has ended its thread.
         let context = Unmanaged.passRetained(self).toOpaque()
         let limits = baton_http_limits(
-            connections: options.connections, connections_of_address: options.connectionsOfAddress,
-            idle_seconds: HTTPServer.idleSeconds, connection_memory: HTTPServer.connectionMemory)
+            connections: options.connections, idle_seconds: HTTPServer.idleSeconds,
+            connection_memory: HTTPServer.connectionMemory)
         guard
             let daemon = baton_http_start(
                 listener.descriptor, limits, options.tls?.chain, options.tls?.key, handle, completed,
-                context)
+                connectionChanged, context)
         else {
             Unmanaged<HTTPServer>.fromOpaque(context).release()
             close(listener.descriptor)
@@ -133,6 +146,29 @@ package final class HTTPServer: Sendable {
         Unmanaged.passUnretained(self).release()
     }
 
+    /// On the daemon's thread, before the TLS handshake. Returns what must be kept until the connection is closed.
+    fileprivate func opened(_ connection: OpaquePointer) -> TLSCredentials? {
+        let (socket, address) = (baton_http_socket(connection), clientAddress(of: connection))
+        evict(connections.withLock { $0.add(Int(bitPattern: connection), socket: socket, address: address) })
+        // Nil until the first reload: the daemon has the certificate that it started with.
+        let credentials = present.withLock { $0.credentials }
+        credentials?.use(on: connection)
+        return credentials
+    }
+
+    fileprivate func closed(_ connection: OpaquePointer) {
+        connections.withLock { $0.remove(Int(bitPattern: connection)) }
+    }
+
+    fileprivate func use(_ connection: OpaquePointer, isProtected: Bool) {
+        evict(connections.withLock { $0.use(Int(bitPattern: connection), isProtected: isProtected) })
+    }
+
+    /// The daemon notices the end of the connection and closes the socket, which therefore is still the same one here.
+    private func evict(_ socket: Int32?) {
+        if let socket { shutdown(socket, Int32(SHUT_RDWR)) }
+    }
+
     /// On the daemon's thread: a request is complete.
     fileprivate func begin(_ exchange: HTTPExchange, on connection: OpaquePointer) -> Bool {
         let mayBegin = state.withLock { state in
@@ -141,6 +177,7 @@ package final class HTTPServer: Sendable {
             return true
         }
         guard mayBegin else { return false }
+        use(connection, isProtected: true)
         MHD_suspend_connection(connection)
         let suspended = ConnectionPointer(pointer: connection)
         Task(executorPreference: TaskPool.shared) { [self] in
@@ -178,16 +215,21 @@ private func handle(
         let exchange = HTTPExchange(
             method: String(cString: method), path: String(cString: url), connection, server.options)
         slot.pointee = Unmanaged.passRetained(exchange).toOpaque()
-        guard let refusal = server.service.refusal(of: exchange.request) else { return .YES }
-        // Responding now closes the connection without reading the body. A client that is still sending may miss the response,
-        // unless it waits for 100 Continue.
-        if server.options.spoolDirectory == nil || exchange.request.header("Expect") != nil {
+        let (service, head) = (server.service, exchange.request)
+        let refusal = service.refusal(of: head) ?? exchange.lengthError.map { service.response(for: $0, to: head) }
+        exchange.isAuthenticated = refusal == nil && service.isAuthenticated(head)
+        server.use(connection, isProtected: exchange.isAuthenticated)
+        guard let refusal else { return .YES }
+        // Responding now closes the connection, so the sending API reads a body of acceptable size first.
+        if server.options.spoolDirectory == nil || head.header("Expect") != nil || exchange.lengthError != nil {
+            exchange.isBodyUnread = true
             return send(refusal, on: connection)
         }
         exchange.answer(with: refusal)
         return .YES
     }
     let exchange = Unmanaged<HTTPExchange>.fromOpaque(opaque).takeUnretainedValue()
+    server.use(connection, isProtected: exchange.isAuthenticated)
     if bodySize.pointee > 0 {
         exchange.append(UnsafeRawBufferPointer(start: body, count: bodySize.pointee))
         bodySize.pointee = 0
@@ -212,8 +254,26 @@ private func completed(
     let exchange = Unmanaged<HTTPExchange>.fromOpaque(opaque)
     // An answer that could not be written.
     if code != .REQUEST_TERMINATED_COMPLETED_OK { exchange.takeUnretainedValue().response?.whenLost?() }
+    if code == .REQUEST_TERMINATED_COMPLETED_OK, exchange.takeUnretainedValue().isBodyUnread {
+        LingeringClose.shared.add(baton_http_socket(connection))
+    }
     exchange.release()
     slot.pointee = nil
+}
+
+/// `slot` is the connection's own memory, and holds a reference to its credentials.
+private func connectionChanged(
+    _ context: UnsafeMutableRawPointer?, _ connection: OpaquePointer?,
+    _ slot: UnsafeMutablePointer<UnsafeMutableRawPointer?>?, _ code: MHD_ConnectionNotificationCode
+) {
+    guard let context, let connection, let slot else { return }
+    let server = Unmanaged<HTTPServer>.fromOpaque(context).takeUnretainedValue()
+    if code == .CONNECTION_NOTIFY_STARTED {
+        slot.pointee = server.opened(connection).map { Unmanaged.passRetained($0).toOpaque() }
+    } else {
+        server.closed(connection)
+        if let credentials = slot.pointee.take() { Unmanaged<TLSCredentials>.fromOpaque(credentials).release() }
+    }
 }
 
 private func send(_ response: HTTPResponse, on connection: OpaquePointer) -> MHD_Result {

@@ -2,6 +2,8 @@
 package protocol HTTPService: Sendable {
     /// Rejects a request before its body is read, or returns nil. Runs on the server's thread, so it must not block.
     func refusal(of head: HTTPRequest) -> HTTPResponse?
+    /// Whether the head proves who sent it. Other connections are closed first when the server is full. Must not block.
+    func isAuthenticated(_ head: HTTPRequest) -> Bool
     /// Answers a complete request without a task, or returns nil. Runs on the server's thread, so it must not block.
     func immediateAnswer(to request: HTTPRequest) -> HTTPResponse?
     func answer(_ request: HTTPRequest) async -> HTTPResponse
@@ -10,6 +12,8 @@ package protocol HTTPService: Sendable {
 }
 
 extension HTTPService {
+    package func isAuthenticated(_ head: HTTPRequest) -> Bool { false }
+
     package func immediateAnswer(to request: HTTPRequest) -> HTTPResponse? { nil }
 
     package func response(for error: BadRequest, to request: HTTPRequest) -> HTTPResponse { error.response }

@@ -3,8 +3,8 @@ internal import Synchronization
 
 /// The HTTP server of one `listen` in the configuration, which a reload can reconfigure, move, start or stop.
 ///
-/// A libmicrohttpd daemon cannot change its socket or certificate, so a new one replaces it. If the address is unchanged they
-/// share the socket, and no connection is refused.
+/// A new certificate or body limit applies to the running server. A libmicrohttpd daemon cannot change its socket or switch TLS
+/// on or off, so then a new one replaces it. If the address is unchanged they share the socket, and no connection is refused.
 package final class ReloadableServer: Sendable {
     /// The configuration's key.
     private let name: String
@@ -43,11 +43,18 @@ package final class ReloadableServer: Sendable {
     /// The real port; 0 without a listener.
     package var port: UInt16 { present.withLock { $0?.server.port ?? 0 } }
 
-    /// Starts a server with the new settings, which runs beside the old one until the change is committed or cancelled.
+    /// If the new settings need another server, it runs beside the old one until the change is committed or cancelled.
     package func prepare(_ address: HostPort?, _ options: HTTPServer.Options) throws(HTTPServerError) -> PreparedChange
     {
         let old = present.withLock { $0 }
         if old?.address == address, address == nil || old?.server.options == options { return .none }
+        if let old, old.address == address {
+            do throws(HTTPServerError) {
+                if let update = try old.server.prepareUpdate(to: options) { return update }
+            } catch {
+                throw HTTPServerError(text: "\(name): \(error)")
+            }
+        }
         let new = try address.map { (address) throws(HTTPServerError) in
             let listener = try listener(address, after: old)
             return Present(address: address, server: try ReloadableServer.serve(listener, api, options, name))

@@ -2,28 +2,53 @@
 #define _GNU_SOURCE
 #include "CMicroHTTPD.h"
 
+#include <gnutls/gnutls.h>
 #include <netdb.h>
 #include <poll.h>
+#include <string.h>
 #include <sys/socket.h>
 
 struct MHD_Daemon *baton_http_start(int listening, struct baton_http_limits limits, const char *certificate,
                                     const char *key, MHD_AccessHandlerCallback handler,
-                                    MHD_RequestCompletedCallback completed, void *context) {
+                                    MHD_RequestCompletedCallback completed,
+                                    MHD_NotifyConnectionCallback connection_changed, void *context) {
     unsigned int flags = MHD_USE_EPOLL_INTERNAL_THREAD | MHD_ALLOW_SUSPEND_RESUME;
     // The list ends at the first MHD_OPTION_END.
     struct MHD_OptionItem tls[] = {
         {MHD_OPTION_HTTPS_MEM_CERT, 0, (void *)certificate},
         {MHD_OPTION_HTTPS_MEM_KEY, 0, (void *)key},
+        {MHD_OPTION_HTTPS_PRIORITIES, 0, "NORMAL:-VERS-TLS1.0:-VERS-TLS1.1"},
         {MHD_OPTION_END, 0, NULL},
     };
     struct MHD_OptionItem none[] = {{MHD_OPTION_END, 0, NULL}};
     if (certificate) flags |= MHD_USE_TLS;
     return MHD_start_daemon(flags, 0, NULL, NULL, handler, context,
                             MHD_OPTION_LISTEN_SOCKET, listening, MHD_OPTION_CONNECTION_LIMIT, limits.connections,
-                            MHD_OPTION_PER_IP_CONNECTION_LIMIT, limits.connections_of_address,
+                            MHD_OPTION_NOTIFY_CONNECTION, connection_changed, context,
                             MHD_OPTION_CONNECTION_TIMEOUT, limits.idle_seconds, MHD_OPTION_CONNECTION_MEMORY_LIMIT,
                             limits.connection_memory, MHD_OPTION_NOTIFY_COMPLETED, completed, context,
                             MHD_OPTION_ARRAY, certificate ? tls : none, MHD_OPTION_END);
+}
+
+void *baton_http_credentials_load(const char *certificate, const char *key, const char **reason) {
+    gnutls_certificate_credentials_t credentials;
+    int result = gnutls_certificate_allocate_credentials(&credentials);
+    if (result >= 0) {
+        gnutls_datum_t chain = {(unsigned char *)certificate, (unsigned int)strlen(certificate)};
+        gnutls_datum_t secret = {(unsigned char *)key, (unsigned int)strlen(key)};
+        result = gnutls_certificate_set_x509_key_mem(credentials, &chain, &secret, GNUTLS_X509_FMT_PEM);
+        if (result >= 0) return credentials;
+        gnutls_certificate_free_credentials(credentials);
+    }
+    *reason = gnutls_strerror(result);
+    return NULL;
+}
+
+void baton_http_credentials_free(void *credentials) { gnutls_certificate_free_credentials(credentials); }
+
+void baton_http_credentials_use(struct MHD_Connection *connection, void *credentials) {
+    const union MHD_ConnectionInfo *info = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_GNUTLS_SESSION);
+    if (info && info->tls_session) gnutls_credentials_set(info->tls_session, GNUTLS_CRD_CERTIFICATE, credentials);
 }
 
 int baton_http_client(struct MHD_Connection *connection, char *text, size_t size) {

@@ -139,7 +139,11 @@ struct HTTPServerTests {
         let server = try HTTPServer(listener, HealthAPI(source.services), options)
         let idle = (0..<2).map { _ in connected(port: server.port) }
         let another = "127.0.0.2"
-        #expect(try await exchange(getRequest("/healthz"), port: server.port).isEmpty)
+        #expect(try await exchange(getRequest("/healthz"), port: server.port).hasSuffix("ok\n"))
+        // The oldest connection of that address made room.
+        var byte: UInt8 = 0
+        #expect(recv(idle[0], &byte, 1, Int32(MSG_DONTWAIT)) == 0)
+        #expect(recv(idle[1], &byte, 1, Int32(MSG_DONTWAIT)) == -1)
         #expect(try await exchange(getRequest("/healthz"), port: server.port, from: another).hasSuffix("ok\n"))
         for descriptor in idle { close(descriptor) }
         await server.stop()

@@ -5,17 +5,23 @@
 
 struct baton_http_limits {
     unsigned int connections;
-    /// 0 for none. Unix sockets have no address, and no such limit.
-    unsigned int connections_of_address;
     unsigned int idle_seconds;
     size_t connection_memory;
 };
 
 /// Serves on a listening socket, which the daemon then owns, by a thread of the daemon's own. NULL on failure.
-/// With a certificate and its key, both PEM, it speaks TLS; the texts are no longer needed afterwards.
+/// With a certificate and its key, both PEM, it speaks TLS 1.2 or later; the texts are no longer needed afterwards.
 struct MHD_Daemon *baton_http_start(int listening, struct baton_http_limits limits, const char *certificate,
                                     const char *key, MHD_AccessHandlerCallback handler,
-                                    MHD_RequestCompletedCallback completed, void *context);
+                                    MHD_RequestCompletedCallback completed,
+                                    MHD_NotifyConnectionCallback connection_changed, void *context);
+
+/// Parses a PEM certificate chain and key. On failure it returns NULL, and `reason` is a static text.
+void *baton_http_credentials_load(const char *certificate, const char *key, const char **reason);
+void baton_http_credentials_free(void *credentials);
+
+/// Replaces the daemon's certificate for one connection, before its handshake.
+void baton_http_credentials_use(struct MHD_Connection *connection, void *credentials);
 
 /// The client's socket, which stays the daemon's; -1 when there is none.
 int baton_http_socket(struct MHD_Connection *connection);

@@ -87,13 +87,16 @@ package final class RequestLog: @unchecked Sendable {
         try database.execute("PRAGMA wal_checkpoint(TRUNCATE);")
     }
 
-    /// The first answer stays.
+    /// The first answer stays until it expires.
     package func add(_ entries: [Entry], now: WallTime) throws(DatabaseError) {
         let database = try open()
         try database.transaction { () throws(DatabaseError) in
             for entry in entries {
                 try database.run(
-                    "INSERT OR IGNORE INTO requests VALUES (?, ?, ?, ?)",
+                    """
+                    INSERT INTO requests VALUES (?1, ?2, ?3, ?4) ON CONFLICT (name)
+                    DO UPDATE SET digest = ?2, answer = ?3, at = ?4 WHERE at < ?4 - \(RequestLog.lifetime.milliseconds)
+                    """,
                     [.text(entry.name), .text(entry.digest), .text(entry.answer), .integer(entry.at)])
             }
             added += entries.count

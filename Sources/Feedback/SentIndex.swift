@@ -22,13 +22,18 @@ package struct SentIndex: Sendable {
         package var at: WallTime
         /// It was this node that sent it; what others sent is known from copies of their journals.
         package var isOwn: Bool
+        /// The SMTP user or API key that submitted the message; empty if there is none.
+        package var user: String
 
-        package init(message: MessageID, journal: JournalID, recipient: Int, at: WallTime, isOwn: Bool) {
+        package init(
+            message: MessageID, journal: JournalID, recipient: Int, at: WallTime, isOwn: Bool, user: String = ""
+        ) {
             self.message = message
             self.journal = journal
             self.recipient = recipient
             self.at = at
             self.isOwn = isOwn
+            self.user = user
         }
     }
 
@@ -43,6 +48,8 @@ package struct SentIndex: Sendable {
         var milliseconds: Int64
         var recipient: UInt32
         var isOwn: Bool
+        /// An index of `users`, which fits into the entry's padding.
+        var user: UInt16
         var names: (Int, Int, Int, Int)
     }
 
@@ -51,6 +58,8 @@ package struct SentIndex: Sendable {
     /// Of the first entry that is still there; the entries have consecutive numbers.
     private var first: UInt32 = 0
     private var places: [Int: UInt32] = [:]
+    private var users = [""]
+    private var userIndices: [String: UInt16] = ["": 0]
 
     package init(limit: Int = SentIndex.limit) { self.limit = limit }
 
@@ -58,6 +67,7 @@ package struct SentIndex: Sendable {
 
     package mutating func add(_ sent: Sent, to address: some Collection<UInt8>, names: [Name]) {
         forget(before: sent.at)
+        let user = index(ofUser: sent.user)
         var hashes = [0, 0, 0, 0]
         let number = first &+ UInt32(truncatingIfNeeded: entries.count)
         for (position, name) in names.prefix(SentIndex.maximumNames).enumerated() {
@@ -68,7 +78,7 @@ package struct SentIndex: Sendable {
         entries.append(
             Entry(
                 message: sent.message.ulid, journal: sent.journal.ulid, milliseconds: sent.at.milliseconds,
-                recipient: UInt32(clamping: sent.recipient), isOwn: sent.isOwn,
+                recipient: UInt32(clamping: sent.recipient), isOwn: sent.isOwn, user: user,
                 names: (hashes[0], hashes[1], hashes[2], hashes[3])))
     }
 
@@ -82,8 +92,16 @@ package struct SentIndex: Sendable {
         guard now - at <= SentIndex.lifetime else { return nil }
         return Sent(
             message: MessageID(entry.message), journal: JournalID(entry.journal), recipient: Int(entry.recipient),
-            at: at,
-            isOwn: entry.isOwn)
+            at: at, isOwn: entry.isOwn, user: users[Int(entry.user)])
+    }
+
+    /// Beyond 65,535 different users, further ones count as unknown until the next start.
+    private mutating func index(ofUser user: String) -> UInt16 {
+        if let index = userIndices[user] { return index }
+        guard let index = UInt16(exactly: users.count) else { return 0 }
+        users.append(user)
+        userIndices[user] = index
+        return index
     }
 
     private mutating func forget(before now: WallTime) {

@@ -215,13 +215,15 @@ package enum Note: Sendable {
         /// Index among the message's recipients.
         package let recipient: UInt32
         package let journal: JournalID?
+        /// The SMTP user or API key that submitted the message.
+        package let user: String
 
         init(
             id: MessageID, to: [UInt8], upstream: String, remote: String, status: Status, code: UInt16,
             enhanced: String, reply: [UInt8], attempt: UInt32, delay: Duration, queued: Duration, transaction: Duration,
             epoch: UInt64, next: Duration? = nil, replyClass: String = "", messageIDField: [UInt8] = [],
             recipient: UInt32 = 0,
-            journal: JournalID? = nil
+            journal: JournalID? = nil, user: String = ""
         ) {
             self.id = id
             self.to = to
@@ -241,6 +243,7 @@ package enum Note: Sendable {
             self.messageIDField = messageIDField
             self.recipient = recipient
             self.journal = journal
+            self.user = user
         }
     }
 }

@@ -10,6 +10,8 @@ package struct SuppressionAnswer: Codable, Hashable, Sendable {
     package var reason: String
     package var by: String
     package var upstream: String?
+    /// The SMTP user or API key whose mail caused the entry.
+    package var user: String?
     package var at: String
     /// Nil: without end.
     package var until: String?
@@ -20,6 +22,7 @@ package struct SuppressionAnswer: Codable, Hashable, Sendable {
         reason = entry.reason
         by = entry.by
         upstream = entry.upstream.isEmpty ? nil : entry.upstream
+        user = entry.user.isEmpty ? nil : entry.user
         at = entry.at.rfc3339
         until = entry.until?.rfc3339
     }

@@ -16,6 +16,8 @@ package struct FeedbackEvent: Hashable, Sendable {
     package var text: [UInt8]
     /// The host that spoke, which tells whose domain it is; nil when nobody said.
     package var remoteHost: String?
+    /// The SMTP user or API key that submitted the message; empty if there is none or it is unknown.
+    package var user = ""
 
     package init(
         _ kind: FeedbackKind, of message: MessageID?, upstream: String, recipient: Address, code: Int? = nil,
@@ -53,7 +55,8 @@ extension Node {
                 // Without the message, no delivery is known to have preceded it.
                 let submitted = event.message?.ulid.time ?? WallTime(milliseconds: 0)
                 confirmUnknownUser(
-                    event.recipient, reply, provider, upstream: event.upstream, submitted: submitted, now, &effects)
+                    event.recipient, reply, provider, upstream: event.upstream, user: event.user, submitted: submitted,
+                    now, &effects)
             }
             // How fast an upstream that queues speaks to the provider is its own matter: throttled there, it is slow for us too.
             guard found.against == .upstream || found.against.isThrottling else { return }
@@ -66,8 +69,7 @@ extension Node {
             let words = event.text.isEmpty ? "" : ": " + String(decoding: event.text, as: UTF8.self)
             suppress(
                 event.recipient, cause: .complaint, reason: "the recipient complained\(words)",
-                upstream: event.upstream,
-                now, &effects)
+                upstream: event.upstream, user: event.user, now, &effects)
         }
     }
 }

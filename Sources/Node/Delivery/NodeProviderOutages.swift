@@ -40,8 +40,8 @@ extension Node {
     /// - Parameter submitted: For a bounce that is reported after the upstream's 250, when the message was submitted.
     @discardableResult
     mutating func confirmUnknownUser(
-        _ address: Address, _ reply: Reply, _ provider: ProviderID, upstream: String, submitted: WallTime? = nil,
-        _ now: Now, _ effects: inout [NodeEffect]
+        _ address: Address, _ reply: Reply, _ provider: ProviderID, upstream: String, user: String,
+        submitted: WallTime? = nil, _ now: Now, _ effects: inout [NodeEffect]
     ) -> Bool {
         let place = RecentRefusals.Place(address, provider)
         let name = provider == .other ? address.domainKey : router.providers.name(provider)
@@ -56,7 +56,7 @@ extension Node {
             }
         }
         hardBounced(
-            address, reply, upstream: upstream,
+            address, reply, upstream: upstream, user: user,
             expiry: isOutage ? min(Node.suppressionDuringOutage, configuration.suppressions.expiry) : nil, now, &effects
         )
         return true

@@ -126,7 +126,9 @@ extension Node {
         decideDoubtful(evidence.doubtful, lane, handed.job, isStopping: isStopping, &settlement, now, &effects)
         for (recipient, reply) in evidence.hardBounces {
             let address = queue[key].recipients[Int(recipient)].address
-            if !confirmUnknownUser(address, reply, handed.provider, upstream: settlement.upstream, now, &effects),
+            if !confirmUnknownUser(
+                address, reply, handed.provider, upstream: settlement.upstream, user: queue[key].userName, now, &effects
+            ),
                 let position = settlement.verdicts.firstIndex(where: { $0.recipient == recipient })
             {
                 settlement.verdicts[position].verdict = .deferred(reply)

@@ -47,7 +47,7 @@ extension Node {
     /// A code that says that there is no such mailbox (RFC 3463: X.1.1, X.1.3, X.1.6, X.1.10, X.2.1) is enough. Without one
     /// it takes a second such bounce here: words alone are sometimes about something else.
     mutating func hardBounced(
-        _ address: Address, _ reply: Reply, upstream: String, expiry: Duration? = nil, _ now: Now,
+        _ address: Address, _ reply: Reply, upstream: String, user: String = "", expiry: Duration? = nil, _ now: Now,
         _ effects: inout [NodeEffect]
     ) {
         guard configuration.suppressions.hardBounces, reply.code >= 500 else { return }
@@ -59,7 +59,9 @@ extension Node {
             shared.suppressions.bouncedOnce.insert(key)
             return
         }
-        suppress(address, cause: .bounce, reason: reply.description, upstream: upstream, expiry: expiry, now, &effects)
+        suppress(
+            address, cause: .bounce, reason: reply.description, upstream: upstream, user: user, expiry: expiry, now,
+            &effects)
     }
 
     /// Puts an address onto the list, unless it is there for longer. One whose record finds no room stays off it, which
@@ -67,16 +69,17 @@ extension Node {
     ///
     /// - Parameter expiry: How long it stays there; nil for `suppressions.expiry`.
     mutating func suppress(
-        _ address: Address, cause: Suppression.Cause = .bounce, reason: String, upstream: String = "",
+        _ address: Address, cause: Suppression.Cause = .bounce, reason: String, upstream: String = "", user: String,
         expiry: Duration? = nil, _ now: Now, _ effects: inout [NodeEffect]
     ) {
         guard configuration.suppressions.check != .off, address.bytes.count <= Suppression.maximumAddress,
             !address.domain.isEmpty
         else { return }
         let until = now.wall + (expiry ?? configuration.suppressions.expiry)
-        let entry = Suppression(
+        var entry = Suppression(
             address: address.description, cause: cause, reason: reason, by: Node.ownName, upstream: upstream,
             at: now.wall, until: until)
+        entry.user = user
         if shared.suppressions.index.state != .unused {
             // The next message for this address is then looked up, behind the write.
             shared.suppressions.index.filter.insert(KeyFilter.Hash(Suppression.key(entry.address)))

@@ -142,7 +142,8 @@ package final class FeedbackDesk: Sendable {
     func sent(_ result: Note.Result) {
         guard result.status == .sent, let journal = result.journal else { return }
         let sent = SentIndex.Sent(
-            message: result.id, journal: journal, recipient: Int(result.recipient), at: Clock.wall(), isOwn: true)
+            message: result.id, journal: journal, recipient: Int(result.recipient), at: Clock.wall(), isOwn: true,
+            user: result.user)
         let names = names(
             sent, upstream: result.upstream, reply: result.reply, messageID: result.messageIDField)
         guard !names.isEmpty else { return }

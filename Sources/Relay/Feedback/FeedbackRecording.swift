@@ -206,7 +206,9 @@ extension FeedbackDesk {
             case .notNow: taken.tryAgain = "this node cannot record feedback now"
             case .new(let record, let isCertain):
                 records.append(record)
-                if isCertain { certain.append(FeedbackEvent(record)) }
+                var learned = FeedbackEvent(record)
+                learned.user = sent?.user ?? envelopes[message]??.user ?? ""
+                if isCertain { certain.append(learned) }
             }
         }
         if let failure = await store.append(records) {

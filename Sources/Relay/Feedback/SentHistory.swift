@@ -16,6 +16,7 @@ struct SentHistory: Sendable {
         var recipients: [[UInt8]]
         var messageIDField: [UInt8]
         var options: EnvelopeOptions
+        var user = ""
     }
 
     let directory: DataDirectory
@@ -50,14 +51,14 @@ struct SentHistory: Sendable {
         for (id, path) in files() {
             guard !isOver() else { return }
             var writer = ""
-            var messages: [MessageID: (recipients: [[UInt8]], messageID: [UInt8])] = [:]
+            var messages: [MessageID: (recipients: [[UInt8]], messageID: [UInt8], user: String)] = [:]
             scan(id, path) { frame in
                 switch frame.record {
                 case .open(let record): writer = record.origin.node
                 case .takeover(let record): writer = record.owner.node
-                case .accept(let record): messages[record.id] = (record.recipients, record.messageIDField)
+                case .accept(let record): messages[record.id] = (record.recipients, record.messageIDField, record.user)
                 case .outcome(let record):
-                    if let notice = record.notice { messages[notice.id] = (notice.recipients, []) }
+                    if let notice = record.notice { messages[notice.id] = (notice.recipients, [], "") }
                     guard record.time > since, upstreams.contains(record.upstream),
                         let message = messages[record.message]
                     else { return true }
@@ -65,7 +66,7 @@ struct SentHistory: Sendable {
                         guard Int(result.recipient) < message.recipients.count else { continue }
                         let sent = SentIndex.Sent(
                             message: record.message, journal: id, recipient: Int(result.recipient), at: record.time,
-                            isOwn: writer == directory.replica.node)
+                            isOwn: writer == directory.replica.node, user: message.user)
                         visit(sent, message.recipients[sent.recipient], record, result, message.messageID)
                     }
                 default: break
@@ -97,6 +98,7 @@ extension SentHistory.Envelope {
         recipients = record.recipients
         messageIDField = record.messageIDField
         options = record.options
+        user = record.user
     }
 
     /// In either case of its letters.

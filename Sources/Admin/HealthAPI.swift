@@ -1,6 +1,7 @@
 package import HTTP
 internal import Node
 internal import Primitives
+internal import SendingAPI
 
 /// Health checks and metrics, which need no token. On `health.listen` every other request gets an empty 404.
 package struct HealthAPI: HTTPService {
@@ -60,7 +61,9 @@ package struct HealthAPI: HTTPService {
     private func metrics() async -> HTTPResponse {
         let (status, facts) = await (services.status(), services.state.facts())
         let clocks = await services.clockOffsets(status, facts)
-        let text = Metrics.render(status, facts, AdminAPI.ownView(status, facts, clocks: clocks), clocks: clocks)
+        let text = Metrics.render(
+            status, facts, AdminAPI.ownView(status, facts, clocks: clocks), clocks: clocks,
+            requests: services.requestCounts.all)
         return HTTPResponse(contentType: "text/plain; version=0.0.4; charset=utf-8", body: Array(text.utf8))
     }
 }

@@ -15,6 +15,7 @@ package struct NodeServices: Sendable {
     let peers: any PeerTransport
     let audit: AuditStore
     package let idempotencyLog: IdempotencyLog
+    package let requestCounts = RequestCounts()
     var feedback: FeedbackDesk?
     var follower: HistoryFollower?
     var replicator: HistoryReplicator?

@@ -15,6 +15,8 @@ package struct MailAPIRequest: Sendable {
     package var client = ""
     /// The limit for each composed message, in bytes.
     package var maximumMessageSize = 50 << 20
+    /// The SHA-256 of the body as it was sent, if `body` was decompressed.
+    package var compressedBodyHash: [UInt8]?
 
     package init(
         method: String, path: String, query: [(name: String, value: String)] = [],

@@ -45,20 +45,27 @@ package struct RequestSignature: Hashable, Sendable {
                 "temporary AWS role credentials cannot be verified; create a key with: baton key add NAME --ses")
         }
         try checkTime(date, now: request.time)
-        let body = request.body.withBytes(0..<request.body.count) { bytes in
-            var hash = SHA256()
-            hash.update(bytes)
-            return hexadecimal(hash.finish())
-        }
+        let body = hexadecimal(
+            request.compressedBodyHash
+                ?? request.body.withBytes(0..<request.body.count) { bytes in
+                    var hash = SHA256()
+                    hash.update(bytes)
+                    return hash.finish()
+                })
         if let claimed = request.header("X-Amz-Content-SHA256"), claimed != body {
             throw RequestError(.wrongSignature, "X-Amz-Content-SHA256", "does not match the hash of the request body")
         }
-        let canonical = canonicalRequest(request, body: body)
-        let text = "AWS4-HMAC-SHA256\n\(date)\n\(scope)\n\(hexadecimal(SHA256.hash(Array(canonical.utf8))))"
         var key = Array("AWS4\(secret)".utf8)
         for step in scope.split(separator: "/") { key = hmacSHA256(key: key, Array(step.utf8)) }
-        guard constantTimeEqual(Array(hexadecimal(hmacSHA256(key: key, Array(text.utf8))).utf8), Array(signature.utf8))
-        else {
+        func matches(path: [String]) -> Bool {
+            let canonical = canonicalRequest(request, path: path, body: body)
+            let text = "AWS4-HMAC-SHA256\n\(date)\n\(scope)\n\(hexadecimal(SHA256.hash(Array(canonical.utf8))))"
+            return constantTimeEqual(
+                Array(hexadecimal(hmacSHA256(key: key, Array(text.utf8))).utf8), Array(signature.utf8))
+        }
+        // The signed path is the URL's, encoded once more. Amazon's SDKs encode an `@` in the URL; other clients may not.
+        let path = request.path.split(bytes: "/", omittingEmptySubsequences: false).map(\.percentEncoded)
+        guard matches(path: path.map(\.percentEncoded)) || matches(path: path) else {
             throw RequestError(
                 .wrongSignature,
                 "the signature does not match: the secret key is wrong, or the request was modified in transit"
@@ -81,10 +88,9 @@ package struct RequestSignature: Hashable, Sendable {
         }
     }
 
-    private func canonicalRequest(_ request: MailAPIRequest, body: String) -> String {
-        let query = request.query.map { "\($0.name.percentEncoded)=\($0.value.percentEncoded)" }.sorted().joined(
-            separator: "&")
-        let path = request.path.split(bytes: "/", omittingEmptySubsequences: false).map(\.percentEncoded)
+    private func canonicalRequest(_ request: MailAPIRequest, path: [String], body: String) -> String {
+        let pairs: [(String, String)] = request.query.map { ($0.name.percentEncoded, $0.value.percentEncoded) }
+        let query = pairs.sorted { $0 < $1 }.map { "\($0.0)=\($0.1)" }.joined(separator: "&")
         let headers = signedHeaders.map { name in
             let values = request.headers.filter { $0.name.lowercased() == name }.map { header in
                 header.value.split(bytes: " ").joined(separator: " ")

@@ -47,8 +47,7 @@ struct SendingAPI: HTTPService {
     func response(for error: BadRequest, to request: HTTPRequest) -> HTTPResponse {
         let request = MailAPIRequest(request)
         let api = MailAPIs.api(for: request).api
-        let error = RequestError(
-            error.status == 413 ? .tooLarge : error.status == 503 ? .notNow : .malformed, error.text)
+        let error = RequestError(error)
         RejectionLog(log: log, api: api, request: request).add(error)
         return HTTPResponse(api.answer(error, now: request.time))
     }
@@ -106,7 +105,7 @@ struct SendingAPI: HTTPService {
         return SendingKey(name: postmarkTestToken, secret: "", accessKeyID: nil, senders: [], by: "", at: request.time)
     }
 
-    private func key(_ credentials: Credentials) throws(RequestError) -> SendingKey {
+    func key(_ credentials: Credentials) throws(RequestError) -> SendingKey {
         switch credentials {
         case .none:
             throw RequestError(.missingKey, "expected an API key: Authorization: Bearer KEY (baton key add NAME)")
@@ -162,24 +161,25 @@ final class MessageSizeLimit: Sendable {
 
 extension Credentials {
     /// A signature covers the body, so it can only be verified once that has arrived.
-    fileprivate func verify(_ request: MailAPIRequest, _ key: SendingKey) throws(RequestError) {
+    func verify(_ request: MailAPIRequest, _ key: SendingKey) throws(RequestError) {
         if case .signature(let signature) = self { try signature.check(request, secret: key.secret ?? "") }
     }
 }
 
 extension HTTPResponse {
-    fileprivate init(_ answer: MailAPIAnswer) {
+    init(_ answer: MailAPIAnswer) {
         self.init(status: answer.status, contentType: answer.contentType, body: answer.body)
         headers = answer.headers
     }
 }
 
 extension MailAPIRequest {
-    fileprivate init(_ request: HTTPRequest) {
+    init(_ request: HTTPRequest) {
         self.init(
             method: request.method, path: request.path, query: request.query, headers: request.headers,
             body: request.spooled ?? RequestBody([]), time: Clock.wall())
         client = request.client
+        compressedBodyHash = request.compressedBodyHash
     }
 
     fileprivate var isForOpenAPI: Bool { method == "GET" && path == "/api/v1/openapi.json" }

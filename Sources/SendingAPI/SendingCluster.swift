@@ -1,5 +1,7 @@
+package import MailAPI
 package import MailHistory
 package import Primitives
+package import Submission
 
 /// What the sending API needs from the other nodes.
 package protocol SendingCluster: Sendable {
@@ -7,6 +9,9 @@ package protocol SendingCluster: Sendable {
     func replicate(_ entry: RequestLog.Entry) async
     /// Nil if no node knows the message, or it belongs to another user. Throws if the history cannot be read.
     func deliveryStatus(of id: MessageID, user: String) async throws -> DeliveryStatus?
+    /// - Parameter client: The address that the audit log records.
+    func account(of key: SendingKey, client: String) -> any Account
+    var requestCounts: RequestCounts { get }
 }
 
 /// The response to `GET /api/v1/messages/ID`.

@@ -20,7 +20,10 @@ package final class SendingServer: Sendable {
         maximumMessageSize.bytes.store(Int(configuration.smtp.maximumMessageSize.bytes), ordering: .relaxed)
         server = try ReloadableServer(
             "api.listen", on: configuration.api.listen, try SendingServer.options(configuration),
-            SendingAPI(sender: sender, keys: keys, threads: threads, maximumMessageSize: maximumMessageSize))
+            SendingService(
+                sending: SendingAPI(
+                    sender: sender, keys: keys, threads: threads, maximumMessageSize: maximumMessageSize),
+                cluster: cluster))
     }
 
     /// Rereads the certificate and binds a changed address.

@@ -95,6 +95,43 @@ package final class StoreFile {
         return (found.filter { $0.isVisible(at: now) }, found.count == limit ? found.last?.key : end)
     }
 
+    /// A position in the index of expiries.
+    package struct ExpiryCursor: Sendable {
+        fileprivate var expiry: Int64
+        fileprivate var position = Int64.max
+
+        package init(after time: WallTime) { expiry = time.milliseconds }
+    }
+
+    /// The entries that expire after the cursor and whose value contains these bytes. Entries that never expire are not read.
+    /// One call examines at most `limit` entries; `next` is nil at the end.
+    package func scanExpiring(
+        _ collection: String, after cursor: ExpiryCursor, containing part: [UInt8], limit: Int
+    ) throws(DatabaseError) -> (entries: [StoreEntry], next: ExpiryCursor?) {
+        var (last, examined) = (cursor, 0)
+        var matches: [Int64] = []
+        // Two queries, because SQLite does not use the index to compare the pair (expiry, position).
+        for condition in ["expiry = ?3 AND position > ?4", "expiry > ?3 AND ?4 IS NOT NULL"] {
+            try database.run(
+                """
+                SELECT expiry, position, instr(value, ?1) FROM entries INDEXED BY entries_by_expiry
+                WHERE collection = ?2 AND \(condition) ORDER BY expiry, position LIMIT ?5
+                """,
+                [
+                    .blob(part), .text(collection), .integer(cursor.expiry), .integer(cursor.position),
+                    .integer(Int64(limit - examined)),
+                ]
+            ) { row in
+                (last.expiry, last.position) = (row.integer(0), row.integer(1))
+                examined += 1
+                if row.integer(2) > 0 { matches.append(last.position) }
+            }
+        }
+        var entries: [StoreEntry] = []
+        for position in matches { entries += try select("position = ?", [.integer(position)]) }
+        return (entries, examined == limit ? last : nil)
+    }
+
     /// Keys in byte order, including removed and expired ones. Only the index is read.
     package func keys(in collection: String, after: String, limit: Int) throws(DatabaseError) -> [String] {
         var keys: [String] = []

@@ -18,7 +18,7 @@ package struct PermittedSenders {
     }
 
     /// Whether no permitted sender is in this author's domain. Such mail must not get the domain's DKIM signature.
-    func isForeignDomain(_ author: Address) -> Bool {
+    package func isForeignDomain(_ author: Address) -> Bool {
         !matches(author) { Glob($0.hasDomain ? $0.domainKey : $0.description).matches($1.domain) }
     }
 

@@ -13,6 +13,7 @@ from openapi_spec_validator import OpenAPIV31SpecValidator
 from support import Stage, Upstream, check, command, equal, main, until
 
 SEND, BATCH, STATE = "/api/v1/messages", "/api/v1/messages/batch", "/api/v1/messages/{id}"
+CANCEL, SUPPRESSIONS, SUPPRESSION = STATE + "/cancel", "/api/v1/suppressions", "/api/v1/suppressions/{address}"
 RAW = base64.b64encode(b"From: shop@example.com\r\nTo: ann@example.net\r\n\r\nhello\r\n").decode()
 FOREIGN = MESSAGE | {"from": "shop@other.example"}
 
@@ -74,15 +75,17 @@ class Client:
         validator = Draft202012Validator(root, format_checker=Draft202012Validator.FORMAT_CHECKER)
         return [error.message for error in validator.iter_errors(value)]
 
-    def call(self, path, status, body=None, *, valid=True, key=None, headers=None, message_id=""):
+    def call(self, path, status, body=None, *, valid=True, key=None, headers=None, message_id="", method=None):
         """Expects this status; `valid` says whether the body should match the request schema."""
-        ((method, operation),) = self.description["paths"][path].items()
+        operations = self.description["paths"][path]
+        method = method or next(iter(operations))
+        operation = operations[method]
         what = f"{operation['operationId']} {body!r:.200}"
         if body is not None:
             errors = self.violations(body, operation["requestBody"]["content"]["application/json"]["schema"])
             equal(not errors, valid, f"{what} matches the request schema {errors!r:.200}")
         headers = {"Authorization": f"Bearer {key or self.api.key}", **(headers or {})}
-        response, value = self.request(method.upper(), path.format(id=message_id), body, headers)
+        response, value = self.request(method.upper(), path.format(id=message_id, address=message_id), body, headers)
         equal(response.status, status, f"{what} {value}")
         described = operation["responses"].get(str(status))
         check(described, f"{what}: status {status} is not described")
@@ -91,7 +94,7 @@ class Client:
         equal(self.violations(value, described["content"]["application/json"]["schema"]), [], f"response to {what}")
         for name, header in described.get("headers", {}).items():
             equal(self.violations(json.loads(response.getheader(name, "null")), header["schema"]), [], name)
-        self.seen.add((path, str(status)))
+        self.seen.add((operation["operationId"], str(status)))
         return value
 
     def send(self, status, message, **options):
@@ -148,6 +151,21 @@ def states(client):
     client.call(STATE, 404, message_id=sent["id"], key=client.add_key("other"))
     client.call(STATE, 404, message_id="unknown")
 
+    client.call(CANCEL, 200, message_id=client.call(SEND, 202, MESSAGE | {"sendAt": in_days(1)})["id"])
+    client.call(CANCEL, 401, message_id=sent["id"], key="wrong")
+    client.call(CANCEL, 404, message_id="unknown")
+    client.call(CANCEL, 422, message_id=sent["id"])
+
+
+def suppressions(client):
+    """Expects the bounce that `states` caused."""
+    until(lambda: client.call(SUPPRESSIONS, 200)["suppressions"], "the bounce is listed")
+    client.call(SUPPRESSIONS, 401, key="wrong")
+    for method in "get", "delete":
+        client.call(SUPPRESSION, 401, message_id="gone@example.net", method=method, key="wrong")
+        client.call(SUPPRESSION, 404, message_id="ann@example.net", method=method)
+        client.call(SUPPRESSION, 200, message_id="gone@example.net", method=method)
+
 
 def rejections(client):
     client.send(400, MESSAGE, headers={"Content-Encoding": "br"})
@@ -180,12 +198,13 @@ def responses():
         client.send(200, MESSAGE | {"test": True})
         client.send(202, MESSAGE)
         states(client)
+        suppressions(client)
         rejections(client)
         command(client.node, "drain", "--yes", "--no-wait").check_returncode()
         client.send(503, MESSAGE)
         described = {
-            (path, status) for path, methods in client.description["paths"].items() for operation in methods.values()
-            for status in operation["responses"] if status != "default"}
+            (operation["operationId"], status) for methods in client.description["paths"].values()
+            for operation in methods.values() for status in operation["responses"] if status != "default"}
         equal(described - client.seen, set(), "described responses that never occurred")
 
 

@@ -39,7 +39,7 @@ extension TraceAnswer {
                         + "according to "
                         + "\(outcome.source == "report" ? "a report for" : "an event from") "
                         + "\(outcome.upstream)"
-                        + outcome.words, mark: mark))
+                        + outcome.words, mark: mark, recipient: String(decoding: outcome.recipient, as: UTF8.self)))
         }
         events = events.enumerated().sorted { ($0.element.time, $0.offset) < ($1.element.time, $1.offset) }
             .map(\.element)

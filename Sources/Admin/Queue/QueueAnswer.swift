@@ -157,6 +157,8 @@ package struct TraceAnswer: Codable, Hashable, Sendable {
         /// `durable`, `delivered`, `failed`, `uncertain`, and after the 250 `confirmed` and `complained`: the instants that
         /// people look for.
         package var mark: String?
+        /// For feedback after the 250: the recipient that it is about.
+        package var recipient: String?
     }
 
     package struct Feedback: Codable, Hashable, Sendable {

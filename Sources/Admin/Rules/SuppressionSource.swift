@@ -38,6 +38,16 @@ enum SuppressionSource {
         }
     }
 
+    /// The entries in force that this user's mail caused, in any order.
+    func entries(causedBy user: String, at now: WallTime) async throws(BadRequest) -> [Suppression] {
+        let records =
+            switch self {
+            case .records(let all, _): all
+            case .store(let store): try await store.expiring(mentioning: user, at: now).available()
+            }
+        return records.compactMap { Suppression($0) }.filter { $0.isCaused(by: user) }
+    }
+
     func count(at now: WallTime) async throws(BadRequest) -> Int {
         switch self {
         case .records(let all, _): all.count

@@ -1,5 +1,6 @@
 internal import Node
 internal import Primitives
+internal import SendingAPI
 
 /// The Prometheus text format (0.0.4). Only this node's own figures, so that `sum()` over nodes is right; never a recipient,
 /// a domain or an id as a label. Names are stable.
@@ -8,10 +9,12 @@ struct Metrics {
 
     /// `view` is what this node sees of the cluster, `clocks` by how much others' clocks are ahead.
     static func render(
-        _ status: NodeStatus, _ facts: NodeFacts, _ view: StatusAnswer, clocks: [String: Double]
+        _ status: NodeStatus, _ facts: NodeFacts, _ view: StatusAnswer, clocks: [String: Double],
+        requests: [RequestCounts.Key: UInt64]
     ) -> String {
         var metrics = Metrics()
         metrics.messages(status, facts)
+        metrics.requests(requests)
         metrics.queue(status, ownQueue(status, facts, view))
         metrics.times(status, facts)
         metrics.upstreams(status)
@@ -50,6 +53,13 @@ struct Metrics {
         sample("baton_suppressed_total", [], Double(status.counters.suppressed))
         header("baton_bounces_dropped_total", "counter", "Bounces dropped because they could not be delivered.")
         sample("baton_bounces_dropped_total", [], Double(status.counters.bouncesDropped))
+    }
+
+    private mutating func requests(_ counts: [RequestCounts.Key: UInt64]) {
+        header("baton_api_requests_total", "counter", "Requests to the sending API, by API and HTTP status.")
+        for (key, count) in counts.sorted(by: { ($0.key.api, $0.key.status) < ($1.key.api, $1.key.status) }) {
+            sample("baton_api_requests_total", [("api", key.api), ("status", String(key.status))], Double(count))
+        }
     }
 
     private mutating func results(_ counts: [NodeCounters.ResultKey: UInt64]) {

@@ -175,8 +175,17 @@ struct Message: ~Copyable, Sendable {
             exception?.options = options
             exception?.start = options.release(accepted: accept.time)
         }
-        if isScheduled { scheduleStart(now) }
+        if isScheduled {
+            exception?.batches = accept.headerFields.filter { $0.starts(with: Message.batchField) }
+                .map { String(decoding: $0.dropFirst(Message.batchField.count), as: UTF8.self) }
+            scheduleStart(now)
+        }
     }
+
+    /// How the sending API stores the label `batch_id` among a message's fields.
+    private static let batchField = Array(" label:batch_id=".utf8)
+
+    func isInBatch(_ id: String) -> Bool { exception?.batches.contains(id) == true }
 
     /// Lets those that wait do so until it may go. No clock makes that longer than its sender asked for.
     mutating func scheduleStart(_ now: Now) {
@@ -286,6 +295,8 @@ extension Message {
         var start: WallTime?
         var pendingCommand: PendingCommand?
         var removals: [Int: Removal] = [:]
+        /// The values of the label `batch_id`, if the message is scheduled.
+        var batches: [String] = []
     }
 
     private mutating func except() -> Exception {

@@ -13,6 +13,8 @@ package struct QueueFilter: Sendable {
     /// A mailbox provider that hosts a recipient, or a recipient's domain.
     package var provider: String?
     package var messageID: String?
+    /// The label `batch_id`. Only scheduled messages match.
+    package var batch: String?
     package var upstream: String?
     package var state: MessageStatus.State?
     package var olderThan: Duration?
@@ -98,6 +100,7 @@ extension Node {
         if !filter.ids.isEmpty, !filter.ids.contains(where: { $0.contains(message.id.ulid) }) { return false }
         if let from = walk.from, !from.matches(message.reversePath?.bytes ?? Array("<>".utf8)) { return false }
         if let user = filter.user, message.userName != user { return false }
+        if let batch = filter.batch, !message.isInBatch(batch) { return false }
         if let client = filter.client, message.clientName != client { return false }
         if let wanted = walk.messageID, !wanted.matches(message.messageIDField) { return false }
         if let older = filter.olderThan, now.wall - message.accepted < older { return false }

@@ -189,6 +189,27 @@ package final class SuppressionStore: @unchecked Sendable {
             })
     }
 
+    /// The entries in force that expire and mention this user, which include all that the user's mail caused. Lookups for
+    /// mail are served between its steps.
+    package func expiring(mentioning user: String, at now: WallTime) async -> Result<[ClusterRecord], DatabaseError> {
+        var records: [ClusterRecord] = []
+        var next: StoreFile.ExpiryCursor? = .init(after: now)
+        while let cursor = next {
+            let step = await store.read { file throws(DatabaseError) in
+                try file.scanExpiring(
+                    SuppressionStore.collection, after: cursor, containing: Array(user.utf8),
+                    limit: SuppressionStore.batch)
+            }
+            switch step {
+            case .failure(let error): return .failure(error)
+            case .success(let found):
+                records += found.entries.map(record)
+                next = found.next
+            }
+        }
+        return await ifComplete(.success(records))
+    }
+
     package func count(at now: WallTime) async -> Result<Int, DatabaseError> {
         await ifComplete(
             store.read { file throws(DatabaseError) in try file.counts(at: now)[SuppressionStore.collection] ?? 0 })

@@ -1,0 +1,162 @@
+internal import FoundationEssentials
+internal import HTTP
+package import MailAPI
+internal import Node
+internal import Primitives
+internal import SMTP
+package import Submission
+
+extension NodeServices {
+    package func account(of key: SendingKey, client: String) -> any Account {
+        KeyAccount(services: self, key: key, client: client)
+    }
+}
+
+/// The part of the cluster that one API key can see and change.
+///
+/// It checks what belongs to the key, and makes changes through the admin API's routes, which audit them under the key's name.
+struct KeyAccount: Account {
+    /// The messages that one pass of a bulk cancellation selects.
+    private static let cancelledAtOnce = 4000
+    private static let maximumPasses = 250
+    private static let auditReason = "requested with an API key"
+
+    let services: NodeServices
+    let key: SendingKey
+    let client: String
+
+    private var queries: ClusterQueries { ClusterQueries(services: services, reach: .cluster) }
+
+    var profile: AccountProfile {
+        AccountProfile(
+            name: key.name, created: WallTime(rfc3339: key.at) ?? WallTime(milliseconds: 0), senders: key.senders,
+            hourlyLimit: [key.messagesPerHour, key.recipientsPerHour].compactMap { $0 }.min())
+    }
+
+    func maySend(as identity: String) -> Bool {
+        // Only a pattern that covers the whole domain matches the local part `*`.
+        let address = identity.contains(bytes: "@") ? identity : "*@" + identity
+        return PermittedSenders(key.senders).contains(Address(parsed: Array(address.utf8)))
+    }
+
+    func hasSender(in domain: String) -> Bool {
+        !PermittedSenders(key.senders).isForeignDomain(Address(parsed: Array("postmaster@\(domain)".utf8)))
+    }
+
+    /// Clients ask before they send, so a history that is disabled or unreadable (see `baton status`) gives 0 and no error.
+    func sentInLastDay() async -> Int {
+        let query = [(name: "by", value: "user"), (name: "user", value: key.name), (name: "since", value: "24h")]
+        let report: ReportAnswer? = await admin(HTTPRequest(method: "GET", path: "/api/v1/report", query: query))
+            .decode()
+        return report?.total.accepted ?? 0
+    }
+
+    // MARK: Messages
+
+    func message(_ id: ULID) async throws -> SentMessage? {
+        try await available { try await queries.sentMessage(MessageID(id), user: key.name) }
+    }
+
+    func cancel(_ selection: MailSelection) async throws {
+        switch selection {
+        case .message(let id):
+            let outcomes = try await cancel(ids: [id.description])
+            // A message that has left the queue has no outcome.
+            guard outcomes["done"] == 1 || outcomes["nothingToDo"] == 1 else { throw RequestError.tooLate }
+        case .senderDomain(let domain): try await cancelAll(KeyMailQuery(user: key.name, senderDomain: domain))
+        case .batch(let id): try await cancelAll(KeyMailQuery(user: key.name, batch: id))
+        }
+    }
+
+    private func cancelAll(_ query: KeyMailQuery) async throws {
+        for _ in 0..<KeyAccount.maximumPasses {
+            let found = await services.queuedMail(query, limit: KeyAccount.cancelledAtOnce)
+            if !found.ids.isEmpty {
+                _ = try await cancel(ids: found.ids)
+            } else if found.silent.isEmpty {
+                return
+            } else {
+                throw KeyAccount.incomplete(AdminAPI.missing(found.silent))
+            }
+        }
+        throw KeyAccount.incomplete()
+    }
+
+    /// Returns the number of messages by outcome; none if a message has left the queue, in which case nothing was done.
+    private func cancel(ids: [String]) async throws -> [String: Int] {
+        var action = ActionRequest(verb: Command.Verb.cancel.rawValue)
+        (action.ids, action.reason) = (ids, KeyAccount.auditReason)
+        let response = try await post("queue/actions", action)
+        if response.status == 404 { return [:] }
+        let answer: ActionAnswer = try response.value()
+        let settled: Set = ["done", "sent", "unanswered", "notFound", "nothingToDo"]
+        guard settled.isSuperset(of: answer.outcomes.keys) else { throw KeyAccount.incomplete() }
+        return answer.outcomes
+    }
+
+    private static func incomplete(_ detail: String = "") -> RequestError {
+        RequestError(.notNow, "the cancellation is not confirmed for all messages\(detail); repeat the request")
+    }
+
+    // MARK: Suppressions
+
+    func suppressions() async throws -> [SuppressedAddress] {
+        let entries = try await available {
+            try await SuppressionSource(services).entries(causedBy: key.name, at: services.state.time())
+        }
+        return entries.map { SuppressedAddress($0) }.sorted { $0.address < $1.address }
+    }
+
+    func suppressions(of addresses: [String]) async throws -> [SuppressedAddress] {
+        guard addresses.count <= AdminAPI.maximumSuppressions else {
+            throw RequestError(.tooLarge, "at most \(AdminAPI.maximumSuppressions) addresses in one request")
+        }
+        let records = try await available {
+            try await SuppressionSource(services).find(Set(addresses.map(Suppression.key)), at: services.state.time())
+        }
+        return records.compactMap { Suppression($0) }.filter { $0.isCaused(by: key.name) }.map { SuppressedAddress($0) }
+    }
+
+    func remove(_ suppressions: [SuppressedAddress]) async throws {
+        for addresses in AdminAPI.parts(suppressions.map(\.address)) {
+            var removal = SuppressionsRequest(addresses.map { .init(address: $0) })
+            removal.reason = KeyAccount.auditReason
+            let _: SuppressionsChange = try await post("suppressions/remove", removal).value()
+        }
+    }
+
+    // MARK: The admin API
+
+    private func post(_ path: String, _ body: some Encodable) async throws -> HTTPResponse {
+        await admin(HTTPRequest(method: "POST", path: "/api/v1/" + path, body: Array(try JSONEncoder().encode(body))))
+    }
+
+    private func admin(_ request: HTTPRequest) async -> HTTPResponse {
+        var request = request
+        (request.user, request.client) = (key.name, client)
+        return await AdminAPI.routes.respond(
+            to: request, from: .user(name: key.name, role: .operate),
+            in: AdminAPI(services, scope: .remote(users: AdminUsers([]))))
+    }
+
+    /// Reports a failure of the history, the store or other nodes as temporary.
+    private func available<Value>(_ work: () async throws -> Value) async throws -> Value {
+        do { return try await work() } catch let error as BadRequest { throw RequestError(.notNow, error.text) }
+    }
+}
+
+extension HTTPResponse {
+    fileprivate func value<Value: Decodable>() throws(RequestError) -> Value {
+        if status == 200, let value: Value = decode() { return value }
+        let failure: ErrorAnswer? = decode()
+        throw RequestError(.notNow, failure?.error ?? "unexpected status \(status)")
+    }
+}
+
+extension SuppressedAddress {
+    fileprivate init(_ entry: Suppression) {
+        self.init(
+            address: entry.address, isComplaint: entry.cause == .complaint, reason: entry.reason, created: entry.at,
+            expires: entry.until)
+    }
+}

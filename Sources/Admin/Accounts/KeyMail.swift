@@ -1,0 +1,106 @@
+internal import HTTP
+internal import MailAPI
+internal import Node
+internal import Primitives
+
+/// Selects queued mail of one API key. It has its own route between nodes, because an older node would ignore `batch` in the
+/// filter of a queue action, and cancel too much.
+struct KeyMailQuery {
+    var user: String
+    var senderDomain: String?
+    var batch: String?
+}
+
+extension NodeServices {
+    /// Up to `limit` messages that are not cancelled yet, and the live nodes that did not respond. The mail of a dead node is
+    /// listed by its replicas.
+    func queuedMail(_ query: KeyMailQuery, limit: Int) async -> (ids: [String], silent: [String]) {
+        var request = HTTPRequest(method: "GET", path: "/api/v1/key-mail")
+        let parameters = [
+            ("user", query.user), ("senderDomain", query.senderDomain), ("batch", query.batch), ("limit", "\(limit)"),
+        ]
+        request.query = parameters.compactMap { name, value in value.map { (name: name, value: $0) } }
+        let alive = Membership(await state.status(), me: await state.facts().name).others.filter(\.status.isAlive)
+        var peers = await askPeers(request, alive, PeerTimeout.listing)
+        let ids = await queuedMailHere(request) + peers.decoded(as: [String].self).flatMap(\.answer)
+        return (Array(Set(ids).sorted().prefix(limit)), peers.silent)
+    }
+
+    func queuedMailHere(_ request: HTTPRequest) async -> [String] {
+        var filter = QueueFilter()
+        filter.user = request.value("user")
+        filter.from = request.value("senderDomain").map { "@" + $0 }
+        filter.batch = request.value("batch")
+        filter.unfinishedOnly = true
+        let limit = request.value("limit").flatMap { Int($0) } ?? AdminAPI.maximumListed
+        return await queue.list(filter, limit: limit).messages.map(\.id.description)
+    }
+}
+
+extension ClusterQueries {
+    /// Nil if no node knows the message, or it belongs to another user.
+    func sentMessage(_ id: MessageID, user: String) async throws(BadRequest) -> SentMessage? {
+        // The queue first: a message that finishes in between is then in the history.
+        let queued = try await list(.init(), ids: [id.description], limit: 1).messages.first { $0.user == user }
+        var rows: [FindAnswer.Mail] = []
+        do throws(BadRequest) {
+            if services.history != nil { rows = try await mail(id: id.description, limit: AdminAPI.maximumListed).mail }
+        } catch {
+            if queued == nil { throw error }
+        }
+        rows = rows.filter { $0.user == user }.sorted { $0.index < $1.index }
+        guard var message = SentMessage(id.ulid, history: rows) ?? queued.map({ SentMessage(id.ulid, queued: $0) })
+        else { return nil }
+        if let queued { message.addSchedule(of: queued) }
+        if let trace = await trace(id).trace { message.addFeedback(of: trace) }
+        return message
+    }
+}
+
+extension SentMessage {
+    fileprivate init?(_ id: ULID, history rows: [FindAnswer.Mail]) {
+        guard let first = rows.first else { return nil }
+        let recipients = rows.map { row in
+            var recipient = Recipient(
+                address: row.recipient, state: State(rawValue: row.state) ?? .waiting,
+                changed: WallTime(rfc3339: row.changed),
+                reply: [row.code.map { "\($0)" }, row.reply].compactMap { $0 }.joined(separator: " "))
+            // The history outlasts the trace, which has the exact time.
+            if row.complained { recipient.complained = recipient.changed }
+            return recipient
+        }
+        self.init(id: id, messageID: first.messageId, sender: first.sender, recipients: recipients)
+        subject = first.subject ?? ""
+    }
+
+    /// For when the history is disabled or unreadable, or lags a moment behind the queue.
+    fileprivate init(_ id: ULID, queued: MessageAnswer) {
+        let recipients = queued.recipients.map { recipient in
+            Recipient(
+                address: recipient.address,
+                state: recipient.state == "failed" ? .bounced : State(rawValue: recipient.state) ?? .waiting,
+                changed: nil, reply: recipient.lastReply)
+        }
+        self.init(id: id, messageID: queued.messageId, sender: queued.sender, recipients: recipients)
+    }
+
+    /// Only the queue knows that a message is scheduled.
+    fileprivate mutating func addSchedule(of queued: MessageAnswer) {
+        guard queued.state == MessageStatus.State.scheduled.rawValue else { return }
+        scheduledFor = queued.due.flatMap { WallTime(rfc3339: $0) }
+        for index in recipients.indices where recipients[index].state == .waiting {
+            recipients[index].state = .scheduled
+        }
+    }
+
+    fileprivate mutating func addFeedback(of trace: TraceAnswer) {
+        labels = trace.labels ?? []
+        for event in trace.events {
+            guard let address = event.recipient?.lowercased(),
+                let index = recipients.firstIndex(where: { $0.address.lowercased() == address })
+            else { continue }
+            if event.mark == "failed" { recipients[index].bouncedLater = WallTime(rfc3339: event.time) }
+            if event.mark == "complained" { recipients[index].complained = WallTime(rfc3339: event.time) }
+        }
+    }
+}

@@ -1,0 +1,34 @@
+internal import Primitives
+
+/// The calls of Baton's own API (`openapi.json`).
+enum BatonCalls {
+    static var routes: [AccountCall.Route] {
+        [
+            .init("POST", "/api/v1/messages/*/cancel") { call in
+                try call.body().end()
+                return .object(["id": try await call.cancelMessage().id.description, "cancelled": true])
+            },
+            .init("GET", "/api/v1/suppressions") { call in
+                let limit = try call.number("limit", in: 1...1000) ?? 100
+                let page = Page(
+                    try await call.account.suppressions(), after: call.query("after")?.lowercased(), limit: limit,
+                    key: \.address)
+                let list: JSONObject = ["suppressions": page.items.map(describe)]
+                return .object(list.adding("next", page.next))
+            },
+            .init("GET", "/api/v1/suppressions/*") { .object(describe(try await $0.suppression())) },
+            .init("DELETE", "/api/v1/suppressions/*") { call in
+                try call.body().end()
+                return .object(describe(try await call.removeSuppression()))
+            },
+        ]
+    }
+
+    private static func describe(_ entry: SuppressedAddress) -> JSONObject {
+        let object: JSONObject = [
+            "address": entry.address, "cause": entry.isComplaint ? "complaint" : "bounce", "reason": entry.reason,
+            "at": entry.created.rfc3339,
+        ]
+        return object.adding("until", entry.expires?.rfc3339)
+    }
+}

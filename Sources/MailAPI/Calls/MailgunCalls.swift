@@ -1,0 +1,122 @@
+internal import Primitives
+
+/// The calls of Mailgun's API. Suppressions belong to the key, whatever domain the path names.
+enum MailgunCalls {
+    static let routes: [AccountCall.Route] =
+        ["v3", "v4"].flatMap(domains) + list("bounces", isComplaint: false) + list("complaints", isComplaint: true)
+        + general
+
+    private static var general: [AccountCall.Route] {
+        [
+            .init("DELETE", "/v3/*/envelopes") { call in
+                try await call.account.cancel(.senderDomain(senderDomain(call)))
+                return .object(["message": "done"])
+            },
+            // A key's mail never adds anything to this list.
+            .init("GET", "/v3/*/unsubscribes") { try page([], $0) },
+            .init("POST", "/v3/*/unsubscribes", rejected: AccountCall.cannotAddSuppressions),
+            .init("GET", "/v3/*/unsubscribes/*") { throw RequestError.notSuppressed($0.subject) },
+            .init("DELETE", "/v3/*/unsubscribes/*") { throw RequestError.notSuppressed($0.subject) },
+        ]
+    }
+
+    // MARK: Domains
+
+    private static func domains(_ version: String) -> [AccountCall.Route] {
+        [
+            .init("GET", "/\(version)/domains") { call in
+                let all = call.account.profile.domains
+                let skip = try call.number("skip", in: 0...Int(Int32.max)) ?? 0
+                let names = all.dropFirst(skip).prefix(try call.number("limit", in: 1...1000) ?? 100)
+                return .object(["total_count": all.count, "items": names.map { describe(domain: $0, call) }])
+            },
+            .init("GET", "/\(version)/domains/*") { call in
+                _ = try senderDomain(call)
+                return .object([
+                    "domain": describe(domain: call.subject.lowercased(), call), "sending_dns_records": [String](),
+                    "receiving_dns_records": [String](),
+                ])
+            },
+        ]
+    }
+
+    /// The path's domain or its nearest parent in which the key has a sender: applications commonly use the Mailgun domain
+    /// `mg.example.com` for mail from `example.com`.
+    private static func senderDomain(_ call: CallContext) throws(RequestError) -> String {
+        var candidate: String? = call.subject.utf8.count <= 255 ? call.subject.lowercased() : nil
+        while let domain = candidate, !domain.isEmpty, !domain.contains(bytes: "@") {
+            if call.account.hasSender(in: domain) { return domain }
+            candidate = domain.split(atFirst: ".")?.after
+        }
+        throw RequestError(.notFound, "Domain not found")
+    }
+
+    private static func describe(domain: String, _ call: CallContext) -> JSONObject {
+        [
+            "id": ULID(hashing: domain).uuid, "name": domain, "state": "active", "type": "custom", "is_disabled": false,
+            "created_at": date(call.account.profile.created), "smtp_login": "", "spam_action": "disabled",
+            "wildcard": false, "require_tls": false, "skip_verification": false, "web_scheme": "http",
+            "web_prefix": "email",
+        ]
+    }
+
+    /// `Fri, 04 Dec 2026 08:00:00 UTC`. Go's client needs the zone's name and two digits for the day.
+    private static func date(_ time: WallTime) -> String {
+        var words = time.rfc5322.split(bytes: " ")
+        if words[1].utf8.count == 1 { words[1] = "0" + words[1] }
+        return (words.dropLast() + ["UTC"]).joined(separator: " ")
+    }
+
+    // MARK: Suppressions
+
+    private static func list(_ name: String, isComplaint: Bool) -> [AccountCall.Route] {
+        let path = "/v3/*/" + name
+        let noun = isComplaint ? "Complaint" : "Bounced"
+        return [
+            .init("GET", path) { call in
+                try page(await call.account.suppressions().filter { $0.isComplaint == isComplaint }, call)
+            },
+            .init("POST", path, rejected: AccountCall.cannotAddSuppressions),
+            .init("DELETE", path) { call in
+                try await call.account.remove(call.account.suppressions().filter { $0.isComplaint == isComplaint })
+                return .object(["message": "\(noun) addresses for this domain have been removed"])
+            },
+            .init("GET", path + "/*") { .object(describe(try await $0.suppression(isComplaint: isComplaint))) },
+            .init("DELETE", path + "/*") { call in
+                let entry = try await call.removeSuppression(isComplaint: isComplaint)
+                return .object(["message": "\(noun) address has been removed", "address": entry.address])
+            },
+        ]
+    }
+
+    /// Clients follow `paging.next` until a page is empty.
+    private static func page(_ entries: [SuppressedAddress], _ call: CallContext) throws(RequestError) -> MailAPIAnswer
+    {
+        let limit = try call.number("limit", in: 1...10_000) ?? 100
+        let (term, pivot) = (call.query("term")?.lowercased() ?? "", call.query("address")?.lowercased() ?? "")
+        let all = entries.filter { $0.address.hasPrefix(bytes: term) }
+        let items: ArraySlice<SuppressedAddress> =
+            switch call.query("page") {
+            case "next": all.drop { $0.address <= pivot }.prefix(limit)
+            case "prev", "previous": all.prefix { $0.address < pivot }.suffix(limit)
+            case "last": all.suffix(limit)
+            default: all.prefix(limit)
+            }
+        let path = call.request.path.split(bytes: "/").map(\.percentEncoded).joined(separator: "/")
+        func link(_ page: String, _ address: String = "") -> String {
+            "\(call.origin)/\(path)?page=\(page)&address=\(address.percentEncoded)&limit=\(limit)"
+                + "&term=\(term.percentEncoded)"
+        }
+        let paging: JSONObject = [
+            "first": link("first"), "last": link("last"), "next": link("next", items.last?.address ?? pivot),
+            "previous": link("previous", items.first?.address ?? pivot),
+        ]
+        return .object(["items": items.map { describe($0) }, "paging": paging])
+    }
+
+    private static func describe(_ entry: SuppressedAddress) -> JSONObject {
+        let object: JSONObject = ["address": entry.address, "created_at": date(entry.created)]
+        if entry.isComplaint { return object }
+        return object.adding("code", String(entry.reason.prefix(3))).adding("error", entry.reason)
+    }
+}

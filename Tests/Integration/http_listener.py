@@ -8,6 +8,7 @@ import resource
 import socket
 import sqlite3
 import ssl
+import time
 import uuid
 import warnings
 from concurrent.futures import ThreadPoolExecutor
@@ -36,7 +37,9 @@ def start(stage, tls):
             settings[name].update(certificateFile=pem, privateKeyFile=key)
     node = stage.node([Upstream(stage).port], smtp={"maximumMessageSize": "1MiB"}, **settings)
     node.configuration["upstreams"][0]["feedback"] = {
-        "type": "plain", "secretFile": write_file(stage, "feedback.secret", TOKEN)}
+        "type": "plain",
+        "secretFile": write_file(stage, "feedback.secret", TOKEN),
+    }
     node.write()
     node.start()
     command(node, "key", "add", "shop", "--sender", "example.com", "--take-over", stdin=KEY).check_returncode()
@@ -57,8 +60,11 @@ def unverified():
 
 def connect(port, tls=False):
     """A connection that fails instead of reconnecting."""
-    connection = (http.client.HTTPSConnection("127.0.0.1", port, timeout=20, context=unverified()) if tls
-                  else http.client.HTTPConnection("127.0.0.1", port, timeout=20))
+    connection = (
+        http.client.HTTPSConnection("127.0.0.1", port, timeout=20, context=unverified())
+        if tls
+        else http.client.HTTPConnection("127.0.0.1", port, timeout=20)
+    )
     connection.connect()
     connection.auto_open = False
     return connection
@@ -98,7 +104,9 @@ def versions():
                 return False
 
         for name in "api", "admin", "feedback":
-            accepted = [version for version in ("TLSv1", "TLSv1_1", "TLSv1_2", "TLSv1_3") if is_accepted(ports[name], version)]
+            accepted = [
+                version for version in ("TLSv1", "TLSv1_1", "TLSv1_2", "TLSv1_3") if is_accepted(ports[name], version)
+            ]
             equal(accepted, ["TLSv1_2", "TLSv1_3"], name)
 
 
@@ -132,7 +140,10 @@ def reload():
             equal(exchange(idle, "GET", "/api/v1/me", key=TOKEN), 200, "an idle connection")
             for name in "api", "admin", "feedback":
                 with closing(connect(ports[name], True)) as fresh:
-                    check(fresh.sock.getpeercert(True) == ssl.PEM_cert_to_DER_cert(Path(pem).read_text()), f"{name} is not renewed")
+                    check(
+                        fresh.sock.getpeercert(True) == ssl.PEM_cert_to_DER_cert(Path(pem).read_text()),
+                        f"{name} is not renewed",
+                    )
         old_key = Path(key).read_text()
         certificate(stage)
         Path(key).write_text(old_key)
@@ -151,15 +162,24 @@ def idle_connections():
         _, ports = start(stage, tls=False)
         unfinished = [b"", b"GET /hea", b"POST /feedback/up1 HTTP/1.1\r\nHost: a\r\nContent-Length: 0009\r\n\r\nx"]
         for name, count, request in [
-            ("api", 2300, ("POST", "/api/v1/messages", BODY)), ("admin", 300, ("GET", "/api/v1/me", None, TOKEN)),
-            ("feedback", 400, ("POST", "/feedback/up1", b"[]", TOKEN)), ("health", 300, ("GET", "/healthz")),
+            ("api", 2300, ("POST", "/api/v1/messages", BODY)),
+            ("admin", 300, ("GET", "/api/v1/me", None, TOKEN)),
+            ("feedback", 400, ("POST", "/feedback/up1", b"[]", TOKEN)),
+            ("health", 300, ("GET", "/healthz")),
         ]:
             with ExitStack() as stack:
                 known = stack.enter_context(closing(connect(ports[name])))
                 status = exchange(known, *request)
                 check(status in (200, 202), f"{name}: {status}")
+                last_use = time.monotonic()
                 for number in range(count):
-                    stack.enter_context(socket.create_connection(("127.0.0.1", ports[name]), 20)).sendall(unfinished[number % 3])
+                    # On a slow machine, the server's idle timeout must not close the connection.
+                    if name in ("api", "admin") and time.monotonic() - last_use > 10:
+                        last_use = time.monotonic()
+                        exchange(known, *request)
+                    stack.enter_context(socket.create_connection(("127.0.0.1", ports[name]), 20)).sendall(
+                        unfinished[number % 3]
+                    )
                 with closing(connect(ports[name])) as fresh:
                     equal(exchange(fresh, *request), status, f"a new client of {name}")
                 if name in ("api", "admin"):
@@ -171,7 +191,11 @@ def oversized():
     for tls in False, True:
         with Stage() as stage:
             _, ports = start(stage, tls)
-            for name, path, key in ("api", "/v3/mail/send", KEY), ("admin", "/api/v1/rules", TOKEN), ("feedback", "/feedback/up1", TOKEN):
+            for name, path, key in (
+                ("api", "/v3/mail/send", KEY),
+                ("admin", "/api/v1/rules", TOKEN),
+                ("feedback", "/feedback/up1", TOKEN),
+            ):
                 with closing(connect(ports[name], tls)) as connection:
                     send_head(connection, path, 10**12, key)
                     equal(finish(connection), 413, f"{name} without the body")
@@ -187,21 +211,33 @@ def signed():
     with Stage() as stage:
         node, ports = start(stage, tls=False)
         client = Client(node, [ports["api"]], "signer")
-        body = json.dumps({
-            "FromEmailAddress": "shop@example.com", "Destination": {"ToAddresses": ["ann@example.net"]},
-            "Content": {"Simple": {"Subject": {"Data": "x"}, "Body": {"Text": {"Data": "x"}}}}}).encode()
-        form = b"Action=SendEmail&Source=shop%40example.com&Destination.ToAddresses.member.1=ann%40example.net&Message.Body.Text.Data=x"
+        body = json.dumps(
+            {
+                "FromEmailAddress": "shop@example.com",
+                "Destination": {"ToAddresses": ["ann@example.net"]},
+                "Content": {"Simple": {"Subject": {"Data": "x"}, "Body": {"Text": {"Data": "x"}}}},
+            }
+        ).encode()
+        form = (
+            b"Action=SendEmail&Source=shop%40example.com&Message.Body.Text.Data=x"
+            b"&Destination.ToAddresses.member.1=ann%40example.net"
+        )
         ids = set()
         for path, plain in ("/v2/email/outbound-emails", body), ("/", form):
             for signed_body, status in (None, 200), (plain, 403):
-                response = client.ses("POST", path, gzip.compress(plain), headers={"Content-Encoding": "gzip"}, signed_body=signed_body)
+                response = client.ses(
+                    "POST", path, gzip.compress(plain), headers={"Content-Encoding": "gzip"}, signed_body=signed_body
+                )
                 equal(response.status, status, response.text)
                 ids.add(uuid.UUID(response.headers["x-amzn-RequestId"]))
         equal(len(ids), 4, "different request ids")
         client.call("POST", "/email", {}, {"X-Postmark-Server-Token": "wrong"})
         metrics = node.get("/metrics")[1].decode().split("\n")
         for api, status in ("ses", 200), ("ses", 403), ("ses-v1", 200), ("ses-v1", 403), ("postmark", 401):
-            check(f'baton_api_requests_total{{api="{api}",status="{status}"}} 1' in metrics, f"{api} {status} is not counted once")
+            check(
+                f'baton_api_requests_total{{api="{api}",status="{status}"}} 1' in metrics,
+                f"{api} {status} is not counted once",
+            )
 
 
 def expired_key():

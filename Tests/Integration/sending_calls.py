@@ -3,6 +3,7 @@
 
 import json
 import time
+import urllib.error
 import urllib.parse
 import urllib.request
 import uuid
@@ -27,7 +28,9 @@ def start(stage, **settings):
     node = stage.node([upstream.port], api={"listen": f"127.0.0.1:{port}"}, **settings)
     if "feedback" in settings:
         node.configuration["upstreams"][0]["feedback"] = {
-            "type": "plain", "secretFile": write_file(stage, "feedback.secret", SECRET)}
+            "type": "plain",
+            "secretFile": write_file(stage, "feedback.secret", SECRET),
+        }
         node.write()
     return node.start(), [port], upstream
 
@@ -71,19 +74,39 @@ def account():
     with Stage() as stage:
         node, ports, _ = start(stage)
         shop = Client(node, ports)
-        news = Client(node, ports, "news", (
-            "--sender", "news@example.org", "--sender", "example.net", "--sender", "*.example.com",
-            "--messages-per-hour", "7200"))
+        news = Client(
+            node,
+            ports,
+            "news",
+            (
+                "--sender",
+                "news@example.org",
+                "--sender",
+                "example.net",
+                "--sender",
+                "*.example.com",
+                "--messages-per-hour",
+                "7200",
+            ),
+        )
         send(shop, ["ann@example.net", "bob@example.net"])
-        until(lambda: shop.ses("GET", "/v2/email/account").json["SendQuota"] == {
-            "Max24HourSend": -1, "MaxSendRate": 10000, "SentLast24Hours": 2}, "the quota of a key without limits")
+        until(
+            lambda: (
+                shop.ses("GET", "/v2/email/account").json["SendQuota"]
+                == {"Max24HourSend": -1, "MaxSendRate": 10000, "SentLast24Hours": 2}
+            ),
+            "the quota of a key without limits",
+        )
 
         def v1(action, **fields):
             return news.ses("POST", "/", urllib.parse.urlencode({**fields, "Action": action}).encode())
 
         for quota in v1("GetSendQuota"), news.ses("GET", "/", query=[("Action", "GetSendQuota")]):
-            equal([float(texts(quota, name)[0]) for name in ("Max24HourSend", "MaxSendRate", "SentLast24Hours")],
-                  [172800, 2, 0], "the quota of a limited key")
+            equal(
+                [float(texts(quota, name)[0]) for name in ("Max24HourSend", "MaxSendRate", "SentLast24Hours")],
+                [172800, 2, 0],
+                "the quota of a limited key",
+            )
             equal(texts(quota, "RequestId"), quota.headers.get_all("x-amzn-RequestId"), "the request id")
         equal(texts(v1("GetAccountSendingEnabled"), "Enabled"), ["true"], "sending is enabled")
         equal(texts(v1("ListIdentities"), "member"), ["example.net", "news@example.org"], "identities")
@@ -99,12 +122,18 @@ def account():
         check("InvalidAction" in news.ses("GET", "/", query=[("Action", "DeleteIdentity")]).text, "an unknown action")
 
         for listed in news.ses("GET", "/v2/email/identities"), news.ses("POST", "/v2/email/list-identities", b"{}"):
-            equal([(item["IdentityName"], item["IdentityType"]) for item in listed.json["EmailIdentities"]],
-                  [("example.net", "DOMAIN"), ("news@example.org", "EMAIL_ADDRESS")], "identities in v2")
+            equal(
+                [(item["IdentityName"], item["IdentityType"]) for item in listed.json["EmailIdentities"]],
+                [("example.net", "DOMAIN"), ("news@example.org", "EMAIL_ADDRESS")],
+                "identities in v2",
+            )
         identity = "/v2/email/identities/" + quote("news@example.org")
         equal(news.ses("GET", identity).json["VerifiedForSendingStatus"], True, "an own identity")
         equal(shop.ses("GET", identity).headers["x-amzn-ErrorType"], "NotFoundException", "another key's identity")
-        for forged in shop.ses("GET", "/v2/email/account", secret="wrong"), shop.ses("POST", "/", b"Action=GetSendQuota", secret="wrong"):
+        for forged in (
+            shop.ses("GET", "/v2/email/account", secret="wrong"),
+            shop.ses("POST", "/", b"Action=GetSendQuota", secret="wrong"),
+        ):
             equal(forged.status, 403, "a wrong signature")
             uuid.UUID(forged.headers["x-amzn-RequestId"])
 
@@ -112,9 +141,13 @@ def account():
         equal(shop.postmark("GET", "/server").json["Name"], "shop", "Postmark's server")
         equal([item["name"] for item in news.call("GET", "/domains").json["data"]].count("example.org"), 1, "Resend")
         for version in "v3", "v4":
-            equal(shop.mailgun("GET", f"/{version}/domains/mg.example.com").json["domain"]["state"], "active", "Mailgun")
+            equal(
+                shop.mailgun("GET", f"/{version}/domains/mg.example.com").json["domain"]["state"], "active", "Mailgun"
+            )
             equal(shop.mailgun("GET", f"/{version}/domains/example.org").status, 404, "a foreign domain")
-        equal(shop.call("GET", "/server", None, {"X-Postmark-Server-Token": "wrong"}).json["ErrorCode"], 10, "a wrong key")
+        equal(
+            shop.call("GET", "/server", None, {"X-Postmark-Server-Token": "wrong"}).json["ErrorCode"], 10, "a wrong key"
+        )
         wrong = shop.call("PUT", "/v3/scopes")
         equal((wrong.status, wrong.headers["Allow"]), (405, "GET"), "a wrong method")
 
@@ -124,23 +157,39 @@ def status():
     with Stage() as stage:
         node, ports, _ = start(stage)
         shop, other = Client(node, ports), Client(node, ports, "other")
-        sent = {event: send(shop, to, labels={"tag": "order", "category": "sale"}) for to, event in [
-            ("ann@example.net", "delivered"), ("gone@example.net", "bounced"), ("busy@example.net", "delivery_delayed")]}
+        sent = {
+            event: send(shop, to, labels={"tag": "order", "category": "sale"})
+            for to, event in [
+                ("ann@example.net", "delivered"),
+                ("gone@example.net", "bounced"),
+                ("busy@example.net", "delivery_delayed"),
+            ]
+        }
         sent["scheduled"] = send(shop, "ann@example.net", sendAt=tomorrow())
         until(lambda: all(last_event(shop, message) == event for event, message in sent.items()), "Resend's events")
         for event, sendgrid, postmark, ses in [
-            ("delivered", "delivered", ["Delivered"], ["DELIVERY"]), ("bounced", "not_delivered", ["Bounced"], ["BOUNCE"]),
-            ("delivery_delayed", "processed", ["Transient"], ["DELIVERY_DELAY"]), ("scheduled", "processed", [], []),
+            ("delivered", "delivered", ["Delivered"], ["DELIVERY"]),
+            ("bounced", "not_delivered", ["Bounced"], ["BOUNCE"]),
+            ("delivery_delayed", "processed", ["Transient"], ["DELIVERY_DELAY"]),
+            ("scheduled", "processed", [], []),
         ]:
             ulid = sent[event]["id"]
             equal(shop.call("GET", f"/v3/messages/{ulid}").json["status"], sendgrid, "SendGrid's status")
             details = shop.postmark("GET", f"/messages/outbound/{as_uuid(ulid)}/details").json
-            equal((details["MessageID"], [item["Type"] for item in details["MessageEvents"]]), (as_uuid(ulid), postmark), "Postmark")
+            equal(
+                (details["MessageID"], [item["Type"] for item in details["MessageEvents"]]),
+                (as_uuid(ulid), postmark),
+                "Postmark",
+            )
             (insight,) = shop.ses("GET", f"/v2/email/insights/{ulid}/").json["Insights"]
             equal([item["Type"] for item in insight["Events"]], ["SEND", *ses], "SES")
         ulid = sent["delivered"]["id"]
         email = shop.call("GET", f"/emails/{as_uuid(ulid)}").json
-        equal((email["id"], email["from"], email["to"]), (as_uuid(ulid), "shop@example.com", ["ann@example.net"]), "Resend")
+        equal(
+            (email["id"], email["from"], email["to"]),
+            (as_uuid(ulid), "shop@example.com", ["ann@example.net"]),
+            "Resend",
+        )
         equal(shop.postmark("GET", f"/messages/outbound/{ulid}/details").json["Tag"], "order", "Postmark's tag")
         equal(shop.call("GET", f"/v3/messages/{ulid}.filter0").json["categories"], ["sale"], "SendGrid's categories")
         for message in sent["delivered"]["id"], sent["scheduled"]["id"], "nonsense":
@@ -149,10 +198,18 @@ def status():
 
 
 def send_batch(client, batch):
-    response = client.call("POST", "/v3/mail/send", {
-        "from": {"email": "shop@example.com"}, "content": [{"type": "text/plain", "value": "x"}],
-        "personalizations": [{"to": [{"email": f"to{number}@example.net"}]} for number in range(2)],
-        "send_at": int(time.time()) + 86400, "batch_id": batch, "custom_args": {"batch_id": batch}})
+    response = client.call(
+        "POST",
+        "/v3/mail/send",
+        {
+            "from": {"email": "shop@example.com"},
+            "content": [{"type": "text/plain", "value": "x"}],
+            "personalizations": [{"to": [{"email": f"to{number}@example.net"}]} for number in range(2)],
+            "send_at": int(time.time()) + 86400,
+            "batch_id": batch,
+            "custom_args": {"batch_id": batch},
+        },
+    )
     equal(response.status, 202, response.text)
 
 
@@ -200,10 +257,16 @@ def cancellation():
             succeeds(lambda: shop.call("POST", f"/emails/{as_uuid(resend['id'])}/cancel"), 200)
         succeeds(lambda: shop.call("POST", f"/api/v1/messages/{native['id']}/cancel"), 200)
         until(lambda: [last_event(shop, message) for message in (resend, native)] == ["canceled"] * 2, "the status")
-        equal(shop.call("GET", f"/api/v1/messages/{native['id']}").json["recipients"][0]["state"], "cancelled", "the state")
+        equal(
+            shop.call("GET", f"/api/v1/messages/{native['id']}").json["recipients"][0]["state"],
+            "cancelled",
+            "the state",
+        )
 
         def cancel_batch(batch):
-            succeeds(lambda: shop.call("POST", "/v3/user/scheduled_sends", {"batch_id": batch, "status": "cancel"}), 201)
+            succeeds(
+                lambda: shop.call("POST", "/v3/user/scheduled_sends", {"batch_id": batch, "status": "cancel"}), 201
+            )
 
         cancel_batch(batches[0])
         until(lambda: (scheduled("shop"), scheduled("other")) == (6, 2), "only one batch of one key is cancelled")
@@ -237,13 +300,29 @@ def suppressions():
         until(lambda: own() == gone and own(other) == ["gone@example.org"], "each key lists its own entries")
         equal(admin(node, "suppressions/gone@example.org")["user"], "shop2", "the user in the admin API")
         page = shop.call("GET", "/api/v1/suppressions?limit=6").json
-        equal(len(shop.call("GET", f"/api/v1/suppressions?after={quote(page['next'])}").json["suppressions"]), 4, "page 2")
+        equal(
+            len(shop.call("GET", f"/api/v1/suppressions?after={quote(page['next'])}").json["suppressions"]), 4, "page 2"
+        )
         page = shop.ses("GET", SES_LIST, query=[("PageSize", "6"), ("Reason", "BOUNCE")]).json
         rest = shop.ses("GET", SES_LIST, query=[("NextToken", page["NextToken"])]).json
-        equal([item["EmailAddress"] for part in (page, rest) for item in part["SuppressedDestinationSummaries"]], gone, "SES")
-        equal(shop.ses("GET", SES_LIST, query=[("EndDate", "2020-01-01T00:00:00Z")]).json["SuppressedDestinationSummaries"], [], "dates")
+        equal(
+            [item["EmailAddress"] for part in (page, rest) for item in part["SuppressedDestinationSummaries"]],
+            gone,
+            "SES",
+        )
+        equal(
+            shop.ses("GET", SES_LIST, query=[("EndDate", "2020-01-01T00:00:00Z")]).json[
+                "SuppressedDestinationSummaries"
+            ],
+            [],
+            "dates",
+        )
         bounces = shop.call("GET", "/v3/suppression/bounces?offset=8").json
-        equal([(item["email"], item["status"]) for item in bounces], [(address, "5.1.1") for address in gone[8:]], "SendGrid")
+        equal(
+            [(item["email"], item["status"]) for item in bounces],
+            [(address, "5.1.1") for address in gone[8:]],
+            "SendGrid",
+        )
         equal(len(shop.call("GET", "/v3/suppression/bounces?email=gone%253@").json), 1, "SendGrid's filter")
         equal(shop.call("GET", "/v3/suppression/spam_reports").json, [], "complaints")
         seen, link = [], "/v3/example.com/bounces?limit=4"
@@ -251,7 +330,11 @@ def suppressions():
             seen += [(item["address"], item["code"]) for item in page["items"]]
             link = page["paging"]["next"].removeprefix(f"http://127.0.0.1:{shop.port}")
         equal(seen, [(address, "550") for address in gone], "Mailgun's pages")
-        equal([item["EmailAddress"] for item in shop.postmark("GET", POSTMARK_LIST + "/dump").json["Suppressions"]], gone, "Postmark")
+        equal(
+            [item["EmailAddress"] for item in shop.postmark("GET", POSTMARK_LIST + "/dump").json["Suppressions"]],
+            gone,
+            "Postmark",
+        )
         page = shop.call("GET", "/suppressions?limit=6").json
         rest = shop.call("GET", f"/suppressions?after={page['data'][-1]['id']}").json
         ids = {item["email"]: item["id"] for item in page["data"] + rest["data"]}
@@ -261,7 +344,13 @@ def suppressions():
             body = {"Suppressions": [{"EmailAddress": address}]}
             return shop.postmark("POST", POSTMARK_LIST + "/delete", body).json["Suppressions"][0]["Status"]
 
-        paths = ["/api/v1/suppressions/", "/v3/suppression/bounces/", "/v3/example.com/bounces/", "/suppressions/", SES_LIST + "/"]
+        paths = [
+            "/api/v1/suppressions/",
+            "/v3/suppression/bounces/",
+            "/v3/example.com/bounces/",
+            "/suppressions/",
+            SES_LIST + "/",
+        ]
         for address in "gone@example.org", "listed@example.org":
             for path in paths:
                 equal(shop.call("DELETE", path + address).status, 404, f"deleting {path}{address}")
@@ -297,31 +386,54 @@ def feedback():
         node.await_empty()
 
         def report(event, message, recipient):
-            body = [{"event": event, "messageId": message["messageId"], "recipient": recipient, "reason": "550 5.1.1 user unknown"}]
+            body = [
+                {
+                    "event": event,
+                    "messageId": message["messageId"],
+                    "recipient": recipient,
+                    "reason": "550 5.1.1 user unknown",
+                }
+            ]
             request = urllib.request.Request(
-                f"http://127.0.0.1:{listen}/feedback/up1", json.dumps(body).encode(), {"Authorization": f"Bearer {SECRET}"})
+                f"http://127.0.0.1:{listen}/feedback/up1",
+                json.dumps(body).encode(),
+                {"Authorization": f"Bearer {SECRET}"},
+            )
 
             def is_recorded():
                 try:
-                    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=60) as response:
+                    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(
+                        request, timeout=60
+                    ) as response:
                         return json.load(response)["new"]
                 except urllib.error.HTTPError as error:
                     equal(error.code, 503, "the status while the node reads its history")
                     return False
 
             until(is_recorded, f"the event {event} is recorded")
-            until(lambda: shop.call("GET", f"/api/v1/suppressions/{recipient}").status == 200, f"{recipient} is suppressed")
+            until(
+                lambda: shop.call("GET", f"/api/v1/suppressions/{recipient}").status == 200,
+                f"{recipient} is suppressed",
+            )
 
         report("bounced", bounced, "ann@example.net")
         node.kill()
         node.start()
         report("complained", complained, "bob@example.net")
         equal([last_event(shop, message) for message in (bounced, complained)], ["bounced", "complained"], "the status")
-        equal([item["address"] for item in shop.mailgun("GET", "/v3/example.com/complaints").json["items"]], ["bob@example.net"], "complaints")
-        result = shop.postmark("POST", POSTMARK_LIST + "/delete", {"Suppressions": [{"EmailAddress": "bob@example.net"}]})
+        equal(
+            [item["address"] for item in shop.mailgun("GET", "/v3/example.com/complaints").json["items"]],
+            ["bob@example.net"],
+            "complaints",
+        )
+        result = shop.postmark(
+            "POST", POSTMARK_LIST + "/delete", {"Suppressions": [{"EmailAddress": "bob@example.net"}]}
+        )
         equal(result.json["Suppressions"][0]["Status"], "Failed", "deleting a complaint at Postmark")
         equal(shop.mailgun("DELETE", "/v3/example.com/complaints").status, 200, "deleting all complaints")
-        equal([entry["address"] for entry in admin(node, "suppressions")["suppressions"]], ["ann@example.net"], "the rest")
+        equal(
+            [entry["address"] for entry in admin(node, "suppressions")["suppressions"]], ["ann@example.net"], "the rest"
+        )
 
 
 if __name__ == "__main__":

@@ -51,8 +51,9 @@ class Client:
         return self.request(method, target, body, {"Content-Type": "application/json", **headers})
 
     def mailgun(self, method, target):
-        return self.call(method, target, None, {
-            "Authorization": "Basic " + base64.b64encode(f"api:{self.key}".encode()).decode()})
+        return self.call(
+            method, target, None, {"Authorization": "Basic " + base64.b64encode(f"api:{self.key}".encode()).decode()}
+        )
 
     def postmark(self, method, target, body=None):
         return self.call(method, target, body, {"X-Postmark-Server-Token": self.key})
@@ -62,14 +63,31 @@ class Client:
         now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
         scope = f"{now[:8]}/eu-west-1/ses/aws4_request"
         query = "&".join(f"{name}={value}" for name, value in sorted((quote(a), quote(b)) for a, b in query))
-        canonical = "\n".join([
-            method, urllib.parse.quote(path), query, f"host:127.0.0.1:{self.port}", f"x-amz-date:{now}", "",
-            "host;x-amz-date", hashlib.sha256(signed_body or body).hexdigest()])
+        canonical = "\n".join(
+            [
+                method,
+                urllib.parse.quote(path),
+                query,
+                f"host:127.0.0.1:{self.port}",
+                f"x-amz-date:{now}",
+                "",
+                "host;x-amz-date",
+                hashlib.sha256(signed_body or body).hexdigest(),
+            ]
+        )
         text = f"AWS4-HMAC-SHA256\n{now}\n{scope}\n{hashlib.sha256(canonical.encode()).hexdigest()}"
         proof = f"AWS4{secret or self.key}".encode()
         for step in [*scope.split("/"), text]:
             proof = hmac.digest(proof, step.encode(), "sha256")
-        return self.request(method, path + (query and f"?{query}"), body, {
-            "Content-Type": "application/x-www-form-urlencoded" if path == "/" else "application/json",
-            "X-Amz-Date": now, **(headers or {}), "Authorization":
-            f"AWS4-HMAC-SHA256 Credential={self.key_id}/{scope}, SignedHeaders=host;x-amz-date, Signature={proof.hex()}"})
+        return self.request(
+            method,
+            path + (query and f"?{query}"),
+            body,
+            {
+                "Content-Type": "application/x-www-form-urlencoded" if path == "/" else "application/json",
+                "X-Amz-Date": now,
+                **(headers or {}),
+                "Authorization": f"AWS4-HMAC-SHA256 Credential={self.key_id}/{scope}, "
+                f"SignedHeaders=host;x-amz-date, Signature={proof.hex()}",
+            },
+        )

@@ -207,7 +207,6 @@ def send_batch(client, batch):
             "personalizations": [{"to": [{"email": f"to{number}@example.net"}]} for number in range(2)],
             "send_at": int(time.time()) + 86400,
             "batch_id": batch,
-            "custom_args": {"batch_id": batch},
         },
     )
     equal(response.status, 202, response.text)

@@ -165,6 +165,13 @@ extension DrainCheckAnswer {
                 "\(healing) messages would be lost with the disk of \(name), because copies lost on other "
                     + "nodes are still being rebuilt; wait for them with: baton wait --for can-lose-one")
         }
+        // Any node may be the source of such a copy.
+        let copying = status.nodes.filter { $0.name != name && $0.history?.state == .copying }.map(\.name)
+        if !copying.isEmpty {
+            reasons.append(
+                "the message history is still being copied to \(copying.joined(separator: ", ")), and could be lost "
+                    + "with the disk of \(name); wait for the copy with: baton wait --for can-lose-one")
+        }
         self.init(
             node: name, state: found.state, safe: reasons.isEmpty, reasons: reasons,
             drained: status.drainedNodes.contains(name), liveNodesAfter: liveAfter, needed: status.copies.needed,

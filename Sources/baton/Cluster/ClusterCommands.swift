@@ -13,9 +13,10 @@ let clusterCommands = [
             JSON: time, from (the responding node), silent[] (unreachable nodes), nodes[{name, state, alive, version,
             upSeconds, acceptedPerSecond, sentPerSecond, journals, copyLagBytes, storeCurrent, syncP99Seconds,
             diskFreeBytes, diskTotalBytes, clientConnections, seenBy[], silentSeconds, provedDead, clockOffsetSeconds,
-            address, zone, disk, protocols, configuration}]. In nodes, seenBy lists the nodes that consider the node
-            alive, provedDead means that its port refuses connections, disk is the ID of its data directory, and
-            configuration is a checksum of the settings that should match on all nodes.
+            address, zone, disk, protocols, configuration, history}]. In nodes, seenBy lists the nodes that consider the
+            node alive, provedDead means that its port refuses connections, disk is the ID of its data directory, and
+            configuration is a checksum of the settings that should match on all nodes. history{state, daysLeft,
+            copiedRows, error} shows whether the node is comparing or copying the message history, or is complete.
             """,
         run: nodes),
     CommandSpec(

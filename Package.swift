@@ -86,7 +86,7 @@ let package = Package(
             exclude: ["openapi.json"], swiftSettings: lesser),
         part("Feedback", ["Primitives", "SMTP", "CCrypto"], settings: lesser),
         part("SQLiteDatabase", ["Primitives", "CSQLite"], settings: lesser),
-        part("MailHistory", ["Primitives", "Journal", "Routing", "SQLiteDatabase"], settings: lesser),
+        part("MailHistory", ["Primitives", "Journal", "Routing", "Platform", "SQLiteDatabase"], settings: lesser),
         part("Store", ["Primitives", "Platform", "SQLiteDatabase"], settings: lesser),
         part("EventLoop", ["Primitives", "CLinux", "CTLS", "CCrypto"]),
         part("DNS", ["Primitives", "EventLoop", "CUnbound"], settings: lesser),
@@ -155,6 +155,7 @@ let package = Package(
             name: "Fuzzing",
             dependencies: [
                 "MailAPI", "Configuration", "Relay", "Store", "Node", "Cluster", "Journal", "SMTP", "Primitives",
+                "MailHistory", "Routing",
             ],
             path: "Tests/Fuzzing", exclude: ["Corpora", "words.txt"], swiftSettings: strict),
         tests("FuzzingTests", ["Fuzzing", "Primitives"]),

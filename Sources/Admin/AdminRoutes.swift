@@ -64,6 +64,7 @@ extension AdminAPI {
         .get("history", .read) { try await $0.historyHere($1) },
         .get("audit", .read) { try await $0.auditEntries($1) },
         .post("mail/erase", .administer, audit: "erase") { try await $0.eraseMail($1) },
+        .get("mail/erasures/{id}", .read) { try await $0.erasureProgress($1) },
     ]
 
     private static let policy: Routes = [
@@ -97,6 +98,7 @@ extension AdminAPI {
         .peer("POST", "history/compare") { api, _ in api.services.compareHistory() },
         .peer("POST", "audit") { try await $0.storeAudit($1) },
         .peer("GET", "history/{part}") { try await $0.services.exportHistory($1) },
+        .peer("POST", "history/compact") { api, _ in await api.services.compactForPeer() },
         .peer("GET", "requests") { try await $0.services.listRequests($1) },
         .peer("POST", "requests") { try await $0.services.storeRequests($1) },
         .peer("GET", "key-mail") { .json(await $0.services.queuedMailHere($1)) },

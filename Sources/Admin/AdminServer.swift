@@ -15,6 +15,7 @@ package struct AdminServer: Sendable {
     /// Periodically fetches the audit and idempotency entries that this node missed.
     private let catchUp: Task<Void, Never>
     private let historyCopying: Task<Void, Never>
+    private let erasing: Task<Void, Never>
 
     /// A quarter of the connections that a server takes.
     private static let connectionsOfAddress: UInt32 = 64
@@ -46,6 +47,7 @@ package struct AdminServer: Sendable {
             throw error
         }
         historyCopying = Task(executorPreference: TaskPool.shared) { await services.replicator?.run(services) }
+        erasing = Task(executorPreference: TaskPool.shared) { await services.sweeper?.run(services) }
         catchUp = Task(executorPreference: TaskPool.shared) {
             // At first the node is still connecting to its peers.
             var pause = Duration.seconds(10)
@@ -133,6 +135,7 @@ package struct AdminServer: Sendable {
     package func stop() async {
         catchUp.cancel()
         historyCopying.cancel()
+        erasing.cancel()
         await local.stop()
         await remote.stop()
         await health.stop()

@@ -19,10 +19,9 @@ package struct NodeServices: Sendable {
     var feedback: FeedbackDesk?
     var follower: HistoryFollower?
     var replicator: HistoryReplicator?
+    var sweeper: ErasureSweeper?
     /// Nil while the suppression list is in the cluster's records.
     var suppressionStore: @Sendable () async -> SuppressionStore? = { nil }
-    /// Starts dropping finished messages from the journals that this node owns.
-    var compactJournals: @Sendable () async -> Void = {}
     /// How late the event loop is. Never blocks.
     var loopDelay: @Sendable () -> Duration = { .zero }
     var backup: BackupAccess?

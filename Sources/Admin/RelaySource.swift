@@ -16,9 +16,8 @@ extension NodeServices {
             state: source, queue: source, routing: source, records: source, peers: source,
             audit: AuditStore(path: directory + "/audit.db", log: relay.log),
             idempotencyLog: IdempotencyLog(path: directory + "/requests.db", log: relay.log), feedback: relay.feedback,
-            follower: relay.mail, replicator: HistoryReplicator(log: relay.log),
+            follower: relay.mail, replicator: HistoryReplicator(log: relay.log), sweeper: ErasureSweeper(relay),
             suppressionStore: { await relay.suppressionStore() },
-            compactJournals: { await relay.compactJournals() },
             loopDelay: { [health = relay.health] in health.loopDelay })
         backup = BackupAccess(relay)
     }

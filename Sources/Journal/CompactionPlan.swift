@@ -24,7 +24,7 @@ package struct CompactionPlan: Sendable {
     /// - Parameter visit: Gets each frame, and whether it concerns only messages that stay.
     package init(
         _ journal: JournalID, checkpoint: Range<UInt64>, read: (_ offset: UInt64, _ count: Int) throws -> [UInt8],
-        visit: (ScannedFrame, _ isRetained: Bool) -> Void = { _, _ in }
+        visit: (ScannedFrame, _ isRetained: Bool) throws -> Void = { _, _ in }
     ) throws {
         var retained = try CompactionPlan.retained(by: checkpoint, of: journal, read: read)
         var places: [Place] = []
@@ -50,7 +50,7 @@ package struct CompactionPlan: Sendable {
             case .attempt, .outcome, .hold, .release, .cancel, .redirect, .abort, .gap, .position: break
             }
             places.append(Place(range: frame.offset..<frame.end, epoch: frame.header.epoch, isKept: isKept))
-            visit(frame, !messages.isEmpty && messages.allSatisfy(retained.contains))
+            try visit(frame, !messages.isEmpty && messages.allSatisfy(retained.contains))
         }
         guard scan.end == checkpoint.upperBound else {
             throw CompactionError(description: scan.damage?.description ?? "its frames end at byte \(scan.end)")

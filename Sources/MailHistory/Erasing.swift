@@ -4,14 +4,17 @@ package import Primitives
 /// SQLite leaves deleted bytes in the search index, in its log and in the unused parts of pages.
 extension MailHistory {
     /// The days that have a file, newest first.
-    package var days: [Int] { files().map(\.day) }
+    package var days: [Int] {
+        get throws(DatabaseError) { try files().map(\.day) }
+    }
 
     /// Erases an address as recipient and as sender, and wherever it is quoted. Returns how many rows had it.
-    package func erase(_ address: String, at time: WallTime) throws(DatabaseError) -> Int {
-        try erasures.add([erasures.entry(for: address, at: time)])
+    package func erase(_ address: String, at time: WallTime, key: String? = nil) throws(DatabaseError) -> Int {
+        try erasures.load()
+        try erasures.add([erasures.entry(for: address, at: time, key: key)])
         try removeLeftovers()
         var count = 0
-        for day in days {
+        for day in try days {
             let erased = try open(day, .write) { file, database throws(DatabaseError) in
                 // Without a time limit, since another node's clock may be ahead.
                 try DayErasure(file, database).erase(address.lowercased(), at: time, until: nil)
@@ -68,7 +71,7 @@ private struct DayErasure {
         var found: [String: WallTime] = [:]
         for query in queries {
             try database.run(query) { row in
-                for address in Set(Erasures.candidates(in: row.text(0))) {
+                for address in Erasures.candidates(in: row.text(0)) {
                     if let time = erasures.time(of: address) { found[address.lowercased()] = time }
                 }
             }

@@ -1,4 +1,5 @@
 internal import Glibc
+internal import Platform
 internal import Primitives
 internal import Synchronization
 
@@ -58,10 +59,20 @@ struct HistoryFile: Sendable {
 }
 
 extension DatabaseError {
+    private static let sqliteIOError: Int32 = 10
+
     /// From `errno`.
     init(systemCallOn path: String) {
-        let sqliteIOError: Int32 = 10
-        self.init(code: sqliteIOError, description: "\(path): \(String(cString: strerror(errno)))")
+        self.init(code: DatabaseError.sqliteIOError, description: "\(path): \(String(cString: strerror(errno)))")
+    }
+
+    /// Reports the failure of a file operation as that of a database.
+    package static func wrapping<Value>(_ work: () throws -> Value) throws(DatabaseError) -> Value {
+        do {
+            return try work()
+        } catch {
+            throw error as? DatabaseError ?? DatabaseError(code: sqliteIOError, description: "\(error)")
+        }
     }
 
     package static func unavailable(_ reason: String) -> DatabaseError {
@@ -93,23 +104,13 @@ extension Database {
 }
 
 extension MailHistory {
-    func fileNames() -> [String] {
-        guard let folder = opendir(directory) else { return [] }
-        defer { closedir(folder) }
-        var names: [String] = []
-        while let entry = readdir(folder) {
-            // `d_name` is a C string in an array of 256 bytes.
-            names.append(
-                withUnsafePointer(to: &entry.pointee.d_name) {
-                    $0.withMemoryRebound(to: CChar.self, capacity: 256) { String(cString: $0) }
-                })
-        }
-        return names
+    package func fileNames() throws(DatabaseError) -> [String] {
+        try DatabaseError.wrapping { try directoryEntries(directory) }
     }
 
     /// One file per day, newest first.
-    func files() -> [HistoryFile] {
-        let all = fileNames().compactMap { HistoryFile(name: $0, in: directory) }
+    func files() throws(DatabaseError) -> [HistoryFile] {
+        let all = try fileNames().compactMap { HistoryFile(name: $0, in: directory) }
         return Dictionary(all.map { ($0.day, $0) }) { $0.hasMessages ? $1 : $0 }.values.sorted { $0.day > $1.day }
     }
 
@@ -209,16 +210,14 @@ extension MailHistory {
             for suffix in ["-wal", "-shm"] { try HistoryFile.remove(file.path + suffix) }
         }
         guard rename(part, target.path) == 0 else { throw DatabaseError(systemCallOn: target.path) }
-        guard let folder = opendir(directory) else { throw DatabaseError(systemCallOn: directory) }
-        defer { closedir(folder) }
-        guard fsync(dirfd(folder)) == 0 else { throw DatabaseError(systemCallOn: directory) }
+        try DatabaseError.wrapping { try synchronizeDirectory(directory) }
         if target.path != file.path { try HistoryFile.remove(file.path) }
     }
 
     /// Deletes what a crash during `rewrite` left behind.
     func removeLeftovers() throws(DatabaseError) {
-        for name in fileNames() where name.hasSuffix(".db.part") { try HistoryFile.remove("\(directory)/\(name)") }
-        for file in files() where !file.hasMessages {
+        for name in try fileNames() where name.hasSuffix(".db.part") { try HistoryFile.remove("\(directory)/\(name)") }
+        for file in try files() where !file.hasMessages {
             let expired = HistoryFile(day: file.day, hasMessages: true, in: directory)
             guard expired.exists else { continue }
             try fileLock.withLock { _ throws(DatabaseError) in try HistoryFile.remove(expired.path) }

@@ -10,7 +10,10 @@ package import Routing
 package final class HistoryWriter {
     /// How far a journal has been read.
     package struct Position: Hashable, Sendable {
-        /// Not counting frames that hold only content, which are not kept of a finished journal: so the count is valid for both.
+        /// Added to an offset to number a frame. No journal has this many frames.
+        private static let firstOffsetNumber: UInt64 = 1 << 40
+
+        /// The number of the last frame that was read (see `advance`).
         package var frames: UInt64 = 0
         package var offset: UInt64 = 0
         package var epoch: UInt64 = 0
@@ -20,6 +23,26 @@ package final class HistoryWriter {
         package var isDone = false
 
         package init() {}
+
+        /// Numbers the next frame; false if it is of a kind that the history ignores.
+        ///
+        /// Nodes compare and copy segments by these numbers, so all must give a frame the same one. Frames are counted, without
+        /// those that hold only content, because the trace file of a retired journal keeps neither these nor the offsets. After a
+        /// checkpoint a copy may have gaps, which make counting impossible, so from there on the offset is used.
+        package mutating func advance(to frame: ScannedFrame) -> Bool {
+            let byOffset = Position.firstOffsetNumber + frame.offset
+            switch frame.record {
+            case .body, .abort, .gap, .position, .unknown: return false
+            case .checkpoint:
+                frames = byOffset
+                return false
+            case .open(let open):
+                nodes = [open.origin.node] + open.replicas.map(\.node).filter { $0 != open.origin.node }
+            default: break
+            }
+            frames = frames < Position.firstOffsetNumber ? frames + 1 : byOffset
+            return true
+        }
     }
 
     /// The file with the positions.
@@ -145,7 +168,7 @@ package final class HistoryWriter {
     // MARK: Frames
 
     /// - Parameters:
-    ///   - number: Counted from 1, as `Position.frames` counts.
+    ///   - number: From `Position.advance`.
     ///   - subject: Asked for the messages of `accept` frames.
     package func read(
         _ frame: ScannedFrame, _ number: UInt64, of journal: JournalID, nodes: [String],

@@ -27,11 +27,11 @@ package final class MailHistory: Sendable {
     /// The names of damaged files that are not quarantined yet.
     let damaged = Mutex<Set<String>>([])
 
-    /// - Parameter cluster: Its name salts the hashes of erased addresses.
+    /// - Parameter cluster: Its name is needed to read erasures that were stored without a key.
     package init(directory: String, node: String, cluster: String = "") {
         self.directory = directory
         me = node
-        erasures = Erasures(path: "\(directory)/\(Erasures.fileName)", salt: cluster)
+        erasures = Erasures(path: "\(directory)/\(Erasures.fileName)", cluster: cluster)
     }
 
     package static func day(of time: WallTime) -> Int { RowKey.day(of: time) }
@@ -41,7 +41,7 @@ package final class MailHistory: Sendable {
 
     /// The oldest day that has all its messages, or else the newest day that has any.
     package func begin() throws(DatabaseError) -> WallTime? {
-        let days = files().filter(\.hasMessages).map(\.day)
+        let days = try files().filter(\.hasMessages).map(\.day)
         for day in days.reversed()
         where try read(
             day,
@@ -54,20 +54,22 @@ package final class MailHistory: Sendable {
         return days.first.map(MailHistory.start)
     }
 
-    package var size: ByteCount { ByteCount(bytes: files().reduce(0) { $0 + $1.size }) }
+    package var size: ByteCount {
+        get throws(DatabaseError) { ByteCount(bytes: try files().reduce(0) { $0 + $1.size }) }
+    }
 
     package func size(of day: Int) -> ByteCount { ByteCount(bytes: file(of: day)?.size ?? 0) }
 
     /// Newest first.
-    private func days(from since: WallTime, to until: WallTime) -> [Int] {
+    private func days(from since: WallTime, to until: WallTime) throws(DatabaseError) -> [Int] {
         let range = RowKey.day(of: since)...max(RowKey.day(of: since), RowKey.day(of: until))
-        return files().map(\.day).filter(range.contains)
+        return try files().map(\.day).filter(range.contains)
     }
 
     package func find(_ query: MailQuery) throws(DatabaseError) -> MailFindings {
         var findings = MailFindings()
         let began = ContinuousClock.now
-        for day in days(from: query.since, to: query.until) {
+        for day in try days(from: query.since, to: query.until) {
             if let ids = query.ids,
                 day < RowKey.day(of: ids.lowerBound.time) || day > RowKey.day(of: ids.upperBound.time)
             {
@@ -113,7 +115,7 @@ package final class MailHistory: Sendable {
 
     package func report(_ query: ReportQuery) throws(DatabaseError) -> ReportSums {
         var report = ReportSums()
-        for day in days(from: query.since, to: query.until) {
+        for day in try days(from: query.since, to: query.until) {
             let sums = try read(day) { file, database throws(DatabaseError) in
                 try DayReport(database: database, day: day, hasMessages: file.hasMessages).sums(query, me: me)
             }
@@ -125,7 +127,7 @@ package final class MailHistory: Sendable {
     /// How complete this node's copy of each segment in the period is. Keys are the day number, a dot and the journal id.
     package func positions(since: WallTime, until: WallTime) throws(DatabaseError) -> [String: Position] {
         var positions: [String: Position] = [:]
-        for day in days(from: since, to: until) {
+        for day in try days(from: since, to: until) {
             for (journal, position) in try segments(of: day) { positions["\(day).\(journal)"] = position }
         }
         return positions

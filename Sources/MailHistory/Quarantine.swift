@@ -29,27 +29,34 @@ extension MailHistory {
     /// A failing disk can damage every replacement, too.
     private static let quarantinedPerName = 3
 
-    package var quarantined: [QuarantinedFile] { fileNames().sorted().compactMap { QuarantinedFile(name: $0) } }
+    package var quarantined: [QuarantinedFile] {
+        get throws(DatabaseError) { try fileNames().sorted().compactMap { QuarantinedFile(name: $0) } }
+    }
 
     package var hasDamage: Bool { damaged.withLock { !$0.isEmpty } }
 
     /// The dates whose files are damaged and not replaced yet.
     package var damagedDates: [String] {
-        let days = damaged.withLock { $0 }.compactMap { HistoryFile(name: $0, in: directory)?.day }
-        return Set(days + quarantined.filter { !$0.isReplaced }.compactMap(\.day)).sorted().map(MailHistory.date)
+        get throws(DatabaseError) {
+            let days = damaged.withLock { $0 }.compactMap { HistoryFile(name: $0, in: directory)?.day }
+            let moved = try quarantined.filter { !$0.isReplaced }.compactMap(\.day)
+            return Set(days + moved).sorted().map(MailHistory.date)
+        }
     }
 
     /// Notes the file that this error names, if it is damaged.
     package func noteDamage(_ error: DatabaseError) {
-        guard error.isDamaged else { return }
-        let names = fileNames().filter { $0.hasSuffix(".db") && error.description.contains(bytes: "/\($0): ") }
-        damaged.withLock { $0.formUnion(names) }
+        // SQLite names a file by its absolute path, which may differ from `directory`.
+        guard error.isDamaged, let path = error.description.split(bytes: ".db: ", maxSplits: 1).first,
+            let name = path.split(atLast: "/").map({ $0.after + ".db" }), access("\(directory)/\(name)", F_OK) == 0
+        else { return }
+        damaged.withLock { _ = $0.insert(name) }
     }
 
     /// Moves the damaged files aside, and has the journals read again to refill them.
     ///
-    /// - Parameter includingRetired: Whether to read the records of retired journals, too. They lack the subjects, so another
-    ///   node's copy is the better source.
+    /// - Parameter includingRetired: Whether to read the records of retired journals, too. Those of released builds lack the
+    ///   subjects, so another node's copy is the better source.
     package func quarantine(now: WallTime, includingRetired: Bool, moved: (String) -> Void) throws(DatabaseError) {
         // The positions come first, because `rewind` needs them.
         let names = damaged.withLock { $0 }.sorted { $0 == HistoryWriter.fileName && $1 != $0 }
@@ -61,7 +68,7 @@ extension MailHistory {
             } else {
                 try HistoryWriter.rewind(in: directory, includingRetired: includingRetired)
                 let isKept =
-                    quarantined.count { $0.original == name && !$0.isReplaced } < MailHistory.quarantinedPerName
+                    try quarantined.count { $0.original == name && !$0.isReplaced } < MailHistory.quarantinedPerName
                 try fileLock.withLock { _ throws(DatabaseError) in
                     if isKept { try move(name, to: "damaged-\(now.milliseconds)-\(name)") }
                     try HistoryFile.remove(path)
@@ -80,7 +87,7 @@ extension MailHistory {
     /// - Returns: The names of the files that had content.
     package func emptyQuarantine() throws(DatabaseError) -> [String] {
         var emptied: [String] = []
-        for file in quarantined {
+        for file in try quarantined {
             let path = "\(directory)/\(file.name)"
             try HistoryFile.remove(path + "-wal")
             var status = stat()

@@ -24,6 +24,7 @@ package final class RequestLog: @unchecked Sendable {
     private static let lifetime = Duration.hours(24)
     /// Expired entries are deleted after so many insertions.
     private static let sweep = 1000
+    private static let page = 1000
 
     private let path: String
     private var database: Database?
@@ -70,21 +71,29 @@ package final class RequestLog: @unchecked Sendable {
         return found
     }
 
-    /// Offers `change` the answers that contain this lower-case text. Of those that it replaces, no byte remains in the files.
-    package func redact(containing text: String, _ change: (String) -> String?) throws(DatabaseError) {
+    /// Offers `change` the next page of entries whose answers contain this lower-case text. Call `scrub` after the last page.
+    ///
+    /// - Returns: How many answers were replaced, and the name that the next page begins after, if there is one.
+    package func redact(
+        containing text: String, after name: String, _ change: (Entry) -> String?
+    ) throws(DatabaseError) -> (changed: Int, next: String?) {
+        let page = try entries(
+            "name > ? AND answer GLOB ? ORDER BY name", [.text(name), .containing(text)], limit: RequestLog.page)
+        let changed = page.compactMap { entry in change(entry).map { (name: entry.name, answer: $0) } }
         let database = try open()
-        var changed: [(name: String, answer: String)] = []
-        try database.run("SELECT name, answer FROM requests WHERE answer GLOB ?", [.containing(text)]) { row in
-            if let answer = change(row.text(1)) { changed.append((row.text(0), answer)) }
-        }
         try database.transaction { () throws(DatabaseError) in
             for (name, answer) in changed {
                 try database.run("UPDATE requests SET answer = ? WHERE name = ?", [.text(answer), .text(name)])
             }
         }
+        return (changed.count, page.count == RequestLog.page ? page.last?.name : nil)
+    }
+
+    /// Leaves no byte of replaced or expired answers in the files.
+    package func scrub(afterChanges: Bool) throws(DatabaseError) {
         // Pages can keep stale copies of a row in their unused space.
-        if !changed.isEmpty { try database.execute("VACUUM;") }
-        try database.execute("PRAGMA wal_checkpoint(TRUNCATE);")
+        if afterChanges { try open().execute("VACUUM;") }
+        try open().execute("PRAGMA wal_checkpoint(TRUNCATE);")
     }
 
     /// The first answer stays until it expires.

@@ -150,7 +150,8 @@ extension SegmentTotals {
 
     fileprivate func write(to database: Database, _ erasures: Erasures) throws(DatabaseError) {
         let hours = 0..<(1 << 32)
-        guard let id = ULID(text: journal), sums.allSatisfy({ $0.counts.count == 6 && hours.contains($0.key.hour) }),
+        guard let id = ULID(text: journal), position.frames >= 0,
+            sums.allSatisfy({ $0.counts.count == 6 && hours.contains($0.key.hour) }),
             complaints.allSatisfy({ $0.counts.count == 1 && hours.contains($0.key.hour) })
         else { throw .malformed("the totals of \(journal)") }
         try database.run(

@@ -5,7 +5,7 @@ package import Primitives
 extension MailHistory {
     /// How complete a node's copy of a segment is.
     package struct Position: Codable, Hashable, Sendable {
-        /// The last frame that was read, or the number of complaints.
+        /// The number of the last frame that was read (`HistoryWriter.Position.frames`), or the number of complaints.
         package var frames: Int
         /// The node that opened the journal, then the other replicas.
         package var nodes: String
@@ -32,14 +32,16 @@ extension MailHistory {
     static let complaintsMark = "#complaints"
 
     /// A stamp for each day that changes with its file. Opens no file.
-    package var stamps: [Int: String] { Dictionary(uniqueKeysWithValues: files().map { ($0.day, $0.stamp) }) }
+    package var stamps: [Int: String] {
+        get throws(DatabaseError) { Dictionary(uniqueKeysWithValues: try files().map { ($0.day, $0.stamp) }) }
+    }
 
     /// By journal.
     package func segments(of day: Int) throws(DatabaseError) -> [String: Position] {
         try read(day) { file, database throws(DatabaseError) in try database.segments(of: file) } ?? [:]
     }
 
-    /// How many frames were read of each of these journals. Omits those that were read to their end.
+    /// The number of the last frame that was read of each of these journals. Omits those that were read to their end.
     package func progress(of journals: Set<JournalID>) throws(DatabaseError) -> [String: Int] {
         try fileLock.withLock { _ throws(DatabaseError) in try HistoryWriter.progress(of: journals, in: directory) }
     }

@@ -31,14 +31,14 @@ extension MailHistory {
         let first = today - Int(retention.components.seconds / 86400)
         try removeLeftovers()
         if pressure() > .none { for name in try emptyQuarantine() { dropped(name, .disk) } }
-        for file in quarantined where now - file.time > retention {
+        for file in try quarantined where now - file.time > retention {
             try HistoryFile.remove("\(directory)/\(file.name)")
             dropped(file.name, .retention)
         }
-        var size = self.size.bytes
+        var size = try self.size.bytes
         // One day's failure must not keep the others from making room.
         var failure: DatabaseError?
-        for file in files().reversed() {
+        for file in try files().reversed() {
             do throws(DatabaseError) {
                 guard file.hasMessages else {
                     guard file.day < today - MailHistory.sumsFor else { continue }
@@ -58,7 +58,7 @@ extension MailHistory {
                 if reason != .retention, try !hasFinishedRows(file.day) { continue }
                 close(file.day)
                 guard try rewrite(file, keeping: reason == .retention ? .none : .unfinished) else { continue }
-                size = self.size.bytes
+                size = try self.size.bytes
                 dropped(file.name, reason)
             } catch {
                 failure = error

@@ -109,7 +109,8 @@ package struct Node: ~Copyable, Sendable {
             scanned(journal, scan, frames, isLast: isLast, now, &effects)
         case .compacted(let journal, let end, let failure):
             compacted(journal, upTo: end, failure: failure, now, &effects)
-        case .compactJournals: compactPromptly(now, &effects)
+        case .compactJournals: compactPromptly(ownedOnly: false, now, &effects)
+        case .compactOwnedJournals: compactPromptly(ownedOnly: true, now, &effects)
         case .recordsStored(let version): recordsStored(version, now, &effects)
         case .diskMarked(let version): diskMarked(version, now, &effects)
         case .diskFull:

@@ -106,6 +106,8 @@ package enum NodeEvent: Sendable {
     /// Drop the messages that are finished now from the journals without the usual delay. Only a journal's owner can start this,
     /// so every node should get the event. `Node.isCompactionPending` tells when a node's disk is done.
     case compactJournals
+    /// The same for the journals that this node owns, on behalf of a peer that waits for their checkpoints.
+    case compactOwnedJournals
     /// `baton node forget`: this node is gone for good; answered by `.recorded`.
     case forget(Ticket, String)
     /// `baton journal salvage`: these disks are gone for good, and journals go on without them, however few copies are left;

@@ -14,6 +14,28 @@ package func writeFile(_ name: String, in directory: String, _ bytes: [UInt8]) t
     try synchronizeDirectory(directory)
 }
 
+/// Replaces a file like `writeFile`, but keeps its modification time, by which it expires. Does nothing if it is gone.
+package func rewriteFile(_ name: String, in directory: String, _ bytes: [UInt8]) throws(FileError) {
+    let path = directory + "/" + name
+    var status = stat()
+    guard stat(path, &status) == 0 else {
+        guard errno == ENOENT else { throw FileError("stat", path) }
+        return
+    }
+    do throws(FileError) {
+        try writeFile(name, in: directory, bytes)
+    } catch {
+        unlink(path + ".new")
+        throw error
+    }
+    guard utimensat(AT_FDCWD, path, [status.st_atim, status.st_mtim], 0) == 0 else { throw FileError("touch", path) }
+}
+
+/// Succeeds if there is no such file.
+package func removeFile(at path: String) throws(FileError) {
+    guard unlink(path) == 0 || errno == ENOENT else { throw FileError("remove", path) }
+}
+
 /// All of a file; nil when there is none.
 package func readFile(_ path: String) throws(FileError) -> [UInt8]? {
     do throws(FileError) {

@@ -39,22 +39,48 @@ package final class IdempotencyLog: Sendable {
         } ?? []
     }
 
-    package func add(_ entries: [RequestLog.Entry]) async {
-        await run { database throws(DatabaseError) in try database.add(entries, now: Clock.wall()) }
+    /// - Parameter erasures: Applied to entries from a peer, which may not have applied them yet.
+    package func add(_ entries: [RequestLog.Entry], erasures: Erasures? = nil) async {
+        await run { database throws(DatabaseError) in
+            try erasures?.load()
+            let redacted = entries.map { original in
+                var entry = original
+                entry.answer = erasures?.redactedAnswer(of: entry) ?? entry.answer
+                return entry
+            }
+            try database.add(redacted, now: Clock.wall())
+        }
     }
 
-    /// Removes an address from the stored responses. Returns the failure, if any.
-    package func erase(_ address: String) async -> DatabaseError? {
+    /// Removes an address from the stored responses.
+    package func erase(_ address: String) async throws(DatabaseError) {
         let address = address.lowercased()
         // JSON may escape characters of the local part.
-        let domain = "@" + (address.split(atLast: "@")?.after ?? "")
-        return await thread.run { [database, health] in
-            let result = health.observe { () throws(DatabaseError) in
-                try database.redact(containing: domain) { StoredAnswer.erasing(address, in: $0) }
-            }
-            if case .failure(let error) = result { return error }
-            return nil
+        try await redact(containing: "@" + (address.split(atLast: "@")?.after ?? "")) { entry in
+            StoredAnswer.erasing(in: entry.answer) { $0.lowercased().contains(bytes: address) }
         }
+    }
+
+    /// The same for addresses of which only the hash is known, which takes longer.
+    package func apply(_ erasures: Erasures) async throws(DatabaseError) {
+        try await redact(containing: "@") { erasures.redactedAnswer(of: $0) }
+    }
+
+    /// Works in pages, so that requests are served in between.
+    private func redact(
+        containing text: String, _ change: @escaping @Sendable (RequestLog.Entry) -> String?
+    ) async throws(DatabaseError) {
+        var (next, changed) = (String?.some(""), 0)
+        while let name = next {
+            let page = try await thread.run { [database, health] in
+                health.observe { () throws(DatabaseError) in try database.redact(containing: text, after: name, change)
+                }
+            }.get()
+            (next, changed) = (page.next, changed + page.changed)
+        }
+        try await thread.run { [database, health, changed] in
+            health.observe { () throws(DatabaseError) in try database.scrub(afterChanges: changed > 0) }
+        }.get()
     }
 
     private func run<Value: Sendable>(
@@ -68,5 +94,17 @@ package final class IdempotencyLog: Sendable {
                 return nil
             }
         }
+    }
+}
+
+extension Erasures {
+    /// Nil if the response quotes no erased address.
+    fileprivate func redactedAnswer(of entry: RequestLog.Entry) -> String? {
+        let time = WallTime(milliseconds: entry.at)
+        // Most responses need no decoding: without escapes, JSON quotes an address literally.
+        guard mayCover(time), entry.answer.contains(bytes: "\\") || isQuoted(in: entry.answer, at: time) else {
+            return nil
+        }
+        return StoredAnswer.erasing(in: entry.answer) { isQuoted(in: $0, at: time) }
     }
 }

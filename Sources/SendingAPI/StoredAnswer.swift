@@ -24,10 +24,9 @@ enum StoredAnswer {
         return (try? JSONEncoder().encode(all)).map { String(decoding: $0, as: UTF8.self) } ?? ""
     }
 
-    /// The stored text without this lower-case address; nil if it does not occur. Errors can quote an address, and released
-    /// builds stored the recipients.
-    static func erasing(_ address: String, in text: String) -> String? {
-        func isQuoted(_ text: String) -> Bool { text.lowercased().contains(bytes: address) }
+    /// The stored text without the fields for which `isQuoted` holds; nil if there are none. Errors can quote an address, and
+    /// released builds stored the recipients.
+    static func erasing(in text: String, where isQuoted: (String) -> Bool) -> String? {
         guard let results = results(text) else { return nil }
         var isFound = false
         func cleaned(_ text: String, _ replacement: String) -> String {

@@ -15,6 +15,7 @@ extension NodeEvent {
         case .diskMarked(let version): "disk marked with version \(version)"
         case .compacted(let journal, let end, let failure): "\(journal.short) compacted up to \(end) \(failure ?? "")"
         case .compactJournals: "compact journals"
+        case .compactOwnedJournals: "compact owned journals"
         case .diskFull: "disk full"
         case .diskSpace(let free, let total): "disk space \(free) of \(total)"
         case .contentRead(let ticket, let bytes):

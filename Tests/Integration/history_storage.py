@@ -59,24 +59,17 @@ def totals(node):
 
 
 def everything(node):
-    """All that find and report say, except today's subjects.
-
-    Those can be lost if every replacement reads a journal only after its retirement (ops/docs/hosts.md).
-    """
-
-    def is_earlier(row):
-        return row["sender"] == "old@example.com"
+    """All that find and report say."""
 
     def find(*words):
-        rows = query(node, "find", *words)["mail"]
-        return [row if is_earlier(row) else {**row, "subject": None} for row in rows]
+        return query(node, "find", *words)["mail"]
 
     reports = {
         by: query(node, "report", "--since", "390d", "--by", by) for by in ("day", "domain", "sender", "node", "cause")
     }
     return {
         "find": find("--limit", "10000"),
-        "subject": [row for row in find("--subject", "invoice", "--limit", "10000") if is_earlier(row)],
+        "subject": find("--subject", "invoice", "--limit", "10000"),
         "complaints": find("--complained"),
         **{by: (report["rows"], report["total"], report["causes"]) for by, report in reports.items()},
     }
@@ -256,6 +249,28 @@ def journals_contain(node, text):
     return any(text in path.read_bytes() for path in Path(node.data, "journals").glob("*.journal"))
 
 
+def late_subjects():
+    """subjects are recorded even if the journal is read only after its retirement or compaction"""
+    with Stage() as stage:
+        node = stage.node([upstream(stage).port], **SETTINGS)
+        node.start()
+        send(node, "retired", BOB)
+        await_rows(node, 1)
+        node.stop()
+        node.start()
+        until(lambda: not journals_contain(node, b"retired"), "the journal is retired", PATIENCE)
+        send(node, "compacted", BOB)
+        await_rows(node, 2)
+        query(node, "erase", ANN, "--yes")
+        until(lambda: not journals_contain(node, b"compacted"), "the journal is compacted", PATIENCE)
+        node.stop()
+        for path in Path(node.data, "history").glob("mail*.db*"):
+            path.unlink()
+        node.start()
+        await_rows(node, 2)
+        equal([row.get("subject") for row in stored(node)], ["compacted", "retired"], "subjects")
+
+
 def erasure():
     """erase leaves neither address nor subjects in any SQLite file, lists what remains, and outlasts a rebuild"""
     with Stage() as stage:
@@ -281,7 +296,7 @@ def erasure():
         check(journals_contain(node, b"zygomatic"), "the queued message does not keep the delivered one in the journal")
 
         remains = query(node, "erase", ANN, "--yes")["remains"]
-        equal([place.split(":")[0] for place in remains[:-3]], ["1 queued messages from this address"], "what remains")
+        equal([place.split(":")[0] for place in remains[:-1]], ["1 queued messages from this address"], "what remains")
         query(node, "erase", GONE, "--yes")
         equal(traces(node, *secrets), [], "traces")
         until(lambda: not journals_contain(node, b"zygomatic"), "the delivered message leaves the journal")
@@ -310,14 +325,24 @@ def erasure():
         query(node, "suppressions", "add", ANN)
         remains = query(node, "erase", ANN, "--yes")["remains"]
         equal(
-            [place.split(":")[0] for place in remains[1:-3]],
+            [place.split(":")[0] for place in remains[1:-1]],
             ["a suppression list entry", "1 audit entries, kept for 400 days"],
             "remains",
         )
 
 
-def complain(port, message_id, recipient):
-    event = {"event": "complained", "messageId": message_id, "recipient": recipient}
+def enable_feedback(stage, nodes):
+    """Returns the nodes' ports for feedback."""
+    ports, secret = [free_port() for _ in nodes], write_file(stage, "feedback.secret", "a-secret-for-feedback\n")
+    for node, port in zip(nodes, ports, strict=True):
+        node.configuration["feedback"] = {"listen": f"127.0.0.1:{port}"}
+        node.configuration["upstreams"][0]["feedback"] = {"type": "plain", "secretFile": secret}
+        node.write()
+    return ports
+
+
+def complain(port, message_id, recipient, kind="complained"):
+    event = {"event": kind, "messageId": message_id, "recipient": recipient}
     request = urllib.request.Request(
         f"http://127.0.0.1:{port}/feedback/up1",
         json.dumps(event).encode(),
@@ -332,11 +357,7 @@ def replacement():
     with Stage() as stage:
         cluster = stage.cluster([upstream(stage).port], **SETTINGS)
         nodes = a, b, c = cluster.nodes
-        ports, secret = [free_port() for _ in nodes], write_file(stage, "feedback.secret", "a-secret-for-feedback\n")
-        for node, port in zip(nodes, ports, strict=True):
-            node.configuration["feedback"] = {"listen": f"127.0.0.1:{port}"}
-            node.configuration["upstreams"][0]["feedback"] = {"type": "plain", "secretFile": secret}
-            node.write()
+        ports = enable_feedback(stage, nodes)
         add_day(nodes, 200, 7)
         add_day(nodes, 2, 20)
         cluster.start()
@@ -375,6 +396,33 @@ def replacement():
         b.kill()
         until(lambda: query(c, "find", "--limit", "1")["silent"] == ["a", "b"], "c is alone")
         check_same(c, expected)
+
+
+def compacted_journal():
+    """replacement nodes get the history of a compacted journal that is still in use, and count its later outcomes"""
+    with Stage() as stage:
+        replies = dict(REPLIES)
+        port = Upstream(stage, lambda _, step, to: replies.get(to) if step == "RCPT" else None).port
+        cluster = stage.cluster([port], **SETTINGS)
+        nodes = a, _, _ = cluster.nodes
+        cluster.start()
+        until(lambda: query(a, "cluster", "finalize")["active"] >= 2, "the cluster is finalized", PATIENCE)
+        for _ in range(10):
+            send(a, "invoice", BOB)
+        send(a, "invoice", BUSY)
+        for node in nodes:
+            await_rows(node, 11)
+        query(a, "erase", ANN, "--yes")
+        until(lambda: not any(journals_contain(node, BOB.encode()) for node in nodes), "all have compacted", PATIENCE)
+        for node in nodes:
+            replace(node)
+            wait(node)
+        equal(totals(a), {"accepted": 11, "delivered": 10}, "totals")
+        del replies[BUSY]
+        (waiting,) = query(a, "find", "--to", BUSY)["mail"]
+        until(lambda: command(a, "queue", "retry", waiting["id"]).returncode == 0, "the retry", PATIENCE)
+        until(lambda: totals(a) == {"accepted": 11, "delivered": 11}, "the last delivery is counted", PATIENCE)
+        equal(len(query(a, "find", "--subject", "invoice")["mail"]), 11, "rows with a subject")
 
 
 def five_nodes():
@@ -426,6 +474,7 @@ def interrupted_copy():
         a.kill()
         b.kill()
         check("HISTORY  c is copying history: 1 day to go" in command(c, "status").stdout, "status shows no progress")
+        check("copied to c" in " ".join(command(c, "drain", "--check", "a").stdout.split()), "drain --check ignores it")
         before = copied()
         a.launch()
         b.launch()
@@ -485,8 +534,10 @@ if __name__ == "__main__":
         damaged_file,
         subjects,
         released_subjects,
+        late_subjects,
         erasure,
         replacement,
+        compacted_journal,
         five_nodes,
         interrupted_copy,
         released_nodes,

@@ -3,6 +3,7 @@ internal import FoundationEssentials
 internal import HTTP
 package import MailHistory
 internal import Primitives
+internal import Relay
 internal import SendingAPI
 
 /// Replicates the idempotency log, so that every node gives the same response to a retry.
@@ -15,7 +16,8 @@ extension NodeServices {
     }
 
     func storeRequests(_ request: HTTPRequest) async throws -> HTTPResponse {
-        await idempotencyLog.add(try JSONDecoder().decode([RequestLog.Entry].self, from: Data(request.body)))
+        let entries = try JSONDecoder().decode([RequestLog.Entry].self, from: Data(request.body))
+        await idempotencyLog.add(entries, erasures: follower?.erasures)
         return .text("")
     }
 
@@ -37,6 +39,6 @@ extension NodeServices {
         var peers = await askPeers(
             HTTPRequest(method: "GET", path: NodeServices.path, query: query), timeout: PeerTimeout.listing)
         let entries = peers.decoded(as: [RequestLog.Entry].self).flatMap(\.answer)
-        if !entries.isEmpty { await idempotencyLog.add(entries) }
+        if !entries.isEmpty { await idempotencyLog.add(entries, erasures: follower?.erasures) }
     }
 }

@@ -14,46 +14,79 @@ extension AdminAPI {
         }
         let address = try AdminAPI.mailbox(asked.address, "address")
         var time = await services.state.time()
-        // All nodes record the same time, or each would take the others' records for news.
-        if case .peer = scope, let given = request.value("at").flatMap({ WallTime(rfc3339: $0) }) { time = given }
+        var key = try await services.withErasures { $0.currentKey }
+        // All nodes record the same entry, or each would take the others' entries for new ones.
+        if case .peer = scope {
+            time = request.value("at").flatMap { WallTime(rfc3339: $0) } ?? time
+            key = request.value("key") ?? key
+        }
         var forwarded = request
-        forwarded.query = [(name: "at", value: time.rfc3339)]
+        forwarded.query = [(name: "at", value: time.rfc3339), (name: "key", value: key)]
         // In parallel, since each node may take seconds to rewrite its files.
         async let responses =
             isLocal(request) ? PeerAnswers() : services.askPeers(forwarded, timeout: PeerTimeout.command)
-        var answer = try await eraseHere(address, at: time)
+        var answer = try await eraseHere(address, at: time, key: key)
         var peers = await responses
         for (node, other) in peers.decoded(as: EraseAnswer.self) {
             answer.removed = max(answer.removed, other.removed)
             answer.remains += other.remains
             if other.rewritesFiles != true {
-                answer.remains.append("requests.db and the search index on \(node), which runs an older release")
+                answer.remains.append("the files of \(node), which runs an older release")
             }
         }
         answer.silent = peers.silent
         if case .peer = scope { answer.rewritesFiles = true }
-        if !isLocal(request) { answer.remains = await remains(of: address) + answer.remains }
-        // The audit log must not keep the erased address.
+        // The audit log must not keep the erased address. The operator's reason may, so `remains` comes afterwards.
         await audit(.init("an address @\(address.split(atLast: "@")?.after ?? "")", count: answer.removed), request)
+        if !isLocal(request) { answer.remains = await remains(of: address) + answer.remains }
         return answer
     }
 
-    private func eraseHere(_ address: String, at time: WallTime) async throws(BadRequest) -> EraseAnswer {
+    /// Erases what queries can return. `ErasureSweeper` clears the other files afterwards.
+    private func eraseHere(_ address: String, at time: WallTime, key: String) async throws(BadRequest) -> EraseAnswer {
         var answer = EraseAnswer(removed: 0, remains: [], silent: [])
         let node = await services.state.facts().name
-        await services.compactJournals()
         // Files from before the history was disabled count, too.
-        if let erasure = try await services.follower?.erase(address, at: time).intoHistory() {
-            answer.removed = erasure.rows
-            if erasure.unscrubbedFiles > 0 {
-                answer.remains.append(
-                    "unused space in \(erasure.unscrubbedFiles) history files on \(node), until it has rewritten them")
-            }
-        }
-        if let error = await services.idempotencyLog.erase(address) {
+        answer.removed = try await services.follower?.erase(address, at: time, key: key).intoHistory() ?? 0
+        answer.id = services.follower?.erasures.entry(for: address, at: time, key: key).id
+        // The sweeper skips newer journals, to which older messages may have been moved from a damaged one.
+        await services.sweeper?.relay.compactOwnedJournals()
+        do throws(DatabaseError) {
+            try await services.idempotencyLog.erase(address)
+        } catch {
             answer.remains.append("possibly requests.db on \(node), which cannot be updated: \(error)")
         }
+        do throws(DatabaseError) {
+            let names = try await services.sweeper?.relay.damagedFiles() ?? []
+            answer.remains += names.map { "possibly \($0) on \(node), until you delete it" }
+        } catch {
+            answer.remains.append("possibly damaged files on \(node), which could not be listed: \(error)")
+        }
         return answer
+    }
+
+    /// Nodes of an older release are left out: `remains` has named them.
+    func erasureProgress(_ request: HTTPRequest) async throws(BadRequest) -> ErasureAnswer {
+        let id = request.parameter
+        guard let progress = try await services.withErasures({ $0.progress(of: id) }) else {
+            throw BadRequest("\(id) is not the id of an erasure, as POST mail/erase returns it")
+        }
+        if progress == .unknown { services.replicator?.wake() }
+        let reason: String? =
+            switch progress {
+            case .unknown: "has not received the erasure yet"
+            case .pending: services.follower?.failure.map { "failed: \($0)" } ?? "rewriting the message history"
+            case .unswept: services.sweeper?.currentActivity
+            case .complete: nil
+            }
+        let me = await services.state.facts().name
+        var waiting = reason.map { [ErasureAnswer.Node(node: me, reason: $0)] } ?? []
+        if !isLocal(request) {
+            var peers = await services.askPeers(request, timeout: PeerTimeout.listing)
+            waiting += peers.decoded(as: ErasureAnswer.self).flatMap(\.answer.waitingFor)
+            waiting += peers.silent.map { ErasureAnswer.Node(node: $0, reason: "not responding") }
+        }
+        return ErasureAnswer(waitingFor: waiting.sorted { $0.node < $1.node })
     }
 
     /// The places in the cluster that erasure leaves alone. One that cannot be checked is listed as such.
@@ -65,12 +98,20 @@ extension AdminAPI {
                 return error.status == 404 ? [] : ["possibly \(place), which could not be checked: \(error.text)"]
             }
         }
-        for (name, command) in [("to", "baton queue list --to"), ("from", "baton queue list --from")] {
+        let queued = [
+            ("to", address, "", "queued messages to this address"),
+            ("from", address, "", "queued messages from this address"),
+            ("to", address, "cancelled", "cancelled messages to this address, while they can be restored"),
+            ("from", address, "cancelled", "cancelled messages from this address, while they can be restored"),
+            ("from", "<>", "", "queued bounces, which may quote this address"),
+        ]
+        for (name, value, state, what) in queued {
             remains += await look(in: "the queue") { () throws(BadRequest) in
-                let query = [(name: name, value: address), (name: "limit", value: "1")]
+                let filter = [(name: name, value: value), (name: "state", value: state)].filter { !$0.value.isEmpty }
+                let query = filter + [(name: "limit", value: "1")]
                 let count = try await list(HTTPRequest(method: "GET", path: "/api/v1/queue", query: query)).matched
-                return count == 0
-                    ? nil : "\(count) queued messages \(name) this address: \(command) \(quoted)"
+                let options = filter.map { "--\($0.name) \($0.value.shellQuoted)" }.joined(separator: " ")
+                return count == 0 ? nil : "\(count) \(what): baton queue list \(options)"
             }
         }
         remains += await look(in: "the suppression list") { () throws(BadRequest) in
@@ -89,13 +130,10 @@ extension AdminAPI {
                 .count
             return count == 0 ? nil : "\(count) audit entries, kept for 400 days: baton audit \(quoted)"
         }
-        let isCompacting = await services.state.status().versions.mayWrite(2)
-        return remains + [
-            isCompacting
-                ? "finished messages in journals, until the compaction that has now started ends"
-                : "finished messages in journals that are still in use; to drop them: baton cluster finalize 2",
-            "the records that baton trace reads (no message content), kept for at most 7 days, or 14 for upstreams' feedback",
-            "the log, wherever it is stored",
-        ]
+        if await !services.state.status().versions.mayWrite(2) {
+            remains.append(
+                "finished messages in journals that are still in use; to drop them: baton cluster finalize 2")
+        }
+        return remains + ["the log, wherever it is stored"]
     }
 }

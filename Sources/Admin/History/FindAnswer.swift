@@ -89,4 +89,19 @@ package struct EraseAnswer: Codable, Hashable, Sendable {
     package var silent: [String]
     /// Between nodes: nil from a release that only deletes rows.
     var rewritesFiles: Bool?
+    /// For `GET /api/v1/mail/erasures/ID`. Nil from a released build.
+    package var id: String?
+    /// Added by `baton erase --wait`.
+    package var waitingFor: [ErasureAnswer.Node]?
+}
+
+/// `GET /api/v1/mail/erasures/ID`
+package struct ErasureAnswer: Codable, Hashable, Sendable {
+    package struct Node: Codable, Hashable, Sendable {
+        package var node: String
+        package var reason: String
+    }
+
+    /// The nodes that have not removed the address from all their files yet.
+    package var waitingFor: [Node]
 }

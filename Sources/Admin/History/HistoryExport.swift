@@ -3,18 +3,22 @@ internal import MailHistory
 internal import Primitives
 internal import Relay
 
-/// The responses to a peer's `HistoryRound`.
+/// The responses to a peer's `HistoryRound` and `ErasureSweeper`.
 extension NodeServices {
     private static let rowsPerPage = 1000
     private static let erasuresPerPage = 5000
 
     func exportHistory(_ request: HTTPRequest) async throws(BadRequest) -> HTTPResponse {
-        let history = try requireHistory()
         switch request.parameter {
-        case "overview": return .json(try await history.overview().fromHistory())
+        case "overview": return .json(try await requireHistory().overview().fromHistory())
+        case "committed": return .json(await sweeper?.relay.committedOffsets() ?? [:])
         case "erasures":
-            let after = request.value("after") ?? ""
-            return try await export { $0.erasures.entries(after: after, limit: NodeServices.erasuresPerPage) }
+            // Also while the history is off. A peer that sends the digest of the same entries gets none.
+            let (after, digest) = (request.value("after") ?? "", request.value("digest"))
+            return .json(
+                try await withErasures {
+                    $0.digest == digest ? [] : $0.entries(after: after, limit: NodeServices.erasuresPerPage)
+                })
         case "segments":
             let day = try request.day
             return try await export { files throws(DatabaseError) in try files.segments(of: day) }
@@ -33,6 +37,22 @@ extension NodeServices {
             }
         default: throw BadRequest("no such route: GET \(request.path)", status: 404)
         }
+    }
+
+    func compactForPeer() async -> HTTPResponse {
+        await sweeper?.relay.compactOwnedJournals()
+        return .text("")
+    }
+
+    /// Runs on a thread that may block, once the erasures are loaded.
+    func withErasures<Value: Sendable>(
+        _ work: @escaping @Sendable (Erasures) -> Value
+    ) async throws(BadRequest) -> Value {
+        guard let follower else { throw BadRequest("this node records no erasures", status: 404) }
+        return try await follower.export { history throws(DatabaseError) in
+            try history.erasures.load()
+            return work(history.erasures)
+        }.fromHistory()
     }
 
     private func export<Body: Encodable & Sendable>(

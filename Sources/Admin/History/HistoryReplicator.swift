@@ -84,12 +84,27 @@ final class HistoryReplicator: Sendable {
             let quarantines = services.history?.condition.quarantines
             if let history = services.history, await round(services, history, &settled) {
                 pause = HistoryReplicator.pauses.lowerBound
+            } else if services.history == nil {
+                await fetchErasures(services)
             }
             let end = Clock.instant() + pause
             pause = min(pause * 2, HistoryReplicator.pauses.upperBound)
             while Clock.instant() < end, services.history?.condition.quarantines == quarantines {
                 if await sleeper.sleep(seconds: 1) { break }
             }
+        }
+    }
+
+    /// Starts the next round now.
+    func wake() { sleeper.wake() }
+
+    /// A node without a history still has trace files to erase from.
+    private func fetchErasures(_ services: NodeServices) async {
+        let members = Membership(await services.state.status(), me: await services.state.facts().name).others
+        do throws(BadRequest) {
+            try await services.fetchErasures(from: members)
+        } catch {
+            log.log("history-copy-failed", .debug, [.init("reason", error.text)])
         }
     }
 
@@ -109,6 +124,7 @@ final class HistoryReplicator: Sendable {
             var hasCopied = false
             if !members.isEmpty {
                 let round = try await HistoryRound(services, history, me: facts.name, members, replicas: facts.replicas)
+                try await services.fetchErasures(from: members)
                 hasCopied = try await copy(round, &settled[round.isEveryoneHere, default: [:]])
             }
             // Another round has to confirm that nothing is missing.
@@ -140,7 +156,6 @@ final class HistoryReplicator: Sendable {
     private func copy(_ round: HistoryRound, _ settled: inout [Int: HistoryRound.DayState]) async throws(BadRequest)
         -> Bool
     {
-        try await round.fetchErasures()
         var due: [(day: Int, wanted: [String: [String]])] = []
         let days = round.days
         settled = settled.filter { days.contains($0.key) }

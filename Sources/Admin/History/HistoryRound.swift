@@ -59,19 +59,6 @@ struct HistoryRound: Sendable {
         DayState(stamps: overviews.compactMapValues { $0.stamps[day] }, copies: copies)
     }
 
-    /// Must precede every copy: one peer may still have what another has erased.
-    func fetchErasures() async throws(BadRequest) {
-        for node in peers.keys where overviews[node]?.erasures != overviews[me]?.erasures {
-            var last = ""
-            while true {
-                let entries: [Erasures.Entry] = try await ask(node, "erasures", ["after": last])
-                guard let end = entries.last?.hash, end > last else { break }
-                try await history.add(entries).intoHistory()
-                last = end
-            }
-        }
-    }
-
     func plan(_ day: Int) async throws(BadRequest) -> CopyPlan {
         let results = await withTaskGroup(of: Result<CopyPlan.Inventory, BadRequest>.self) { group in
             for node in overviews.keys { group.addTask { await inventory(of: node, day) } }
@@ -144,16 +131,40 @@ struct HistoryRound: Sendable {
     private func ask<Body: Decodable>(
         _ node: String, _ what: String, _ query: [String: String]
     ) async throws(BadRequest) -> Body {
+        guard let member = peers[node], let body: Body = try await services.askHistory(member, what, query) else {
+            throw BadRequest("\(node) no longer keeps a history", status: 503)
+        }
+        return body
+    }
+}
+
+extension NodeServices {
+    /// Must precede every copy: one peer may still have what another has erased. It also runs while the history is off.
+    func fetchErasures(from members: [Membership.Member]) async throws(BadRequest) {
+        for member in members where member.isReachable {
+            var query = ["digest": try await withErasures { $0.digest }, "after": ""]
+            while let entries: [Erasures.Entry] = try await askHistory(member, "erasures", query),
+                let last = entries.last?.hash, last > query["after"] ?? ""
+            {
+                try await follower?.add(entries).intoHistory()
+                query["after"] = last
+            }
+        }
+    }
+
+    /// Nil if the peer lacks the route, as released builds do.
+    fileprivate func askHistory<Body: Decodable>(
+        _ member: Membership.Member, _ what: String, _ query: [String: String]
+    ) async throws(BadRequest) -> Body? {
         let request = HTTPRequest(
             method: "GET", path: "/api/v1/history/\(what)", query: query.map { (name: $0.key, value: $0.value) })
-        let members = peers[node].map { [$0] } ?? []
-        guard let response = await services.askPeers(request, members, PeerTimeout.command).answers.first?.response
-        else {
-            throw BadRequest("\(node) did not respond", status: 503)
+        guard let response = await askPeers(request, [member], PeerTimeout.command).answers.first?.response else {
+            throw BadRequest("\(member.name) did not respond", status: 503)
         }
+        if response.status == 404 { return nil }
         guard response.status == 200, let body: Body = response.decode() else {
-            throw BadRequest(
-                "\(node) responded: \(String(decoding: response.body.prefix(300), as: UTF8.self))", status: 502)
+            let text = String(decoding: response.body.prefix(300), as: UTF8.self)
+            throw BadRequest("\(member.name) responded: \(text)", status: 502)
         }
         return body
     }

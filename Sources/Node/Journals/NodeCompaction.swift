@@ -98,8 +98,9 @@ extension Node {
     }
 
     /// Drops every message that is finished now from the journals that this node owns or takes over, without the usual delay.
-    mutating func compactPromptly(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func compactPromptly(ownedOnly: Bool, _ now: Now, _ effects: inout [NodeEffect]) {
         for id in journals.all where journals[id]?.usage.finished != 0 || journals.isScanned(id) {
+            if ownedOnly, journals[id]?.isOwned != true { continue }
             let end = cluster.journals[id]?.copy.end ?? 0
             journals[id]?.usage.urgentFrom = end
         }

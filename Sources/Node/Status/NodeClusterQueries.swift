@@ -22,6 +22,8 @@ extension Node {
         cluster.journals.keys.map { ($0, cluster.journals[$0]?.committed ?? 0) }
     }
 
+    package func owns(_ journal: JournalID) -> Bool { isActive(journal) }
+
     /// Whether this node's own disk has all of it, which a majority's commit does not say.
     package func hasStored(_ content: ContentReference) -> Bool {
         let end = content.runs.map { $0.offset + UInt64($0.count) }.max() ?? 0

@@ -2,6 +2,8 @@ internal import Configuration
 internal import EventLoop
 package import Feedback
 internal import Journal
+internal import Logging
+internal import MailHistory
 internal import Node
 internal import Platform
 package import Primitives
@@ -85,24 +87,34 @@ package final class FeedbackDesk: Sendable {
     let me: String
     let history: SentHistory
     let store: FeedbackStore
+    let erasures: Erasures
     /// For what blocks: one thread writes, the other reads what was long ago.
     let writing: WorkThread
     let reading: WorkThread
     let state = Mutex(State())
     let settings: Mutex<FeedbackSettings>
 
-    init(_ settings: FeedbackSettings, directory: DataDirectory) {
+    init(_ settings: FeedbackSettings, directory: DataDirectory, erasures: Erasures, log: LogWriter) {
+        self.erasures = erasures
         me = directory.replica.node
         writing = WorkThread("feedback")
         reading = WorkThread("feedback-history")
-        store = FeedbackStore(directory: directory.historyPath, thread: writing)
-        history = SentHistory(directory: directory)
+        store = FeedbackStore(directory: directory.historyPath, thread: writing, erasures: erasures)
+        history = SentHistory(directory: directory, log: log)
         self.settings = Mutex(settings)
     }
 
     /// Begins to read what was sent and heard before.
     func start(_ outlets: Outlets) {
         state.withLock { $0.outlets = outlets }
+        // On the thread that writes, so that no record is written before the erasures are known.
+        writing.begin { [erasures, log = history.log] in
+            do throws(DatabaseError) {
+                try erasures.load()
+            } catch {
+                log.log("history-failed", .warning, [.init("reason", error.description)])
+            }
+        }
         reading.begin { [self] in recall() }
     }
 
@@ -128,10 +140,10 @@ package final class FeedbackDesk: Sendable {
 
     /// What was said of one message, oldest first.
     package func outcomes(of id: MessageID) async -> [FeedbackRecord] {
-        let store = store
+        let (store, erasures) = (store, erasures)
         return await reading.run {
             var found: [FeedbackRecord] = []
-            store.forEach { if $0.message == id { found.append($0) } }
+            store.forEach { if $0.message == id { found.append($0.redacted(erasures)) } }
             return found
         }
     }

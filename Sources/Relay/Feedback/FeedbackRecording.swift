@@ -1,5 +1,6 @@
 internal import EventLoop
 package import Feedback
+internal import MailHistory
 internal import Node
 internal import Primitives
 internal import SMTP
@@ -271,7 +272,10 @@ extension FeedbackDesk {
                 return .unmatched
             }
         }
-        guard !record.recipient.isEmpty else { return .unmatched }
+        // Mail to an erased address is unknown, whether or not the index in memory still has it.
+        guard !record.recipient.isEmpty, !Erasures.isMarked(record.redacted(erasures).recipient) else {
+            return .unmatched
+        }
         let isNew = state.withLock { state in
             guard !state.heard.knows(record) else { return false }
             state.heard.add(record)

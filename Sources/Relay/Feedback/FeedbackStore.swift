@@ -1,6 +1,7 @@
 internal import EventLoop
 internal import Feedback
 internal import Glibc
+internal import MailHistory
 internal import Platform
 internal import Primitives
 internal import SMTP
@@ -19,6 +20,7 @@ final class FeedbackStore: Sendable {
 
     private let directory: String
     private let thread: WorkThread
+    private let erasures: Erasures
     private let waiting = Mutex<[Waiting]>([])
     /// The newest file and where it ends; for the thread alone.
     private let current = Mutex<(file: OpenFile?, end: UInt64)>((nil, 0))
@@ -28,7 +30,8 @@ final class FeedbackStore: Sendable {
         var continuation: UnsafeContinuation<FileError?, Never>
     }
 
-    init(directory: String, thread: WorkThread) {
+    init(directory: String, thread: WorkThread, erasures: Erasures) {
+        self.erasures = erasures
         self.directory = directory
         self.thread = thread
     }
@@ -50,7 +53,7 @@ final class FeedbackStore: Sendable {
             return list
         }
         guard !waiting.isEmpty else { return }
-        let bytes = FeedbackStore.encode(waiting.flatMap(\.records))
+        let bytes = waiting.flatMap(\.records).flatMap { FeedbackStore.framed($0.redacted(erasures).encode()) }
         let failure = current.withLock { current -> FileError? in
             do throws(FileError) {
                 let file = try openFile(&current)
@@ -66,19 +69,13 @@ final class FeedbackStore: Sendable {
         for one in waiting { one.continuation.resume(returning: failure) }
     }
 
-    private static func encode(_ records: [FeedbackRecord]) -> [UInt8] {
-        var bytes: [UInt8] = []
-        for record in records {
-            let encoded = record.encode()
-            var checksum = CRC32C()
-            checksum.update(encoded)
-            var head = ByteWriter(reserving: 8)
-            head.write(UInt32(encoded.count))
-            head.write(checksum.value)
-            bytes += head.bytes
-            bytes += encoded
-        }
-        return bytes
+    private static func framed(_ encoded: [UInt8]) -> [UInt8] {
+        var checksum = CRC32C()
+        checksum.update(encoded)
+        var head = ByteWriter(reserving: 8)
+        head.write(UInt32(encoded.count))
+        head.write(checksum.value)
+        return head.bytes + encoded
     }
 
     private func openFile(_ current: inout (file: OpenFile?, end: UInt64)) throws(FileError) -> OpenFile {
@@ -116,10 +113,34 @@ final class FeedbackStore: Sendable {
         }
     }
 
+    // MARK: Erasure
+
+    /// Also deletes the files that a crash left half written.
+    func filesToRedact() throws(FileError) -> [String] {
+        let names = try directoryEntries(directory).filter { $0.hasPrefix("feedback-") }
+        for name in names where name.hasSuffix(".new") { try removeFile(at: directory + "/" + name) }
+        return names.filter { !$0.hasSuffix(".new") }
+    }
+
+    /// Rewrites a file if it has erased data, or damage that could hide some.
+    func redact(_ name: String) throws(FileError) {
+        guard let old = try readFile(directory + "/" + name) else { return }
+        var new: [UInt8] = []
+        _ = FeedbackStore.split(old) { encoded, record in
+            let redacted = record?.redacted(erasures)
+            new += FeedbackStore.framed(redacted == record ? encoded : redacted?.encode() ?? encoded)
+        }
+        guard new != old else { return }
+        // The next append opens the newest file again.
+        current.withLock { $0.file = nil }
+        try rewriteFile(name, in: directory, new)
+    }
+
     // MARK: Reading
 
     private func names() -> [String] {
-        ((try? directoryEntries(directory)) ?? []).filter { $0.hasPrefix("feedback-") }.sorted()
+        ((try? directoryEntries(directory)) ?? []).filter { $0.hasPrefix("feedback-") && !$0.hasSuffix(".new") }
+            .sorted()
     }
 
     /// Every record that is there, oldest first. Blocks: for a thread that may.
@@ -135,6 +156,11 @@ final class FeedbackStore: Sendable {
         guard let size = try? file.size, let bytes = try? file.read(at: 0, count: Int(min(size, limit))) else {
             return 0
         }
+        return split(bytes) { _, record in if let record { visit(record) } }
+    }
+
+    /// Visits each whole record with its bytes, and returns where they end. A record of a newer version is nil.
+    private static func split(_ bytes: [UInt8], _ visit: ([UInt8], FeedbackRecord?) -> Void) -> UInt64 {
         var reader = ByteReader(bytes)
         var end = 0
         while let count: UInt32 = try? reader.read(), let sum: UInt32 = try? reader.read(),
@@ -145,11 +171,20 @@ final class FeedbackStore: Sendable {
             var checksum = CRC32C()
             checksum.update(encoded)
             guard checksum.value == sum else { break }
-            // One of a newer version that means nothing here is passed over.
-            if let record = try? FeedbackRecord(decoding: encoded) { visit(record) }
+            visit(encoded, try? FeedbackRecord(decoding: encoded))
             end = range.upperBound
             reader = ByteReader(bytes, in: end..<bytes.count)
         }
         return UInt64(end)
+    }
+}
+
+extension FeedbackRecord {
+    func redacted(_ erasures: Erasures) -> FeedbackRecord {
+        var record = self
+        record.recipient = erasures.redacted(address: recipient, at: message.ulid.time)
+        record.text = Erasures.isMarked(record.recipient) ? [] : erasures.redacted(text, at: message.ulid.time)
+        record.eventID = erasures.redacted(eventID, at: message.ulid.time)
+        return record
     }
 }

@@ -1,5 +1,7 @@
 internal import Feedback
 internal import Journal
+internal import Logging
+internal import MailHistory
 internal import Platform
 internal import Primitives
 internal import Routing
@@ -20,6 +22,7 @@ struct SentHistory: Sendable {
     }
 
     let directory: DataDirectory
+    let log: LogWriter
 
     /// The envelope of a message, looked for in its journal, or everywhere when that is not known. A journal has 64 MiB at
     /// most, and only failures at upstreams with a sender of their own ask.
@@ -77,7 +80,12 @@ struct SentHistory: Sendable {
     }
 
     private func files() -> [(JournalID, String)] {
-        History.files(in: directory).flatMap { journal, paths in paths.map { (journal, $0) } }
+        do {
+            return try History.files(in: directory).flatMap { journal, paths in paths.map { (journal, $0) } }
+        } catch {
+            log.log("history-failed", .warning, [.init("reason", "\(error)")])
+            return []
+        }
     }
 
     private struct Enough: Error {}
@@ -86,15 +94,19 @@ struct SentHistory: Sendable {
     private func scan(_ journal: JournalID, _ path: String, _ visit: (ScannedFrame) -> Bool) {
         // One that was retired since it was listed is in the history by now.
         let kept = "\(directory.historyPath)/\(journal).journal"
-        guard let file = (try? OpenFile(path, .read)) ?? (try? OpenFile(kept, .read)) else { return }
-        try? scanHistory(of: journal, in: file) { if !visit($0) { throw Enough() } }
+        do {
+            guard let file = try History.open(path) ?? History.open(kept) else { return }
+            try scanHistory(of: journal, in: file) { if !visit($0) { throw Enough() } }
+        } catch {
+            if !(error is Enough) { log.log("history-failed", .warning, [.init("reason", "\(error)")]) }
+        }
     }
 }
 
 extension SentHistory.Envelope {
     init(_ record: AcceptRecord) {
         accepted = record.time
-        reversePath = record.reversePath.map { Address(parsed: $0) }
+        reversePath = record.reversePath.flatMap { Erasures.isMarked($0) ? nil : Address(parsed: $0) }
         recipients = record.recipients
         messageIDField = record.messageIDField
         options = record.options

@@ -1,4 +1,5 @@
 internal import EventLoop
+internal import MailHistory
 package import Primitives
 
 /// What one message's transaction at an upstream was made of, word for word: the connection's beginning, then all that was said
@@ -18,6 +19,15 @@ package struct Dialogue: Hashable, Sendable {
     package var remote: String
     package var attempt: UInt32
     package var lines: [Line]
+
+    /// Without the lines that quote an address that was erased from mail of this time.
+    func redacted(_ erasures: Erasures, at time: WallTime) -> Dialogue {
+        var dialogue = self
+        for index in lines.indices where erasures.isQuoted(in: lines[index].text, at: time) {
+            dialogue.lines[index].text = Erasures.marker
+        }
+        return dialogue
+    }
 }
 
 /// Writes down what a connection says until a transaction is over. Each message passes here: nothing is made of the bytes before

@@ -1,11 +1,13 @@
 internal import EventLoop
 internal import Glibc
 internal import Journal
+internal import Logging
+internal import MailHistory
 internal import Platform
 package import Primitives
 
-/// What finished messages went through, kept when their journal is deleted: for each journal a file of the same frames
-/// without the contents, in the same format, so that one scan reads both. Bounded by age and size.
+/// The trace files: what finished messages went through, kept when their journal is compacted or deleted. They hold the same
+/// frames without content (`TraceFilter`), in the same format, so that one scan reads both. Bounded by age and size.
 package final class History: Sendable {
     package struct Limits: Hashable, Sendable {
         package var age = Duration.days(7)
@@ -15,50 +17,116 @@ package final class History: Sendable {
 
     private let directory: DataDirectory
     private let limits: Limits
+    private let erasures: Erasures
+    private let keepsSubjects: @Sendable () -> Bool
+    private let log: LogWriter
 
-    init(directory: DataDirectory, limits: Limits = Limits()) {
+    init(
+        directory: DataDirectory, limits: Limits, erasures: Erasures, log: LogWriter,
+        keepsSubjects: @escaping @Sendable () -> Bool
+    ) {
         self.directory = directory
         self.limits = limits
+        self.erasures = erasures
+        self.keepsSubjects = keepsSubjects
+        self.log = log
     }
 
-    /// Extracts a journal that is about to be deleted. History is no mail: a failure here keeps nobody from going on.
+    /// History is not mail: a failure is logged, and the queue goes on.
+    private func logFailure(_ work: () throws -> Void) {
+        do {
+            try work()
+        } catch {
+            log.log("history-failed", .warning, [.init("reason", "\(error)")])
+        }
+    }
+
+    // MARK: Writing, on the background thread
+
+    func filter(for source: OpenJournal) -> TraceFilter {
+        logFailure { try erasures.load() }
+        return TraceFilter(erasures: erasures, subjectsFrom: keepsSubjects() ? source : nil)
+    }
+
+    /// Writes the trace file of a journal that is about to be deleted.
     func keep(_ journal: JournalID, _ file: OpenJournal) {
-        if file.layout.tail > 0 || files().contains(where: { $0.hasPrefix("\(journal).0") }) {
-            try? keepLastPart(journal, file)
-        } else {
-            try? keepExtract(journal, file)
+        logFailure {
+            let hasParts = try file.layout.tail > 0 || files().contains { $0.hasPrefix("\(journal).0") }
+            if try hasParts || !keepExtract(journal, file) { try keepLastPart(journal, file) }
         }
         bound()
     }
 
-    private func keepExtract(_ journal: JournalID, _ file: OpenJournal) throws {
-        var extract = Extract(journal: journal)
-        try scanHistory(of: journal, in: file.file) { extract.add($0) }
-        try writeFile("\(journal).journal", in: directory.historyPath, extract.bytes)
+    /// False if the journal has a checkpoint: its frames then need their offsets, which only parts keep.
+    private func keepExtract(_ journal: JournalID, _ file: OpenJournal) throws -> Bool {
+        var (extract, filter, hasCheckpoint) = (Extract(journal: journal), filter(for: file), false)
+        try scanHistory(of: journal, in: file.file) { frame in
+            if case .checkpoint = frame.record { hasCheckpoint = true }
+            if !hasCheckpoint, let record = try filter.record(of: frame) { extract.add(record, of: frame) }
+        }
+        if !hasCheckpoint { try writeFile("\(journal).journal", in: directory.historyPath, extract.bytes) }
+        return !hasCheckpoint
     }
 
     /// A journal that was compacted has parts instead of one extract.
     private func keepLastPart(_ journal: JournalID, _ file: OpenJournal) throws {
-        var part = HistoryPart.Writer(journal, after: 0)
+        var (part, filter) = (HistoryPart.Writer(journal, after: 0), filter(for: file))
         var end: UInt64 = 0
         try scanHistory(of: journal, in: file.file) { frame in
-            part.add(frame, isRetained: false)
+            if let record = try filter.record(of: frame) { part.add(record, of: frame) }
             end = frame.end
         }
         try part.write(end: end, in: directory)
     }
 
+    // MARK: Erasure, on the background thread
+
+    /// The names of each journal's trace files, oldest first. Deletes the files that a crash left half written.
+    func filesToRedact() throws -> [JournalID: [String]] {
+        for name in try directoryEntries(directory.historyPath) where name.hasSuffix(".journal.new") {
+            try removeFile(at: "\(directory.historyPath)/\(name)")
+        }
+        var names: [JournalID: [String]] = [:]
+        for name in try files().sorted() {
+            if let id = ULID(text: name.prefix { $0 != "." }) { names[JournalID(id), default: []].append(name) }
+        }
+        return names
+    }
+
+    /// Rewrites those of a journal's trace files that have erased data, or damage that could hide some.
+    func redact(_ journal: JournalID, _ names: [String]) throws {
+        // One for all parts, since an outcome can be in a later part than its accept.
+        var filter = TraceFilter(erasures: erasures)
+        for name in names {
+            guard let file = try History.open("\(directory.historyPath)/\(name)") else { continue }
+            let isExtract = name == "\(journal).journal"
+            var (extract, part) = (Extract(journal: journal), HistoryPart.Writer(journal, after: 0))
+            try scanHistory(of: journal, in: file) { frame in
+                guard let record = try filter.record(of: frame) else { return }
+                if isExtract { extract.add(record, of: frame) } else { part.add(record, of: frame) }
+            }
+            let bytes = isExtract ? extract.bytes : part.bytes
+            if try file.read(at: 0, count: bytes.count + 1) != bytes {
+                try rewriteFile(name, in: directory.historyPath, bytes)
+            }
+        }
+    }
+
+    // MARK: Limits
+
     /// Drops the oldest files beyond the limits.
-    func bound() {
+    func bound() { logFailure(dropOldest) }
+
+    private func dropOldest() throws {
         var left = limits.size.bytes
         let oldest = Clock.wall() + (Duration.zero - limits.age)
-        for name in files().sorted(by: >) {
+        for name in try files().sorted(by: >) {
             let path = directory.historyPath + "/" + name
             var status = stat()
             guard stat(path, &status) == 0 else { continue }
             let size = UInt64(status.st_size)
             if size > left || WallTime(milliseconds: Int64(status.st_mtim.tv_sec) * 1000) < oldest {
-                unlink(path)
+                try removeFile(at: path)
                 left = size > left ? 0 : left
             } else {
                 left -= size
@@ -66,24 +134,45 @@ package final class History: Sendable {
         }
     }
 
-    private func files() -> [String] {
-        ((try? directoryEntries(directory.historyPath)) ?? []).filter { $0.hasSuffix(".journal") }
+    private func files() throws -> [String] {
+        try directoryEntries(directory.historyPath).filter { $0.hasSuffix(".journal") }
+    }
+
+    // MARK: Reading
+
+    /// Nil if the file was retired or has expired since it was listed.
+    static func open(_ path: String) throws(FileError) -> OpenFile? {
+        do throws(FileError) {
+            return try OpenFile(path, .read)
+        } catch {
+            guard error.code == ENOENT else { throw error }
+            return nil
+        }
     }
 
     /// A message's life as this node's disk knows it; nil when no file names it. Blocks: for a thread that may.
     func trace(_ id: MessageID, until end: Instant = .distantFuture) -> Trace? {
         var builder = TraceBuilder(id, node: directory.replica.node)
-        for (journal, paths) in History.files(in: directory) {
+        var files: [(journal: JournalID, paths: [String])] = []
+        logFailure { files = try History.files(in: directory) }
+        for (journal, paths) in files {
             // Within one node ids only grow: a journal that was opened after a message was taken holds nothing of it, unless
             // it was moved there from a damaged one.
             guard journal.ulid < id.ulid || !builder.isFound else { break }
             // The newest file that has the accept has all of the message's frames.
             for path in paths.reversed() {
                 guard Clock.instant() < end else { return nil }
-                guard let file = try? OpenFile(path, .read) else { continue }
-                var next = builder
+                var (next, redaction) = (builder, FrameRedaction(erasures))
                 next.begin(journal)
-                try? scanHistory(of: journal, in: file) { next.add($0) }
+                logFailure {
+                    guard let file = try History.open(path) else { return }
+                    try scanHistory(of: journal, in: file) { original in
+                        var frame = original
+                        // An erasure shows at once, before the files are rewritten.
+                        if frame.record.messages.contains(id) { frame.record = redaction.redacted(frame.record) }
+                        next.add(frame)
+                    }
+                }
                 guard next.home == journal else { continue }
                 builder = next
                 break
@@ -93,10 +182,10 @@ package final class History: Sendable {
     }
 
     /// The files that hold each journal's frames, oldest first: the parts that compaction left, then the journal or its extract.
-    static func files(in directory: DataDirectory) -> [(journal: JournalID, paths: [String])] {
+    static func files(in directory: DataDirectory) throws -> [(journal: JournalID, paths: [String])] {
         // Listed first: a journal that is deleted meanwhile is in the history by then.
-        let journals = (try? directory.journals()) ?? []
-        let names = (try? directoryEntries(directory.historyPath)) ?? []
+        let journals = try directory.journals()
+        let names = try directoryEntries(directory.historyPath)
         var paths = Dictionary(grouping: HistoryPart.all(among: names, in: directory), by: \.journal)
             .mapValues { $0.map(\.path) }
         for journal in journals { paths[journal, default: []].append(directory.journalPath(journal)) }
@@ -114,8 +203,7 @@ private struct Extract {
 
     init(journal: JournalID) { self.journal = journal }
 
-    mutating func add(_ frame: ScannedFrame) {
-        guard let record = frame.record.withoutContent else { return }
+    mutating func add(_ record: Record, of frame: ScannedFrame) {
         Frame.append(record, epoch: frame.header.epoch, journal: journal, offset: UInt64(bytes.count), to: &bytes)
     }
 }

@@ -9,7 +9,6 @@ package struct HistoryOverview: Codable, Sendable {
     package var stamps: [Int: String]
     /// See `CopyPlan.Inventory.reading`.
     package var reading: [String: Int]
-    package var erasures: String
 }
 
 /// This node's side of copying history between nodes, which `Admin/History/HistoryReplicator.swift` directs.
@@ -18,7 +17,7 @@ extension HistoryFollower {
         await export { [self] history throws(DatabaseError) in
             var reading: [String: Int] = [:]
             if writerFailure == nil, !upkeep.isDiskFull { reading = try history.progress(of: journalsOnDisk()) }
-            return HistoryOverview(stamps: history.stamps, reading: reading, erasures: history.erasures.digest)
+            return HistoryOverview(stamps: try history.stamps, reading: reading)
         }
     }
 
@@ -59,6 +58,10 @@ extension HistoryFollower {
         await change { [upkeep] _ throws(DatabaseError) in try upkeep.add(erasures) }
     }
 
+    package func markSwept(_ erasures: Set<Erasures.Entry>) async -> Result<Void, DatabaseError> {
+        await change { [history] _ throws(DatabaseError) in try history.erasures.markSwept(erasures) }
+    }
+
     package func markReplaced(_ file: QuarantinedFile) async -> Result<Void, DatabaseError> {
         await change { [upkeep] _ throws(DatabaseError) in try upkeep.markReplaced(file) }
     }
@@ -71,11 +74,8 @@ extension HistoryFollower {
 
     /// Live journals, and the records of retired ones.
     private func journalsOnDisk() throws(DatabaseError) -> Set<JournalID> {
-        do {
-            let retired = try directoryEntries(directory.historyPath).filter { $0.hasSuffix(".journal") }
-            return Set(try directory.journals() + retired.compactMap { ULID(text: $0.dropLast(8)).map(JournalID.init) })
-        } catch {
-            throw .unavailable("\(error)")
-        }
+        let retired = try history.fileNames().filter { $0.hasSuffix(".journal") }
+        let live = try DatabaseError.wrapping { try directory.journals() }
+        return Set(live + retired.compactMap { ULID(text: $0.dropLast(8)).map(JournalID.init) })
     }
 }

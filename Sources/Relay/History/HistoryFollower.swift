@@ -9,7 +9,6 @@ internal import Node
 internal import Platform
 package import Primitives
 internal import Routing
-internal import SMTP
 internal import Synchronization
 
 /// Keeps the history of mail up to date: a thread of low priority reads what is committed from the journals' files, long after
@@ -20,8 +19,6 @@ package final class HistoryFollower: Sendable {
     /// Rows that are written in one transaction.
     private static let batch = 4000
     private static let pause = 1.0
-    /// The subject stands in the first bytes.
-    private static let headerLimit = 16 << 10
 
     private struct Mark: Sendable {
         var journal: JournalID
@@ -53,6 +50,8 @@ package final class HistoryFollower: Sendable {
     private let classifier: ReplyClassifier
     private let log: LogWriter
     private let limits: Mutex<MailHistory.Limits>
+    /// The journals whose failure to be read was logged.
+    private let unreadable = Mutex<Set<JournalID>>([])
     private let inbox = Mailbox<Work>()
     private let searches = WorkThread("searches")
     private let thread = Mutex<SystemThread?>(nil)
@@ -67,11 +66,16 @@ package final class HistoryFollower: Sendable {
             history, path: directory.path, node: configuration.nodeConfiguration(in: directory),
             isReplicated: configuration.cluster.replicas > 1, log: log)
         let rules = configuration.delivery.replyRules
-        // They were read when the configuration was.
-        classifier = (try? ReplyClassifier(extending: rules?.text ?? "", named: rules?.file ?? "")) ?? .standard
+        do {
+            classifier = try ReplyClassifier(extending: rules?.text ?? "", named: rules?.file ?? "")
+        } catch {
+            log.log("history-failed", .warning, [.init("reason", "\(error)")])
+            classifier = .standard
+        }
     }
 
-    func start(with host: NodeHost) {
+    /// - Parameter traces: Their limits are enforced from this thread too, since an idle node writes no trace files.
+    func start(with host: NodeHost, traces: History) {
         let loop = host.loop
         let marks: @Sendable () -> [Mark] = {
             let answer = Mailbox<[Mark]>()
@@ -90,7 +94,7 @@ package final class HistoryFollower: Sendable {
                 } catch {
                     log.log("history-failed", .warning, [.init("reason", error.description)])
                 }
-                run(marks)
+                run(marks, traces)
             }
         }
     }
@@ -107,6 +111,11 @@ package final class HistoryFollower: Sendable {
     // MARK: Questions
 
     package var isKept: Bool { limits.withLock { $0.retention != nil } }
+
+    var keepsSubjects: Bool { limits.withLock { $0.retention != nil && $0.hasSubjects } }
+
+    /// Also while the history is off, since trace files are still written.
+    package var erasures: Erasures { history.erasures }
 
     package var failure: DatabaseError? { writerFailure ?? upkeepHealth.failure ?? searchHealth.failure }
     var writerFailure: DatabaseError? { writerHealth.failure }
@@ -153,14 +162,16 @@ package final class HistoryFollower: Sendable {
     /// Since when this node has messages, their size, and the dates whose files are damaged.
     package func extent() async -> Result<(begin: WallTime?, size: ByteCount, damaged: [String]), DatabaseError> {
         await searches.run { [history] in
-            Result { () throws(DatabaseError) in (try history.begin(), history.size, history.damagedDates) }
+            Result { () throws(DatabaseError) in try (history.begin(), history.size, history.damagedDates) }
         }
     }
 
-    /// Removes an address, and keeps its mail up to this time from being recorded again.
-    package func erase(_ address: String, at time: WallTime) async -> Result<HistoryErasure, DatabaseError> {
+    /// Removes an address, and keeps its mail up to this time from being recorded again. Returns how many rows had it.
+    package func erase(_ address: String, at time: WallTime, key: String) async -> Result<Int, DatabaseError> {
         await catchUp()
-        return await change { [upkeep] writer throws(DatabaseError) in try upkeep.erase(address, at: time, writer) }
+        return await change { [upkeep] writer throws(DatabaseError) in
+            try upkeep.erase(address, at: time, key: key, writer)
+        }
     }
 
     /// Runs on the history's thread, between two commits.
@@ -198,6 +209,7 @@ package final class HistoryFollower: Sendable {
             inbox.put(.look(waiter))
             searches.begin {}
             Task(executorPreference: TaskPool.shared) {
+                // Only cancellation throws, and nobody cancels this task.
                 try? await Task.sleep(for: .milliseconds(500))
                 waiter.resume()
             }
@@ -206,12 +218,13 @@ package final class HistoryFollower: Sendable {
 
     // MARK: The thread
 
-    private func run(_ marks: () -> [Mark]) {
+    private func run(_ marks: () -> [Mark], _ traces: History) {
         // Whatever else has to be done comes first. The system takes this for one thread alone.
         _ = baton_yield_to_others()
         var writer: HistoryWriter?
         var positions: [JournalID: HistoryWriter.Position] = [:]
         var retryAt = Instant(nanoseconds: 0)
+        var boundAt = Clock.instant() + .minutes(1)
         var quarantines = 0
         var batch: [Work] = []
         while inbox.receive(into: &batch, within: upkeep.isBusy ? 0 : HistoryFollower.pause) {
@@ -240,6 +253,10 @@ package final class HistoryFollower: Sendable {
                 if !error.isDamaged || !history.hasDamage { retryAt = now + .minutes(1) }
             }
             upkeep.run(limits, writer, health: upkeepHealth)
+            if now >= boundAt {
+                traces.bound()
+                boundAt = now + .minutes(1)
+            }
             for work in batch {
                 switch work {
                 case .look(let waiter): waiter.resume()
@@ -258,13 +275,11 @@ package final class HistoryFollower: Sendable {
 
     // MARK: Reading
 
-    private struct Enough: Error {}
-
     private func readOn(
         _ marks: [Mark], _ writer: HistoryWriter, _ positions: inout [JournalID: HistoryWriter.Position]
     ) throws(DatabaseError) {
         var read: [JournalID: HistoryWriter.Position] = [:]
-        let names = (try? directoryEntries(directory.historyPath)) ?? []
+        let names = try history.fileNames()
         let parts = HistoryPart.all(among: names, in: directory)
         for part in parts { try readPart(part, writer, &positions) }
         for mark in marks {
@@ -292,6 +307,7 @@ package final class HistoryFollower: Sendable {
         let gone = positions.keys.filter { !live.contains($0) && !kept.contains($0) }
         guard !gone.isEmpty, !marks.isEmpty else { return }
         for id in gone { positions[id] = nil }
+        unreadable.withLock { $0.subtract(gone) }
         try writer.forget(journalsBut: live.union(kept))
     }
 
@@ -310,10 +326,13 @@ package final class HistoryFollower: Sendable {
     ) throws(DatabaseError) {
         var position = try position(of: part.journal, writer, &positions)
         guard part.end > position.offset else { return }
+        let wantsSubjects = keepsSubjects
         do {
             try scanHistory(of: part.journal, in: try OpenFile.waitingForDescriptor(part.path, .read)) { frame in
-                guard frame.offset >= position.offset, position.count(frame.record) else { return }
-                try writer.read(frame, position.frames, of: part.journal, nodes: position.nodes) { _ in "" }
+                guard frame.offset >= position.offset, position.advance(to: frame) else { return }
+                try writer.read(frame, position.frames, of: part.journal, nodes: position.nodes) {
+                    wantsSubjects ? $0.keptSubject : ""
+                }
                 if writer.pendingRows >= HistoryFollower.batch { try writer.commit([:]) }
             }
         } catch let error as DatabaseError {
@@ -327,8 +346,8 @@ package final class HistoryFollower: Sendable {
     }
 
     /// Whether a compaction has happened since the parts were listed.
-    private func hasUnreadPart(_ journal: JournalID, after offset: UInt64) -> Bool {
-        HistoryPart.all(among: (try? directoryEntries(directory.historyPath)) ?? [], in: directory)
+    private func hasUnreadPart(_ journal: JournalID, after offset: UInt64) throws(DatabaseError) -> Bool {
+        HistoryPart.all(among: try history.fileNames(), in: directory)
             .contains { $0.journal == journal && $0.end > offset }
     }
 
@@ -337,69 +356,55 @@ package final class HistoryFollower: Sendable {
         _ journal: JournalID, _ path: String, upTo end: UInt64?, from start: HistoryWriter.Position,
         _ writer: HistoryWriter, _ read: inout [JournalID: HistoryWriter.Position]
     ) throws(DatabaseError) {
-        // One that has just been retired is among those that are kept, next time.
-        guard let file = try? OpenJournal(journal, OpenFile(path, .read)), let size = try? file.size else { return }
+        do {
+            // A journal that has just been retired is among the trace files next time.
+            guard let file = try History.open(path) else { return }
+            try self.read(journal, OpenJournal(journal, file), upTo: end, from: start, writer, &read)
+        } catch let error as DatabaseError {
+            throw error
+        } catch {
+            // One unreadable file must not stop the history of the others. A journal is tried again each second.
+            if unreadable.withLock({ $0.insert(journal).inserted }) {
+                log.log("history-failed", .warning, [.init("reason", "\(error)")])
+            }
+        }
+    }
+
+    private func read(
+        _ journal: JournalID, _ file: OpenJournal, upTo end: UInt64?, from start: HistoryWriter.Position,
+        _ writer: HistoryWriter, _ read: inout [JournalID: HistoryWriter.Position]
+    ) throws {
+        let size = try file.size
         var position = start
         if position.offset < file.layout.tail {
-            guard !hasUnreadPart(journal, after: position.offset) else { return }
+            guard try !hasUnreadPart(journal, after: position.offset) else { return }
             // The part has expired. Reading continues with the next frame that is left.
             position.offset = file.layout.stored(position.offset..<file.layout.tail + 1)[0].range.lowerBound
         }
         // Of the kept frames those were read that were read in the journal itself.
         let known = end == nil ? start.frames : 0
         if end == nil { position.frames = 0 }
-        let wantsSubjects = end != nil && limits.withLock { $0.hasSubjects }
-        var failure: DatabaseError?
-        while true {
-            // A disk that can't be read is found out by the journals' own readers.
-            let result = try? scanJournal(
-                journal, from: position.offset, epoch: position.epoch, length: min(size, end ?? size),
-                afterDamage: end == nil ? .resynchronize : .stop, window: HistoryFollower.window,
-                read: { offset, count in try file.read(at: offset, count: count) },
-                frame: { frame in
-                    defer { (position.offset, position.epoch) = (frame.end, frame.header.epoch) }
-                    guard position.count(frame.record), position.frames > known else { return }
-                    do throws(DatabaseError) {
-                        try writer.read(frame, position.frames, of: journal, nodes: position.nodes) {
-                            wantsSubjects ? HistoryFollower.subject($0, file) : ""
-                        }
-                    } catch {
-                        failure = error
-                        throw Enough()
-                    }
-                    if writer.pendingRows >= HistoryFollower.batch { throw Enough() }
-                })
-            if let failure { throw failure }
+        let wantsSubjects = keepsSubjects
+        func visit(_ frame: ScannedFrame) throws {
+            var next = position
+            if next.advance(to: frame), next.frames > known {
+                var subject = ""
+                if wantsSubjects, case .accept = frame.record {
+                    subject = end == nil ? frame.keptSubject : try file.subject(of: frame)
+                }
+                try writer.read(frame, next.frames, of: journal, nodes: next.nodes) { _ in subject }
+            }
+            (next.offset, next.epoch) = (frame.end, frame.header.epoch)
+            position = next
+            guard writer.pendingRows >= HistoryFollower.batch else { return }
             read[journal] = position
-            guard result == nil, writer.pendingRows >= HistoryFollower.batch else { return }
             try writer.commit(read)
             read = [:]
         }
-    }
-
-    private static func subject(_ frame: ScannedFrame, _ file: OpenJournal) -> String {
-        var range = frame.content
-        if case .accept(let accept) = frame.record, case .pieces(_, let pieces) = accept.content,
-            let first = pieces.first
-        {
-            range = first.offset..<first.offset + UInt64(first.count)
-        }
-        guard let range, let bytes = try? file.read(at: range.lowerBound, count: min(range.count, headerLimit)) else {
-            return ""
-        }
-        return DecodedText.subject(of: bytes)
-    }
-}
-
-extension HistoryWriter.Position {
-    /// Counts a frame; false if it is of a kind that history files omit.
-    fileprivate mutating func count(_ record: Record) -> Bool {
-        switch record {
-        case .body, .abort, .checkpoint, .gap, .position, .unknown: return false
-        case .open(let open): nodes = [open.origin.node] + open.replicas.map(\.node).filter { $0 != open.origin.node }
-        default: break
-        }
-        frames += 1
-        return true
+        defer { read[journal] = position }
+        _ = try scanJournal(
+            journal, from: position.offset, epoch: position.epoch, length: min(size, end ?? size),
+            afterDamage: end == nil ? .resynchronize : .stop, window: HistoryFollower.window,
+            read: { offset, count in try file.read(at: offset, count: count) }, frame: visit)
     }
 }

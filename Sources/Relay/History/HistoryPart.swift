@@ -27,7 +27,7 @@ struct HistoryPart: Sendable {
     struct Writer {
         private let journal: JournalID
         private let previousEnd: UInt64
-        private var bytes: [UInt8] = []
+        private(set) var bytes: [UInt8] = []
         /// The offset that a reader assumes for the next frame.
         private var next: UInt64 = 0
 
@@ -38,9 +38,11 @@ struct HistoryPart: Sendable {
 
         var size: Int { bytes.count }
 
-        /// - Parameter isRetained: The frame concerns only messages that stay in the journal.
-        mutating func add(_ frame: ScannedFrame, isRetained: Bool) {
-            guard !isRetained || frame.offset >= previousEnd, let record = frame.record.withoutContent else { return }
+        /// - Parameters:
+        ///   - record: What `TraceFilter` keeps of the frame.
+        ///   - isRetained: The frame concerns only messages that stay in the journal.
+        mutating func add(_ record: Record, of frame: ScannedFrame, isRetained: Bool = false) {
+            guard !isRetained || frame.offset >= previousEnd else { return }
             if frame.offset != next { append(.position(frame.offset), epoch: frame.header.epoch) }
             next = frame.offset + append(record, epoch: frame.header.epoch)
         }
@@ -82,20 +84,4 @@ func scanHistory(of journal: JournalID, in file: OpenFile, _ visit: (ScannedFram
             frame.offset &+= shift
             try visit(frame)
         })
-}
-
-extension Record {
-    /// What the history keeps of the frame; nil for nothing.
-    var withoutContent: Record? {
-        switch self {
-        case .accept(var accept):
-            accept.content = .inline([])
-            return .accept(accept)
-        case .outcome(var outcome):
-            outcome.notice?.content = .inline([])
-            return .outcome(outcome)
-        case .body, .abort, .checkpoint, .gap, .position, .unknown: return nil
-        default: return self
-        }
-    }
 }

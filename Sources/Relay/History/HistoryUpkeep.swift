@@ -15,13 +15,6 @@ package struct HistoryCondition: Sendable {
     package var trimmed: (at: WallTime, file: String)?
 }
 
-/// The result of erasing an address on one node.
-package struct HistoryErasure: Sendable {
-    package var rows: Int
-    /// Files that are still to be rewritten in the background.
-    package var unscrubbedFiles: Int
-}
-
 /// Maintains the history's files: limits, quarantine and erasure. Only `condition` and `pressure` may be used outside the
 /// history's thread, where the other functions run between the writer's commits.
 final class HistoryUpkeep: Sendable {
@@ -125,8 +118,12 @@ final class HistoryUpkeep: Sendable {
     }
 
     private func publishQuarantine() {
-        let files = history.quarantined.filter { !$0.isReplaced }
-        published.withLock { $0.quarantined = files }
+        do throws(DatabaseError) {
+            let files = try history.quarantined.filter { !$0.isReplaced }
+            published.withLock { $0.quarantined = files }
+        } catch {
+            log.log("history-failed", .warning, [.init("reason", error.description)])
+        }
     }
 
     private func emptyQuarantine() throws(DatabaseError) {
@@ -135,22 +132,25 @@ final class HistoryUpkeep: Sendable {
 
     // MARK: Erasure
 
-    func erase(_ address: String, at time: WallTime, _ writer: HistoryWriter?) throws(DatabaseError) -> HistoryErasure {
+    /// Returns how many rows had the address.
+    func erase(_ address: String, at time: WallTime, key: String, _ writer: HistoryWriter?) throws(DatabaseError) -> Int
+    {
         let deadline = Clock.instant() + HistoryUpkeep.scrubbingTime
         writer?.closeDays()
         try history.erasures.load()
         let hadPending = history.erasures.hasPending
         // Whatever this call leaves undone, `tidy` completes.
         defer { if history.erasures.hasPending { restartTidying() } }
-        var result = HistoryErasure(rows: try history.erase(address, at: time), unscrubbedFiles: 0)
-        for day in history.days where try history.needsScrub(day) {
+        let rows = try history.erase(address, at: time, key: key)
+        var isScrubbed = true
+        for day in try history.days where try history.needsScrub(day) {
             let expected = Duration.seconds(Double(history.size(of: day).bytes) / HistoryUpkeep.scrubbedBytesPerSecond)
-            if Clock.instant() + expected < deadline { try history.scrub(day) } else { result.unscrubbedFiles += 1 }
+            if Clock.instant() + expected < deadline { try history.scrub(day) } else { isScrubbed = false }
         }
         try quarantine(writer)
         try emptyQuarantine()
-        if !hadPending, result.unscrubbedFiles == 0 { try history.erasures.finish() }
-        return result
+        if !hadPending, isScrubbed { try history.erasures.finish() }
+        return rows
     }
 
     /// Records the erasures of another node.
@@ -164,7 +164,8 @@ final class HistoryUpkeep: Sendable {
     /// recorded in between.
     private func tidy(_ writer: HistoryWriter?) throws(DatabaseError) {
         try history.erasures.load()
-        var days = schedule.withLock { $0.untidy } ?? history.days
+        var days: [Int]
+        if let untidy = schedule.withLock({ $0.untidy }) { days = untidy } else { days = try history.days }
         if let day = days.first {
             writer?.close(day: day)
             try history.publishComplaints(of: day)

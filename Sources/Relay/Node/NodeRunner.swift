@@ -65,7 +65,10 @@ package final class NodeRunner: Sendable {
         let loginWorker = WorkThread("logins")
         let tracer = WorkThread("traces")
         workers = [reader, background, loginWorker, tracer]
-        let history = History(directory: directory, limits: options.history)
+        mail = HistoryFollower(configuration, directory, log)
+        let history = History(directory: directory, limits: options.history, erasures: mail.erasures, log: log) {
+            [mail] in mail.keepsSubjects
+        }
         var node = Node(configuration: configuration.nodeConfiguration(in: directory), at: Clock.now())
         let found = try NodeRunner.recover(directory, into: &node, log)
         let relay = Deferred<NodeHost>()
@@ -75,7 +78,7 @@ package final class NodeRunner: Sendable {
             chunk: options.zeroedAhead.bytes,
             helpers: DiskThread.Helpers(
                 reader: reader, background: background, keepHistory: { history.keep($0, $1) },
-                boundHistory: { history.bound() },
+                traceFilter: { history.filter(for: $0) }, boundHistory: { history.bound() },
                 report: { events in loop.post { _ in relay.value?.feed(events) } }, broken: options.diskBroke))
         for (journal, file, length) in found.journals { disk.adopt(journal, file, length: length) }
         let host = NodeHost(
@@ -94,14 +97,15 @@ package final class NodeRunner: Sendable {
             host: host, upstreams: configuration.upstreams, hostname: configuration.smtp.hostname,
             resolver: resolver, reader: reader, files: disk.files)
         host.peers = try makePeers(configuration, directory, resolver, host)
-        mail = HistoryFollower(configuration, directory, log)
         host.mail = mail
         host.hourly = HourlyLimits(host, me: directory.replica)
         handle = RelayHandle(
             host: host,
             RelayHandle.Parts(
                 pipeline: pipeline, server: server, deliveries: deliveries,
-                feedback: FeedbackDesk(try feedbackSettings(configuration), directory: directory), tracer: tracer,
+                feedback: FeedbackDesk(
+                    try feedbackSettings(configuration), directory: directory, erasures: mail.erasures, log: log),
+                tracer: tracer,
                 history: history,
                 configuration: configuration, directory: directory))
         try loop.start()
@@ -151,7 +155,7 @@ package final class NodeRunner: Sendable {
             host.hourly?.start()
             host.start()
             host.followKeys()
-            host.mail?.start(with: host)
+            host.mail?.start(with: host, traces: handle.history)
             host.lookAround()
             host.describeItself(configuration, version: options.version)
             do throws(ListenError) {

@@ -35,7 +35,7 @@ package final class RelayHandle: @unchecked Sendable {
     private let tracer: WorkThread
     /// Nobody waits longer for an answer.
     private static let traceTimeout = Duration.seconds(25)
-    private let history: History
+    let history: History
     /// Why the last reload was refused; nil when it was not.
     private let refusedReload = Mutex<String?>(nil)
     /// With all that reloads have changed; `configuration` is what the process began with.
@@ -166,7 +166,8 @@ package final class RelayHandle: @unchecked Sendable {
 
     /// Word for word, as far as this process remembers them.
     package func dialogues(of id: MessageID) async -> [Dialogue] {
-        await onLoop { [host] in host.deliveries?.dialogues.of(id) ?? [] }
+        let dialogues = await onLoop { [host] in host.deliveries?.dialogues.of(id) ?? [] }
+        return mail.map { mail in dialogues.map { $0.redacted(mail.erasures, at: id.ulid.time) } } ?? dialogues
     }
 
     /// Real addresses, where port 0 was configured.

@@ -33,6 +33,9 @@ extension RelayHandle {
     /// Drops finished messages from the journals that this node owns, without the usual delay. Call it on every node.
     package func compactJournals() async { await onLoop { [host] in host.feed(.compactJournals) } }
 
+    /// For a peer that has called `compactJournals`. Unlike that, it does not make this node wait for other owners.
+    package func compactOwnedJournals() async { await onLoop { [host] in host.feed(.compactOwnedJournals) } }
+
     /// Whether this node's journals may still hold a message that was finished at the last `compactJournals`.
     package func isCompactionPending() async -> Bool {
         await onLoop { [host] in host.borrow { $0.isCompactionPending } }

@@ -40,9 +40,12 @@ extension DiskThread {
         var needed: UInt64 = 0
         do {
             var part = HistoryPart.Writer(journal, after: source.layout.tail)
+            var filter = helpers.traceFilter(source)
             let plan = try CompactionPlan(
                 journal, checkpoint: compaction.checkpoint, read: { try source.read(at: $0, count: $1) },
-                visit: { part.add($0, isRetained: $1) })
+                visit: { frame, isRetained in
+                    if let record = try filter.record(of: frame) { part.add(record, of: frame, isRetained: isRetained) }
+                })
             let layout = JournalLayout(omitting: plan.gaps, tail: tail)
             needed = layout.position(of: compaction.end) + UInt64(part.size)
             try part.write(end: tail, in: directory)

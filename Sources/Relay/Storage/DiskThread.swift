@@ -25,6 +25,8 @@ final class DiskThread: @unchecked Sendable {
         var background: WorkThread
         /// Keeps what a retired journal's messages went through; on the background thread.
         var keepHistory: @Sendable (JournalID, OpenJournal) -> Void = { _, _ in }
+        /// What the history keeps of a journal that is compacted; on the background thread.
+        var traceFilter: @Sendable (OpenJournal) -> TraceFilter = { _ in TraceFilter() }
         /// Enforces the history's limits after a compaction has added to it; on the background thread.
         var boundHistory: @Sendable () -> Void = {}
         /// Is called on the disk thread and on the reader.

@@ -34,19 +34,7 @@ let findCommands = [
             damaged[] (dates that may be incomplete because of a damaged file; absent if there are none).
             """,
         run: find),
-    CommandSpec(
-        ["erase"], "removes an address from the message history", arguments: "ADDRESS",
-        options: [
-            OptionSpec("yes", nil, "skips the confirmation"),
-            OptionSpec("reason", "TEXT", "a reason to record in the audit log"),
-        ] + AdminClient.options,
-        examples: ["baton erase ann@example.net"],
-        details: """
-            Removes mail to or from this address from the history of all nodes, rewrites the affected files, and lists
-            where the address may still appear.
-            JSON: removed (a count), remains[] (where the address may still appear), silent[] (unreachable nodes).
-            """,
-        run: erase),
+    eraseCommand,
 ]
 
 /// Builds a query string from the options that were given; `names` maps options to parameters.
@@ -69,28 +57,6 @@ private func find(_ arguments: Arguments) async throws -> Int32 {
     let bytes = try client.ask("GET", "/api/v1/mail" + path)
     if arguments.has("json") { Output.write(bytes) } else { Output.write(FindText.text(try client.decode(bytes))) }
     return 0
-}
-
-private func erase(_ arguments: Arguments) async throws -> Int32 {
-    let address = try arguments.plain(1...1, "one address")[0]
-    let client = try AdminClient(arguments)
-    if !arguments.has("yes") {
-        guard Output.confirm("permanently remove \(address) from the history of all nodes?") else {
-            Output.error("nothing was done")
-            return 1
-        }
-    }
-    let request = EraseRequest(address, by: invoker, reason: arguments.text("reason"))
-    let bytes = try client.ask("POST", "/api/v1/mail/erase", body: try JSONText.bytes(request))
-    let answer: EraseAnswer = try client.decode(bytes)
-    if arguments.has("json") {
-        Output.write(bytes)
-    } else {
-        Output.line("removed from the history: \(counted(answer.removed, "message"))")
-        for place in answer.remains { Output.line("  still in  \(place)") }
-        Output.write(silence(answer.silent))
-    }
-    return answer.silent.isEmpty ? 0 : 1
 }
 
 enum FindText {

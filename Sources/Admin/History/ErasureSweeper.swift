@@ -1,0 +1,119 @@
+internal import Cluster
+internal import EventLoop
+internal import HTTP
+internal import Logging
+internal import MailHistory
+internal import Node
+internal import Platform
+internal import Primitives
+internal import Relay
+internal import SendingAPI
+internal import Synchronization
+
+/// Applies erasures to this node's files other than the history databases (`architecture.md`, 'Erasure').
+///
+/// It needs only the hashes, so it works the same for a command, for an erasure that the node missed, and after a crash.
+final class ErasureSweeper: Sendable {
+    private static let poll = 0.25
+    private static let pauseAfterFailure = 30.0
+    /// How long waiting for the journals may delay the first steps of newer erasures.
+    private static let patience = Duration.seconds(5)
+    /// The pause between requests for checkpoints doubles. A request can be lost, or reach a node that no longer owns the journal.
+    private static let requestPauses = Duration.seconds(2)...Duration.seconds(60)
+
+    let relay: RelayHandle
+    private let sleeper = Sleeper("erasure-timer")
+    private let activity = Mutex("starting")
+
+    init(_ relay: RelayHandle) { self.relay = relay }
+
+    /// What unswept erasures are waiting for, in words.
+    var currentActivity: String { activity.withLock { $0 } }
+
+    /// Returns when its task is cancelled.
+    func run(_ services: NodeServices) async {
+        guard let history = services.follower else { return }
+        while !Task.isCancelled {
+            var pause = 1.0
+            do throws(DatabaseError) {
+                try await sweep(history, services)
+                activity.withLock { $0 = "starting" }
+            } catch {
+                relay.log.log("erasure-failed", .warning, [.init("reason", error.description)])
+                activity.withLock { $0 = "failed, and will try again: \(error)" }
+                pause = ErasureSweeper.pauseAfterFailure
+            }
+            await sleeper.sleep(seconds: pause)
+        }
+    }
+
+    private func sweep(_ history: HistoryFollower, _ services: NodeServices) async throws(DatabaseError) {
+        let due = history.erasures.unswept
+        guard let latest = due.map(\.time).max() else { return }
+        activity.withLock { $0 = "rewriting trace and feedback files" }
+        try await relay.redactTracesAndFeedback()
+        activity.withLock { $0 = "rewriting requests.db" }
+        try await services.idempotencyLog.apply(history.erasures)
+        // Before version 2 journals cannot be compacted, which `baton erase` reports.
+        if await services.state.status().versions.mayWrite(2) {
+            let patientUntil = Clock.instant() + ErasureSweeper.patience
+            func goesOn() async -> Bool {
+                await sleeper.sleep(seconds: ErasureSweeper.poll)
+                return !Task.isCancelled && (Clock.instant() < patientUntil || history.erasures.unswept == due)
+            }
+            let time = WallTime(milliseconds: latest)
+            guard try await catchUp(openedBy: time, services, goesOn),
+                try await compact(openedBy: time, services, goesOn)
+            else { return }
+        }
+        try await history.markSwept(due).get()
+        relay.log.log("erasure-applied", .info, [.init("count", "\(due.count)")])
+    }
+
+    /// Waits for the frames that peers have committed so far. A copy that lags may take a finished message for a queued one.
+    private func catchUp(
+        openedBy time: WallTime, _ services: NodeServices, _ goesOn: () async -> Bool
+    ) async throws(DatabaseError) -> Bool {
+        activity.withLock { $0 = "catching up on journals" }
+        var targets: [String: UInt64] = [:]
+        repeat {
+            let files = try await relay.journalFiles(openedBy: time)
+            if !files.isSubset(of: targets.keys) {
+                let request = HTTPRequest(method: "GET", path: "/api/v1/history/committed")
+                var peers = await services.askPeers(request, timeout: PeerTimeout.listing)
+                // Only the owner is sure to know that a journal is not retired. Peers that hold it have heard from the owner.
+                var offsets = await relay.committedOffsets(ownedOnly: true)
+                for (_, theirs) in peers.decoded(as: [String: UInt64].self) {
+                    offsets.merge(theirs, uniquingKeysWith: max)
+                }
+                targets.merge(offsets) { first, _ in first }
+            }
+            let own = await relay.committedOffsets()
+            if files.allSatisfy({ own[$0] ?? 0 >= targets[$0] ?? .max }) { return true }
+        } while await goesOn()
+        return false
+    }
+
+    /// Has the owners append checkpoints, and waits until this node's copies are compacted or deleted.
+    private func compact(
+        openedBy time: WallTime, _ services: NodeServices, _ goesOn: () async -> Bool
+    ) async throws(DatabaseError) -> Bool {
+        guard try await !relay.journalFiles(openedBy: time).isEmpty else { return true }
+        activity.withLock { $0 = "compacting journals" }
+        await relay.compactJournals()
+        var (requestAt, pause) = (Clock.instant(), ErasureSweeper.requestPauses.lowerBound)
+        repeat {
+            let files = try await relay.journalFiles(openedBy: time)
+            if await relay.isCompactionPending() {
+                guard Clock.instant() >= requestAt else { continue }
+                let request = HTTPRequest(method: "POST", path: "/api/v1/history/compact")
+                _ = await services.askPeers(request, timeout: PeerTimeout.listing)
+                (requestAt, pause) = (Clock.instant() + pause, min(pause * 2, ErasureSweeper.requestPauses.upperBound))
+            } else if await files.isSubset(of: relay.committedOffsets().keys) {
+                // No file of a retired journal is left, either.
+                return true
+            }
+        } while await goesOn()
+        return false
+    }
+}

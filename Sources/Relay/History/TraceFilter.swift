@@ -1,0 +1,70 @@
+internal import Journal
+internal import MailHistory
+internal import SMTP
+
+/// Decides what a trace file keeps of each frame of one journal: no content, and nothing about erased people. It has to get the
+/// frames in order.
+struct TraceFilter {
+    private var redaction: FrameRedaction?
+    /// The journal to read subjects from; nil if they are not wanted.
+    private let source: OpenJournal?
+
+    init(erasures: Erasures? = nil, subjectsFrom source: OpenJournal? = nil) {
+        redaction = erasures.map(FrameRedaction.init)
+        self.source = source
+    }
+
+    /// Nil if nothing of the frame is kept.
+    mutating func record(of frame: ScannedFrame) throws -> Record? {
+        var record = frame.record
+        switch record {
+        case .accept(var accept):
+            if let subject = try source?.subject(of: frame), !subject.isEmpty {
+                accept.headerFields.append(AcceptRecord.subjectField + subject.utf8)
+            }
+            accept.content = .inline([])
+            record = .accept(accept)
+        case .outcome(var outcome):
+            outcome.notice?.content = .inline([])
+            record = .outcome(outcome)
+        // Its place decides how later frames are numbered (`HistoryWriter.Position.advance`).
+        case .checkpoint: return .checkpoint(retained: [])
+        case .body, .abort, .gap, .position, .unknown: return nil
+        default: break
+        }
+        return redaction?.redacted(record) ?? record
+    }
+}
+
+extension AcceptRecord {
+    /// Begins the entry of `headerFields` in which a trace file keeps the decoded subject. No real field has an empty name.
+    fileprivate static let subjectField = Array(":subject ".utf8)
+}
+
+extension ScannedFrame {
+    /// The subject of an `accept` frame in a trace file; empty if it was not kept.
+    var keptSubject: String {
+        guard case .accept(let accept) = record,
+            let field = accept.headerFields.last(where: { $0.starts(with: AcceptRecord.subjectField) })
+        else { return "" }
+        return String(decoding: field.dropFirst(AcceptRecord.subjectField.count), as: UTF8.self)
+    }
+}
+
+extension OpenJournal {
+    /// The subject is in the first bytes of a message.
+    private static let headerLimit = 16 << 10
+
+    /// The decoded subject of one of this journal's `accept` frames.
+    func subject(of frame: ScannedFrame) throws -> String {
+        var range = frame.content
+        if case .accept(let accept) = frame.record, case .pieces(_, let pieces) = accept.content,
+            let first = pieces.first
+        {
+            range = first.offset..<first.offset + UInt64(first.count)
+        }
+        guard let range else { return "" }
+        return DecodedText.subject(
+            of: try readAround(at: range.lowerBound, count: min(range.count, OpenJournal.headerLimit)))
+    }
+}

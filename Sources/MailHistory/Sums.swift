@@ -58,7 +58,8 @@ extension Histogram {
     package mutating func add(encoded bytes: [UInt8]) {
         var reader = ByteReader(bytes)
         while let bucket = try? reader.readVariable(), let count = try? reader.readVariable() {
-            add(count, inBucket: Int(truncatingIfNeeded: bucket))
+            // Another node may have sent these bytes, and the sum must not overflow.
+            add(min(count, UInt64(UInt32.max)), inBucket: Int(truncatingIfNeeded: bucket))
         }
     }
 }

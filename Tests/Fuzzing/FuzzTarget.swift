@@ -19,6 +19,8 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
     case egress
     /// What the store of another node says.
     case store
+    /// The message history that another node sends.
+    case history
     /// The scan of a journal after a crash, and what is saved of a damaged one.
     case journal
     case configuration
@@ -41,6 +43,7 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
         case .frames: try fuzzFrames(bytes)
         case .egress: try fuzzEgressReport(bytes)
         case .store: try fuzzStoreMessage(bytes)
+        case .history: try fuzzHistoryCopy(bytes)
         case .journal: try fuzzJournal(bytes)
         case .configuration: try fuzzConfiguration(bytes)
         case .json: try fuzzJSON(bytes)

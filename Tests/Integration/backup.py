@@ -358,9 +358,7 @@ def not_empty():
 
         # The erasure and the removal travel with a later backup, and apply to an earlier one.
         query(a, "backup", path)
-        other = stage.node([free_port()], "other", cluster={"name": "other"}, **SETTINGS).start()
-        refused(other, "a cluster named test", "restore", path)
-        b = API(stage, upstream(stage), name="b", **SETTINGS)
+        b = API(stage, upstream(stage), name="b", cluster={"name": "other"}, **SETTINGS)
         await_store(b.node)
         query(b.node, "restore", path, "--merge")
         query(b.node, "restore", path + ".old", "--merge")

@@ -40,12 +40,6 @@ extension AdminAPI {
 
     private func checkSettings(for manifest: BackupManifest) async throws(BadRequest) {
         guard ULID(text: manifest.id) != nil else { throw BadRequest("\(manifest.id) is not the id of a backup") }
-        let cluster = await services.state.facts().cluster
-        guard manifest.contents.erasures == 0 || manifest.cluster == cluster else {
-            throw BadRequest(
-                "the backup's erasure records work only in a cluster named \(manifest.cluster), but this one is named "
-                    + "\(cluster); create the new cluster with that cluster.name", status: 409)
-        }
         guard manifest.contents.historyDays == 0 || services.history != nil else {
             throw BadRequest(
                 "the backup has message history, but history.retention is \"off\"; enable it for the restore",

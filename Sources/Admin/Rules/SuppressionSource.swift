@@ -24,6 +24,12 @@ enum SuppressionSource {
         }
     }
 
+    /// Whether the store keeps a removed or expired entry with this key.
+    func hasEnded(_ key: String, at now: WallTime) async throws(BadRequest) -> Bool {
+        guard case .store(let store) = self else { return false }
+        return try await store.records([key]).available().contains { !$0.isVisible(at: now) }
+    }
+
     /// The next entries by address in lower case, and the `after` of the next call. Entries without `part` may be omitted.
     func scan(
         after: String, containing part: String, at now: WallTime

@@ -99,7 +99,8 @@ package final class SuppressionStore: @unchecked Sendable {
         return StoredSuppressions(records)
     }
 
-    private func records(_ keys: [String]) async -> Result<[ClusterRecord], DatabaseError> {
+    /// Includes removed and expired entries.
+    package func records(_ keys: [String]) async -> Result<[ClusterRecord], DatabaseError> {
         await store.read { [self] file throws(DatabaseError) in try records(keys, in: file) }
     }
 

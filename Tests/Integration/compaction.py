@@ -12,6 +12,7 @@ import subprocess
 import sys
 
 sys.dont_write_bytecode = True
+from small_disks import SmallDisk, isolate  # noqa: E402
 from stage import send  # noqa: E402
 from support import BATON, Stage, Upstream, check, command, connect, equal, main, until  # noqa: E402
 
@@ -178,4 +179,55 @@ def single_node():
         equal(trace(node, next(iter(traffic.waiting)))["delivered"], 1, "the trace of a message that waited")
 
 
-main(cluster, single_node)
+def short_of_space(names, leaving):
+    """Mail is delivered while another program has left this much free. Compaction must then make room for new mail."""
+    with Stage() as stage:
+        traffic = Traffic(stage)
+        traffic.settings["node"] = {"minimumFree": "32MiB"}
+        if len(names) == 1:
+            nodes = [stage.node(traffic.ports, **traffic.settings)]
+        else:
+            nodes = stage.cluster(traffic.ports, **traffic.settings).nodes
+        # The reserve is a sixteenth of the disk.
+        disks = [SmallDisk(stage, node.data, 256 * MIB) for node in nodes]
+        first = nodes[0]
+        for node in nodes:
+            node.launch()
+        first.await_ready()
+        finalize(first)
+        hold = command(first, "queue", "suspend", "--to-domain", "example.net", "--hold", "--reason", "test", "--yes")
+        equal(hold.returncode, 0, f"baton queue suspend ({hold.stderr})")
+        for number in range(BATCHES):
+            queue_id, content = traffic.submit(first, f"r{number}@slow.example", 12_000_000 // BATCHES)
+            traffic.waiting[queue_id] = content
+        equal(send(first.port, "--count", 270, "--size", "200KiB", "--retry")["accepted"], 270, "accepted messages")
+        for node, disk in zip(nodes, disks, strict=True):
+            until(lambda node=node: sum(journal_sizes(node)) > 62 * MIB, f"{node.name} has its copy", PATIENCE)
+            disk.fill(leaving)
+        until(lambda: first.get("/readyz")[0] == 503, "new mail is rejected", PATIENCE)
+
+        def deliver_held():
+            command(first, "queue", "release", "--all", "--yes")
+            return first.queued() == BATCHES
+
+        until(deliver_held, "the held mail is delivered", PATIENCE)
+        for node in nodes:
+            until(lambda node=node: node.get("/readyz")[0] == 200, f"{node.name} has room for mail again", PATIENCE)
+            check(sum(journal_sizes(node)) < 24 * MIB, f"{node.name} has journals of {journal_sizes(node)} bytes")
+        first.kill()
+        first.start()
+        traffic.deliver_waiting(first)
+
+
+def nearly_full_disk():
+    """with less free space than the waiting mail needs, a node compacts its journal and accepts mail again"""
+    short_of_space("a", leaving=2 * MIB)
+
+
+def full_disks():
+    """the same on three nodes without a free block"""
+    short_of_space("abc", leaving=0)
+
+
+isolate()
+main(cluster, single_node, nearly_full_disk, full_disks)

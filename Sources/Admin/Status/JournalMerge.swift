@@ -2,10 +2,13 @@
 struct JournalMerge {
     private let reports: [StatusAnswer]
     private let alive: Set<String>
+    /// The journals that each reporting node says it owns.
+    private var owned: [String: Set<String>] = [:]
 
     init(_ reports: [StatusAnswer], alive: Set<String>) {
         self.reports = reports
         self.alive = alive
+        for report in reports { owned[report.from] = Set(report.journals.filter { $0.owner == report.from }.map(\.id)) }
     }
 
     var journals: [StatusAnswer.JournalAnswer] {
@@ -48,10 +51,7 @@ struct JournalMerge {
     }
 
     /// Other nodes name this one as the owner, and its own report does not: it has released the journal.
-    private func disowns(_ owner: String, _ id: String) -> Bool {
-        guard let report = reports.first(where: { $0.from == owner }) else { return false }
-        return report.journals.first { $0.id == id }?.owner != owner
-    }
+    private func disowns(_ owner: String, _ id: String) -> Bool { owned[owner]?.contains(id) == false }
 
     /// Takes each node's disk from its own report, and drops an owner that is not alive.
     private func settled(

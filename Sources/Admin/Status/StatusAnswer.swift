@@ -51,6 +51,8 @@ package struct StatusAnswer: Codable, Hashable, Sendable {
     package var takeovers: [TakeoverAnswer]
     package var upstreams: [UpstreamStatus]
     package var journals: [JournalAnswer]
+    /// Only between nodes, in place of `journals`.
+    package var journalGroups: [JournalGroup]?
     package var peers: [PeerAnswer]?
     package var drainedNodes: [String]
     package var disabledUpstreams: [String]

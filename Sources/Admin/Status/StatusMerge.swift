@@ -12,7 +12,11 @@ struct StatusMerge {
 
     init(_ own: StatusAnswer, others: [StatusAnswer] = [], silent: [String] = [], clockOffsets: [String: Double] = [:])
     {
-        reports = [own] + others
+        reports = ([own] + others).map { report in
+            var report = report
+            report.ungroupJournals()
+            return report
+        }
         self.silent = silent
         self.clockOffsets = clockOffsets
     }

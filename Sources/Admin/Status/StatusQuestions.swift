@@ -11,7 +11,10 @@ extension AdminAPI {
         own.nodes[0].history = services.history.flatMap {
             services.replicator?.progress(Membership(status, me: facts.name).others, $0)
         }
-        if case .peer = scope { return own }
+        if case .peer = scope {
+            if status.versions.mayWrite(2) { own.groupJournals() }
+            return own
+        }
         guard !isLocal(request) else { return StatusMerge(own).answer }
         let question = HTTPRequest(method: "GET", path: "/api/v1/status")
         let now = await services.state.time()

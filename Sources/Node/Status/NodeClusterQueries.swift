@@ -40,14 +40,15 @@ extension Node {
     private func journalStatus(
         _ held: HeldJournal, _ replica: Replica?, _ live: Set<ReplicaID>, at now: Now
     ) -> NodeStatus.JournalStatus {
+        let owner = replica?.owner
         let copies = (replica?.replicas ?? [configuration.replica]).map { member in
             NodeStatus.JournalStatus.Copy(
                 replica: member,
                 acknowledged: member == configuration.replica
-                    ? replica?.copy.end ?? held.end : replica?.owner?.acknowledged(by: member),
+                    ? replica?.copy.end ?? held.end : owner?.acknowledged(by: member),
                 isAlive: live.contains(member))
         }
-        let joining = replica?.owner?.joining.map {
+        let joining = owner?.joining.map {
             NodeStatus.JournalStatus.Copy(
                 replica: $0.replica, acknowledged: $0.durable, isAlive: live.contains($0.replica))
         }

@@ -140,6 +140,7 @@ private func wait(_ arguments: Arguments) async throws -> Int32 {
     while true {
         var text = ""
         var isSilent = false
+        let asked = Clock.instant()
         do {
             let status: StatusAnswer = try client.get("/api/v1/status")
             guard let missing = goal.missing(status) else {
@@ -156,7 +157,8 @@ private func wait(_ arguments: Arguments) async throws -> Int32 {
         }
         if text != last, isatty(STDERR_FILENO) == 1 { Output.error("waiting: \(text)") }
         last = text
-        usleep(200_000)
+        // With thousands of journals a status is costly for the nodes.
+        usleep(UInt32(clamping: min(max(200, (Clock.instant() - asked).milliseconds), 2000) * 1000))
     }
 }
 

@@ -28,6 +28,27 @@ struct ClusterStatusTests {
         }
     }
 
+    @Test("journals that a node reports in groups arrive unchanged")
+    func groupedJournals() async throws {
+        var report = try await status(FixedCluster())
+        let samples = report.journals
+        report.journals = (0..<300).map { number in
+            var journal = samples[number % samples.count]
+            (journal.id, journal.unfinished) = ("\(1000 + number)", number)
+            (journal.epoch, journal.bytes, journal.committed) = (UInt64(number + 1), .max - UInt64(number), 7)
+            journal.leaseSeconds = number % 2 == 0 ? nil : Double(number) / 7
+            journal.copies[1].acknowledged = number % 5 == 0 ? nil : UInt64(number * 3)
+            journal.joining = number == 8 ? journal.copies[0] : nil
+            return journal
+        }
+        var grouped = report
+        grouped.groupJournals()
+        #expect(grouped.journals.isEmpty && grouped.journalGroups?.count ?? .max <= 4 * samples.count + 1)
+        grouped.ungroupJournals()
+        grouped.journals.sort { $0.id < $1.id }
+        #expect(grouped == report)
+    }
+
     @Test("a node was killed: named with what it costs, and its journals are its heir's")
     func killed() async throws {
         let cluster = FixedCluster()

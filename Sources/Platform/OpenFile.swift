@@ -89,6 +89,13 @@ package final class OpenFile: Sendable {
         try synchronizeData()
     }
 
+    /// Starts writing the changed pages to the disk, without waiting. Only a sync makes them durable and reports their errors.
+    package func startWriteback() throws(FileError) {
+        guard sync_file_range(descriptor, 0, 0, UInt32(SYNC_FILE_RANGE_WRITE)) == 0 || errno == ENOSYS else {
+            throw FileError("write", path)
+        }
+    }
+
     package func synchronizeData() throws(FileError) {
         guard fdatasync(descriptor) == 0 else { throw FileError("sync", path) }
     }

@@ -8,6 +8,9 @@ internal import Primitives
 extension DiskThread {
     /// What one system call writes at most.
     private static let bufferSize = 1 << 20
+    /// More files than this, as after a takeover, are all written before the first is synced. Their syncs then share the
+    /// file system's commits.
+    private static let fewFiles = 16
 
     /// Writes that follow each other in one file.
     private struct Run {
@@ -36,7 +39,9 @@ extension DiskThread {
         // What grew is synced as a whole, so that later writes find their blocks.
         do throws(FileError) {
             try withReserve { () throws(FileError) in
-                if isGrown || runs.contains(where: { $0.end - $0.start > UInt64(DiskThread.bufferSize) }) {
+                if isGrown || runs.count > DiskThread.fewFiles
+                    || runs.contains(where: { $0.end - $0.start > UInt64(DiskThread.bufferSize) })
+                {
                     try writeInPieces(runs)
                 } else {
                     for run in runs { try writeSynced(run) }
@@ -104,6 +109,8 @@ extension DiskThread {
                 offset += UInt64(count)
                 first = last
             }
+            guard runs.count > DiskThread.fewFiles else { continue }
+            try file.file.file.startWriteback()
         }
         var synced: Set<JournalID> = []
         for run in runs where synced.insert(run.journal).inserted {
@@ -134,13 +141,17 @@ extension DiskThread {
 
     private func runs() -> [Run] {
         var runs: [Run] = []
+        // The last run of each journal, once there are too many to search.
+        var lastRuns: [JournalID: Int] = [:]
         for index in step.indices {
             guard case .request(.write(let journal, let offset, let bytes, _)) = step[index] else { continue }
             let end = offset + UInt64(bytes.count)
-            if let run = runs.lastIndex(where: { $0.journal == journal }), runs[run].end == offset {
+            let last = lastRuns[journal] ?? runs.prefix(DiskThread.fewFiles).lastIndex { $0.journal == journal }
+            if let run = last, runs[run].end == offset {
                 runs[run].end = end
                 runs[run].jobs.append(index)
             } else {
+                if runs.count >= DiskThread.fewFiles { lastRuns[journal] = runs.count }
                 runs.append(Run(journal: journal, start: offset, end: end, jobs: [index]))
             }
         }
@@ -159,13 +170,15 @@ extension DiskThread {
     /// A journal's first write makes its file, of the spare one if it can.
     private func createFiles() throws(FileError) {
         var new = made
+        var compacted: Set<JournalID>?
         for job in step {
             guard case .request(.write(let journal, 0, _, _)) = job, open[journal] == nil, !stuck.contains(journal)
             else {
                 continue
             }
+            compacted = compacted ?? journalsAwaitingGaps
             do throws(FileError) {
-                try create(journal)
+                try create(journal, isSmall: compacted?.contains(journal) == true)
                 new.insert(journal)
             } catch {
                 guard error.isDiskFull else { throw error }
@@ -181,10 +194,15 @@ extension DiskThread {
         if !stuck.isEmpty { leaveOutStuck() }
     }
 
-    private func create(_ journal: JournalID) throws(FileError) {
+    private var journalsAwaitingGaps: Set<JournalID> {
+        Set(queue.compactMap { if case .request(.writeWithGaps(let journal, _, _, _)) = $0 { journal } else { nil } })
+    }
+
+    /// - Parameter isSmall: It is a copy of a compacted journal. There may be thousands, so no chunk is zeroed for it.
+    private func create(_ journal: JournalID, isSmall: Bool) throws(FileError) {
         let path = directory.journalPath(journal)
         var made: JournalFile
-        if case .ready = spare {
+        if case .ready = spare, !isSmall {
             // Unlike `rename`, it never takes the place of a file that is there.
             guard link(directory.sparePath, path) == 0 else { throw FileError("link", path) }
             guard unlink(directory.sparePath) == 0 else { throw FileError("remove", directory.sparePath) }
@@ -194,7 +212,7 @@ extension DiskThread {
         } else {
             made = JournalFile(OpenJournal(try OpenFile.waitingForDescriptor(path, .createNew)), length: 0)
             do throws(FileError) {
-                try withReserve { () throws(FileError) in _ = try made.grow(upTo: 1, chunk: chunk) }
+                try withReserve { () throws(FileError) in _ = try made.grow(upTo: 1, chunk: isSmall ? 0 : chunk) }
             } catch {
                 unlink(path)
                 throw error

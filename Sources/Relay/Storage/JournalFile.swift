@@ -12,10 +12,13 @@ struct JournalFile {
     let file: OpenJournal
     /// The file is zeroed, or written, up to here.
     private(set) var length: UInt64
+    /// Where the last write with gaps, or the compacted part, ends; 0 without either.
+    private var compactedEnd: UInt64
 
     init(_ file: OpenJournal, length: UInt64) {
         self.file = file
         self.length = length
+        compactedEnd = file.layout.tail
     }
 
     func write(_ bytes: ArraySlice<UInt8>, at offset: UInt64) throws(FileError) {
@@ -34,6 +37,7 @@ struct JournalFile {
             try file.file.truncate(to: file.layout.position(of: end))
             length = end
         }
+        compactedEnd = end
         for extent in extents { try write(extent.bytes, at: extent.offset) }
         try synchronize()
     }
@@ -47,7 +51,7 @@ struct JournalFile {
     mutating func grow(upTo end: UInt64, chunk: UInt64) throws(FileError) -> Room {
         guard end > length else { return .enough }
         // There may be thousands of compacted journals, and most get few further frames.
-        let chunk = file.layout.tail == 0 ? chunk : min(chunk, length - file.layout.tail)
+        let chunk = compactedEnd == 0 ? chunk : min(chunk, length - compactedEnd)
         do throws(FileError) {
             try zero(upTo: max(length + chunk, JournalFile.rounded(end)))
             return .enough

@@ -41,6 +41,23 @@ struct DiskThreadTests {
         #expect(written.dropFirst(expected.count).allSatisfy { $0 == 0 })
     }
 
+    @Test("interleaved writes to many journals each reach their own file")
+    func manyFiles() async throws {
+        let disk = try TestDisk()
+        let journals = (1...40).map { JournalID(ULID(high: $0 << 20, low: 3)) }
+        var jobs = (0..<3).flatMap { (offset: UInt64) in
+            journals.enumerated().map { index, journal in
+                DiskThread.Job.request(.write(journal, offset: offset, [UInt8(index + 1)], DiskMark(offset + 1)))
+            }
+        }
+        disk.thread.enqueue(&jobs)
+        disk.thread.stop()
+        for (index, journal) in journals.enumerated() {
+            #expect(disk.stored(journal) == 3)
+            #expect(Array(try disk.contents(of: journal).prefix(4)) == repeatElement(UInt8(index + 1), count: 3) + [0])
+        }
+    }
+
     @Test("the promises for many journals are on the disk together, before what was asked behind them")
     func promises() async throws {
         let disk = try TestDisk()

@@ -30,6 +30,10 @@ int pthread_setname_np(pthread_t thread, const char *name);
 int pthread_timedjoin_np(pthread_t thread, void **result, const struct timespec *end);
 int fallocate(int descriptor, int mode, off_t offset, off_t length);
 ssize_t pwritev2(int descriptor, const struct iovec *pieces, int count, off_t offset, int flags);
+int sync_file_range(int descriptor, off_t offset, off_t length, unsigned int flags);
+#ifndef SYNC_FILE_RANGE_WRITE
+#define SYNC_FILE_RANGE_WRITE 2
+#endif
 #ifndef RWF_DSYNC
 #define RWF_DSYNC 0x00000002
 #endif

@@ -56,6 +56,19 @@ struct CompactionTests {
         settle(simulation)
     }
 
+    @Test("a journal is sealed before it has more waiting messages than a checkpoint can list")
+    func crowded() throws {
+        let simulation = simulation(nodes: 1) { $0.compaction.capacity = 40 }
+        let delivered = try #require(simulation.send(to: ["r@up1.example"]))
+        for number in 0..<100 {
+            simulation.send(to: ["r\(number)@up2.example"])
+            simulation.run(for: .milliseconds(100))
+        }
+        simulation.run(for: .minutes(16))
+        #expect(simulation.backlog == 100 && simulation.nodesStoring(delivered).isEmpty)
+        settle(simulation)
+    }
+
     @Test("on request all nodes drop delivered mail within seconds, and one that was down when it returns")
     func promptly() throws {
         let simulation = simulation(nodes: 3)

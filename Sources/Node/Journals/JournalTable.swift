@@ -185,6 +185,8 @@ struct JournalTable: Sendable {
         held[key].usage.finish(size: size)
     }
 
+    func unfinishedCount(in id: JournalID) -> Int { held[key(id)].unfinished }
+
     func usage(of id: JournalID) -> JournalUsage? { index(id).map { held[keys[$0]].usage } }
 
     /// Whether nothing in it is unfinished and no mail can come into it any more.

@@ -12,6 +12,8 @@ package struct CompactionSettings: Hashable, Sendable {
     package var patience = Duration.seconds(30)
     /// Finished bytes that are not worth a checkpoint before `age`.
     package var minimum = ByteCount.kibibytes(16)
+    /// The most messages that a checkpoint can list: what fits into a frame.
+    package var capacity = 65_000
 
     package init() {}
 }
@@ -38,6 +40,9 @@ struct JournalUsage: Sendable {
     var isCompacted = false
     var nextAttempt = Instant(nanoseconds: .min)
     var hasGaps = false
+
+    /// An estimate of the copy's size; nil unless it is compacted.
+    var compactedSize: UInt64? { isCompacted ? live &+ finished : nil }
 
     var isUrgent: Bool { urgentFrom != nil && finished > 0 }
 
@@ -81,8 +86,6 @@ extension Node {
     private static let compactionReview = Duration.milliseconds(500)
     /// Limits the work of one turn.
     private static let checkpointsPerReview = 32
-    /// What fits into a frame.
-    private static let checkpointCapacity = 65_000
     /// After a failure. A request that waits this long for a full disk no longer holds up other journals.
     private static let compactionRetry = Duration.seconds(20)
 
@@ -141,7 +144,7 @@ extension Node {
         // The index must be complete, and no message may be half written: the checkpoint could not list it.
         guard held.isOwned, held.scan == nil, held.openStreams == 0 || has(.checkpointInStream) else { return false }
         // Until a damaged journal is set aside, the messages that were moved here are needed to supersede its own.
-        return storage.damage.journals.isEmpty && held.unfinished <= Node.checkpointCapacity
+        return storage.damage.journals.isEmpty && held.unfinished <= configuration.compaction.capacity
     }
 
     private mutating func appendCheckpoint(to id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
@@ -153,7 +156,7 @@ extension Node {
             // be listed again: a replica might have its accept, and a gap in place of its outcome.
             let recent = inbound.repeats.accepts.remembered(
                 in: id, after: usage.checkpoint?.upperBound ?? 0, at: now.instant)
-            retained.formUnion(recent.prefix(Node.checkpointCapacity - unfinished))
+            retained.formUnion(recent.prefix(configuration.compaction.capacity - unfinished))
         }
         let start = journals.end(of: id)
         let end = append(.checkpoint(retained: retained.sorted()), to: id, then: .nothing, now, &effects)

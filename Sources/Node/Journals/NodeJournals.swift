@@ -49,6 +49,8 @@ extension Node {
     /// Whom a journal would be opened with now; nil while too few are known or live (`protocol.md`, 'Opening').
     func replicasOfNext(_ now: Now) -> [ReplicaID]? {
         let live = Set(cluster.live(at: now.instant))
+        // Checked first: without a majority this runs after every event, and counting the loads visits every journal.
+        guard live.count > configuration.replicas / 2 else { return nil }
         let loads = journalLoads
         let replicas = Opening.replicas(
             count: configuration.replicas, me: configuration.replica, known: cluster.otherNodes,
@@ -163,11 +165,15 @@ extension Node {
     mutating func rollIfFull(_ now: Now, _ effects: inout [NodeEffect]) {
         guard let id = journals.current, state == .serving else { return }
         let limit = egress.transfers[id] == nil ? configuration.journalLimit.bytes : 0
-        if journals.upcoming == nil, journals.end(of: id) >= limit / 4 * 3 { openJournal(now, &effects) }
-        guard let next = journals.upcoming, isActive(next), journals.end(of: id) >= limit || isLacking(id)
-        else {
-            return
+        // A checkpoint must be able to list its messages. The other half is for open streams, bounces and delay warnings.
+        let mostUnfinished = configuration.compaction.capacity / 2
+        let (end, unfinished) = (journals.end(of: id), journals.unfinishedCount(in: id))
+        if journals.upcoming == nil, end >= limit / 4 * 3 || unfinished >= mostUnfinished / 4 * 3 {
+            openJournal(now, &effects)
         }
+        guard let next = journals.upcoming, isActive(next),
+            end >= limit || unfinished >= mostUnfinished || isLacking(id)
+        else { return }
         journals.moveOn()
         lookForRoom()
         sealIfUnused(id, now, &effects)

@@ -25,7 +25,9 @@ extension ClusterNode {
 
     /// With many journals, their timers are checked at this interval instead of in every turn. That can delay a claim or a
     /// resend, but extends no lease: each final dot checks the lease itself.
-    private var sweepInterval: Duration? { journals.keys.count > 128 ? settings.pulseInterval / 2 : nil }
+    private var sweepInterval: Duration? { hasManyJournals ? settings.pulseInterval / 2 : nil }
+
+    package var hasManyJournals: Bool { journals.keys.count > 128 }
 
     /// When `tick` is wanted next. `mutating`, as all that is asked in every turn: a replica that is only looked at is copied.
     package mutating func deadline(at now: Instant) -> Instant {
@@ -47,17 +49,9 @@ extension ClusterNode {
         gossip.beat(at: turn.now)
         let digest = gossip.digest()
         var renewals: [ReplicaID: [JournalEpoch]] = [:]
-        for replica in journals.values {
-            let journal = replica.journal
-            if replica.isLeftOver || replica.isForsaken(at: turn.now) {
-                // Whoever has a tombstone, or owns it without this copy, says so. Nobody promised epoch 0: nothing is renewed.
-                for peer in acquainted { renewals[peer, default: []].append(JournalEpoch(journal, 0)) }
-            }
-            guard let epoch = replica.renewable, !settings.disks.isWithdrawn else { continue }
-            let joining = replica.owner?.joining.map { [$0.replica] } ?? []
-            for peer in replica.replicas + joining where peer != me {
-                renewals[peer, default: []].append(JournalEpoch(journal, epoch))
-            }
+        let (peers, isWithdrawn) = (acquainted, settings.disks.isWithdrawn)
+        for journal in journals.keys {
+            journals[journal]?.addRenewals(to: &renewals, acquainted: peers, isWithdrawn: isWithdrawn, at: turn.now)
         }
         for peer in acquainted.sorted() {
             let pulse = Pulse(sentAt: turn.now, digest: digest, renewals: renewals[peer] ?? [])
@@ -145,6 +139,20 @@ extension ClusterNode {
 }
 
 extension Replica {
+    /// Adds this journal to the heartbeats. `mutating` avoids copying the replica.
+    fileprivate mutating func addRenewals(
+        to renewals: inout [ReplicaID: [JournalEpoch]], acquainted: Set<ReplicaID>, isWithdrawn: Bool, at now: Instant
+    ) {
+        if isLeftOver || isForsaken(at: now) {
+            // Whoever has a tombstone, or owns it without this copy, says so. Nobody promised epoch 0: nothing is renewed.
+            for peer in acquainted { renewals[peer, default: []].append(JournalEpoch(journal, 0)) }
+        }
+        guard let epoch = renewable, !isWithdrawn else { return }
+        let renewal = JournalEpoch(journal, epoch)
+        for peer in replicas where peer != me { renewals[peer, default: []].append(renewal) }
+        if let joining = owner?.joining { renewals[joining.replica, default: []].append(renewal) }
+    }
+
     /// Since when nobody is promised; nil while somebody is, or this node is more than a follower.
     fileprivate mutating func ownerlessSince(_ now: Instant) -> Instant? {
         guard case .follower = role else { return nil }

@@ -250,6 +250,7 @@ extension Replica {
         let from = turn.settings.has(.countFromReceipt) ? turn.now : sentAt
         switch role {
         case .owning(var ownership) where ownership.owner.epoch == epoch:
+            role = .follower  // A second reference would force a copy.
             ownership.owner.bound(replica, sentAt: from)
             role = .owning(ownership)
         case .claiming(var claim) where claim.epoch == epoch:
@@ -265,8 +266,10 @@ extension Replica {
     mutating func ownerTick(_ turn: inout ClusterTurn) {
         guard case .owning(var ownership) = role else { return }
         guard ownership.owner.holdsLease(for: .zero, at: turn.now) else { return stepDown(.leaseLapsed, &turn) }
+        let (due, end) = (turn.now + (Duration.zero - turn.settings.resendInterval), ownership.unsentOffset)
+        guard ownership.peers.values.contains(where: { $0.movedAt <= due || $0.next < end }) else { return }
         for (replica, progress) in ownership.peers.sorted(by: { $0.key < $1.key }) {
-            guard turn.now - progress.movedAt >= turn.settings.resendInterval else { continue }
+            guard progress.movedAt <= due else { continue }
             ownership.peers[replica]?.movedAt = turn.now
             // A resend needs both disks; with a stalled one, the reads or the messages would only pile up.
             guard turn.settings.disks.stalled.isDisjoint(with: [me, replica]) else { continue }

@@ -48,6 +48,30 @@ struct HealingTests {
         #expect(simulation.backlog == 0 && simulation.totals.bounces == 0 && simulation.totals.deliveries == 60)
     }
 
+    @Test("many small journals are copied together, also when their owner dies meanwhile", arguments: [false, true])
+    func manyJournals(ownerDies: Bool) throws {
+        let simulation = simulation(nodes: 3) { $0.journalLimit = ByteCount(bytes: 400) }
+        simulation.set("up1", [.refuseConnect: 1])
+        for number in 0..<200 {
+            simulation.send(to: ["r\(number)@example.net"], at: 0)
+            simulation.run(for: .milliseconds(50))
+        }
+        #expect(try #require(simulation.status(of: 0)).journals.count > 150)
+        simulation.wipe(2)
+        simulation.run(for: .seconds(5))
+        if ownerDies {
+            simulation.kill(0)
+            simulation.start(0)
+            simulation.run(for: .seconds(5))
+        }
+        // One at a time takes over a minute.
+        #expect(heals(simulation, within: .seconds(20)))
+        simulation.set("up1", [:])
+        simulation.settle()
+        #expect(simulation.violation == nil)
+        #expect(simulation.backlog == 0 && simulation.totals.bounces == 0 && simulation.totals.deliveries == 200)
+    }
+
     @Test("with two of three disks lost for good, the third goes on once a person says so, and is healed by new ones")
     func lostMajority() throws {
         let simulation = simulation(nodes: 3)

@@ -5,16 +5,25 @@ internal import Primitives
 /// Lost copies are made again (`protocol.md`, 'Healing').
 ///
 /// The owner of a journal gives a live node a copy. Once that is complete the lost replica is removed and the new one added:
-/// one member at a time, each change committed before the next. One journal of each owner is copied at a time. The same steps
-/// make a node a replica before a journal is handed over to it.
+/// one member at a time, each change committed before the next. The same steps make a node a replica before a journal is
+/// handed over to it.
 extension Node {
+    /// A copy takes several heartbeats however small it is, so an owner copies this fraction of its journals at a time.
+    private static let healingRounds = 16
+    private static let mostConcurrentCopies = 128
+
     /// Looked at with each tick; every step is taken from what stands, so a new owner goes on where the last one was.
     mutating func heal(_ now: Now, _ effects: inout [NodeEffect]) {
+        guard now.instant >= storage.nextHealing || !egress.transfers.isEmpty else { return }
         let owned = journals.all.filter { isHealed($0) }.sorted()
-        var isCopying = owned.contains { cluster.journals[$0]?.owner?.joining != nil }
-        if storage.healingPace.look(at: statistics.counters.acceptTime, isCopying: isCopying, now.instant) {
+        var copying = owned.filter { cluster.journals[$0]?.owner?.joining != nil }
+        if storage.healingPace.look(at: statistics.counters.acceptTime, isCopying: !copying.isEmpty, now.instant) {
             run(.healRate(UInt64(Double(configuration.healRate.bytes) * storage.healingPace.share)), now, &effects)
         }
+        var isIdle = copying.isEmpty
+        var hasRoom = true
+        var loads: [ReplicaID: UInt64]?
+        defer { if isIdle, cluster.hasManyJournals { storage.nextHealing = now.instant + .seconds(1) } }
         for id in owned {
             guard let owner = cluster.journals[id]?.owner, mayChange(owner) else { continue }
             if let joining = owner.joining?.replica {
@@ -36,13 +45,22 @@ extension Node {
                 mayBecome(owner.replicas.filter { $0 != surplus }, owner, now)
             {
                 append(.replicas(owner.replicas.filter { $0 != surplus }), to: id, then: .nothing, now, &effects)
-            } else if !isCopying, let lack = lacks(owner.replicas, of: id, now),
-                let next = replacement(for: lack, of: id, owner, now)
-            {
-                isCopying = true
+            } else if hasRoom, let lack = lacks(owner.replicas, of: id, now) {
+                hasRoom = mayCopy(id, beside: copying, owned: owned.count)
+                guard hasRoom, let next = replacement(for: lack, of: id, owner, loads: &loads, now) else { continue }
+                isIdle = false
+                copying.append(id)
                 run(.join(id, next), now, &effects)
             }
         }
+    }
+
+    /// Each copy is paced by itself, so those that run together must be small: a quarter of a second at the current rate.
+    private func mayCopy(_ id: JournalID, beside copying: [JournalID], owned: Int) -> Bool {
+        if copying.isEmpty { return true }
+        guard copying.count < min(owned / Node.healingRounds, Node.mostConcurrentCopies) else { return false }
+        let bytes = (copying + [id]).reduce(0) { $0 + (journals.usage(of: $1)?.compactedSize ?? journals.end(of: $1)) }
+        return bytes <= cluster.settings.healRate / 4
     }
 
     private func isHealed(_ id: JournalID) -> Bool {
@@ -124,7 +142,10 @@ extension Node {
         isLive(peer, now) && !isLeaving(peer) && text("disk", of: peer) != "low"
     }
 
-    private func replacement(for lack: Lack, of id: JournalID, _ owner: JournalOwner, _ now: Now) -> ReplicaID? {
+    /// - Parameter loads: `journalLoads`, counted on first use.
+    private func replacement(
+        for lack: Lack, of id: JournalID, _ owner: JournalOwner, loads: inout [ReplicaID: UInt64]?, _ now: Now
+    ) -> ReplicaID? {
         let candidates = cluster.otherNodes.filter { peer in
             isCandidate(peer, now) && owner.mayJoin(peer, at: now.instant)
                 && !lack.rest.contains { $0.node == peer.node }
@@ -133,9 +154,9 @@ extension Node {
             return candidates.contains(successor) ? successor : nil
         }
         guard !candidates.isEmpty else { return nil }
-        let loads = journalLoads
+        loads = loads ?? journalLoads
         return Opening.replacement(
-            for: lack.lost, beside: lack.rest, among: candidates, load: { loads[$0] ?? 0 },
+            for: lack.lost, beside: lack.rest, among: candidates, load: { loads?[$0] ?? 0 },
             zone: { text("zone", of: $0) ?? "" })
     }
 }

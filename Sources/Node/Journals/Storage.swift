@@ -11,5 +11,7 @@ struct Storage: Sendable {
     /// When this node first learned of each stalled disk in the cluster.
     var stalledSince: [ReplicaID: Instant] = [:]
     var healingPace = HealingPace()
+    /// With many journals and nothing to copy, healing pauses until then.
+    var nextHealing = Instant(nanoseconds: .min)
     var compactor = Compactor()
 }

@@ -10,17 +10,30 @@ extension ClusterNode {
         }
         if let sweepInterval, turn.now < min(sweptAt + sweepInterval, nextPulse) { return }
         sweptAt = turn.now
+        var waiting: [(due: Instant, journal: JournalID)] = []
         // Before the pulse: an owner whose lease has lapsed renews nothing.
         for journal in journals.keys {
             journals[journal]?.ownerTick(&turn)
             journals[journal]?.claimTick(&turn)
-            if let due = claimDue(journal, turn.now), due <= turn.now {
-                let present = otherNodes
-                journals[journal]?.presentNodes = present
-                journals[journal]?.startClaim(&turn)
-            }
+            guard let due = claimDue(journal, turn.now), due <= turn.now else { continue }
+            if hasManyJournals { waiting.append((due, journal)) } else { startClaim(journal, &turn) }
+        }
+        if !waiting.isEmpty {
+            // A batch that outlasts the claim timeout would fail as a whole, again and again. The earliest go first, so that
+            // each survivor begins with the journals for which it ranks first.
+            let room = ClusterNode.maximumClaims - journals.keys.count { journals[$0]?.isClaiming == true }
+            for (_, journal) in waiting.sorted(by: <).prefix(max(0, room)) { startClaim(journal, &turn) }
         }
         if turn.now >= nextPulse { pulse(&turn) }
+    }
+
+    /// The most claims that a node has in flight.
+    private static let maximumClaims = 512
+
+    private mutating func startClaim(_ journal: JournalID, _ turn: inout ClusterTurn) {
+        let present = otherNodes
+        journals[journal]?.presentNodes = present
+        journals[journal]?.startClaim(&turn)
     }
 
     /// With many journals, their timers are checked at this interval instead of in every turn. That can delay a claim or a

@@ -329,6 +329,9 @@ def erasure():
             ["a suppression list entry", "1 audit entries, kept for 400 days"],
             "remains",
         )
+        query(node, "suppressions", "remove", ANN)
+        remains = query(node, "erase", ANN, "--yes")["remains"]
+        equal(sum("store/store.db" in place for place in remains), 1, f"the removed entry in {remains}")
 
 
 def enable_feedback(stage, nodes):

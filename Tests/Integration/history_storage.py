@@ -235,6 +235,15 @@ def subjects():
         check_subjects(stage, BATON)
 
 
+def large_message():
+    """the history has the subject of a message that is stored in pieces"""
+    with Stage() as stage:
+        node = stage.node([upstream(stage).port], **SETTINGS).start()
+        submit(node, b"From: app@example.com\r\nSubject: Invoice\r\n\r\n" + b"a line\r\n" * 50_000)
+        await_rows(node, 1)
+        equal([row["subject"] for row in query(node, "find", "--subject", "Invoice")["mail"]], ["Invoice"], "subjects")
+
+
 def released_program(stage):
     return dict(runpy.run_path(f"{ROOT}/Tests/Integration/upgrade")["programs"](stage))["eaf190e"]
 
@@ -536,6 +545,7 @@ if __name__ == "__main__":
         disk_pressure,
         damaged_file,
         subjects,
+        large_message,
         released_subjects,
         late_subjects,
         erasure,

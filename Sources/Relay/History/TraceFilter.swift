@@ -57,14 +57,16 @@ extension OpenJournal {
 
     /// The decoded subject of one of this journal's `accept` frames.
     func subject(of frame: ScannedFrame) throws -> String {
-        var range = frame.content
-        if case .accept(let accept) = frame.record, case .pieces(_, let pieces) = accept.content,
-            let first = pieces.first
-        {
-            range = first.offset..<first.offset + UInt64(first.count)
+        var ranges = frame.content.map { [$0] } ?? []
+        if case .accept(let accept) = frame.record, case .pieces(_, let pieces) = accept.content {
+            // The first piece holds only the fields that Baton added.
+            ranges = pieces.map { $0.offset..<$0.offset + UInt64($0.count) }
         }
-        guard let range else { return "" }
-        return DecodedText.subject(
-            of: try readAround(at: range.lowerBound, count: min(range.count, OpenJournal.headerLimit)))
+        var start: [UInt8] = []
+        for range in ranges where start.count < OpenJournal.headerLimit {
+            start += try readAround(
+                at: range.lowerBound, count: min(range.count, OpenJournal.headerLimit - start.count))
+        }
+        return DecodedText.subject(of: start)
     }
 }

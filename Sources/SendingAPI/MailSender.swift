@@ -125,13 +125,22 @@ struct MailSender: Sendable {
     /// - Parameter identity: The key by which the journals recognise each message; nil for its content alone.
     private func submit(_ order: Order, identity: String?) async throws(RequestError) -> Results {
         let call = order.call
+        let attempt = identity ?? String(UInt64.random(in: 0 ... .max))
         var mails = call.messages.enumerated().map { index, mail in
-            mail.map { prepare($0, at: index, of: order, identity: identity) }
+            mail.map { mail in
+                var requested = prepare(mail, at: index, of: order, identity: identity)
+                // The response has one id for all copies, so cancelling that message must find the others.
+                if call.isWhole, mail.isCopy, requested.envelope.options.hold != nil {
+                    let name = hexadecimal(SHA256.hash(Array(attempt.utf8) + order.digests[0])).prefix(32)
+                    requested.labels.append("batch_id=\(MailRequest.copiesBatchPrefix)\(name)")
+                }
+                return requested
+            }
         }
         // A single message is checked when it is submitted.
         if call.isWhole, !call.isTest, mails.count > 1 {
             var all = try mails.map { mail throws(RequestError) in try mail.get() }
-            if let refusal = await pipeline.admit(&all) { throw await error(refusal, order.key) }
+            if let (refusal, delay) = await pipeline.admit(&all) { throw await error(refusal, order.key, delay: delay) }
             mails = all.map { .success($0) }
         }
         let results = await submit(mails, of: order)
@@ -209,10 +218,13 @@ struct MailSender: Sendable {
     }
 
     /// Converts the pipeline's SMTP reply to an HTTP error, and adds the retry delay if the key's quota is exhausted.
-    private func error(_ reply: Reply, _ key: SendingKey, suppressed: [Address] = []) async -> RequestError {
-        var error = RequestError(reply)
+    private func error(_ reply: Reply, _ key: SendingKey, delay: Duration? = nil, suppressed: [Address] = []) async
+        -> RequestError
+    {
+        var (error, delay) = (RequestError(reply), delay)
+        if case .tooFast = error.kind, delay == nil { delay = await pipeline.quotaDelay(of: key) }
         if error.kind == .suppressedRecipient, !suppressed.isEmpty { error.addresses = suppressed.map(\.description) }
-        if case .tooFast = error.kind, let delay = await pipeline.quotaDelay(of: key) {
+        if case .tooFast = error.kind, let delay {
             error.kind = .tooFast(retryAfter: max(1, Int(delay.inSeconds.rounded(.up))))
         }
         return error

@@ -27,10 +27,12 @@ extension Pipeline {
     package func preview(_ mail: RequestedMail) async -> EnvelopeCheck { await loop.perform { await self.check(mail) } }
 
     /// For a request whose messages are accepted all or none. Checks them and counts them against their key's quota.
-    package func admit(_ mails: inout [RequestedMail]) async -> Reply? {
-        let refusal: Reply?
-        (mails, refusal) = await loop.perform { [mails] in await self.checkAndCount(mails) }
-        return refusal
+    ///
+    /// - Returns: The rejection, and how long it takes until the quota has room for all messages.
+    package func admit(_ mails: inout [RequestedMail]) async -> (refusal: Reply, delay: Duration?)? {
+        let rejection: (Reply, Duration?)?
+        (mails, rejection) = await loop.perform { [mails] in await self.checkAndCount(mails) }
+        return rejection
     }
 
     /// Returns once the message is committed or rejected.
@@ -64,7 +66,8 @@ extension Pipeline {
             guard let entry = node.suppression(of: address, stored: stored),
                 !(mail.bypassed.contains(entry.cause) && entry.isCaused(by: mail.key.name))
             else { continue }
-            result.suppressed.append((address, entry.refusal))
+            // The reason may be another user's bounce, or an operator's note.
+            result.suppressed.append((address, entry.isCaused(by: mail.key.name) ? entry.refusal : .suppressed))
         }
         if mail.needsUnsuppressedRecipient, result.suppressed.count == mail.envelope.recipients.count {
             result.refusal = result.suppressed.first?.reply
@@ -104,16 +107,18 @@ extension Pipeline {
         return mail
     }
 
-    private func checkAndCount(_ mails: [RequestedMail]) async -> (mails: [RequestedMail], refusal: Reply?) {
+    private func checkAndCount(_ mails: [RequestedMail]) async -> ([RequestedMail], (Reply, Duration?)?) {
         var mails = mails
         for index in mails.indices {
             mails[index] = await markingRetry(mails[index])
-            if let refusal = await check(mails[index]).refusal { return (mails, refusal) }
+            if let refusal = await check(mails[index]).refusal { return (mails, (refusal, nil)) }
         }
         let new = mails.filter { !$0.isCounted }
         let recipients = new.reduce(0) { $0 + $1.envelope.recipients.count }
-        if let refusal = await new.first?.key.quota?.charge(messages: new.count, recipients: recipients, on: node) {
-            return (mails, refusal)
+        if let quota = new.first?.key.quota {
+            let result = await node.charge(quota, messages: new.count, recipients: recipients)
+            let delay: Duration? = if case .wait(let time) = result { time } else { nil }
+            if let refusal = quota.reply(result, recipients: recipients) { return (mails, (refusal, delay)) }
         }
         for index in mails.indices { mails[index].isCounted = true }
         return (mails, nil)
@@ -207,5 +212,6 @@ extension Pipeline {
 }
 
 extension Reply {
+    fileprivate static let suppressed = Reply(550, 5, 1, 1, "This address is on the suppression list")
     fileprivate static let clientGone = Reply(421, 4, 4, 2, "The client disconnected")
 }

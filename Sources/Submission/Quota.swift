@@ -17,12 +17,12 @@ package struct Quota: Sendable {
     /// At MAIL: the rejection if the quota is used up.
     package func check(on node: any NodeGateway) -> Reply? { reply(node.check(self), recipients: 1) }
 
-    /// Counts the messages, or returns the rejection.
-    func charge(messages: Int = 1, recipients: Int, on node: any NodeGateway) async -> Reply? {
-        reply(await node.charge(self, messages: messages, recipients: recipients), recipients: recipients)
+    /// Counts a message, or returns the rejection.
+    func charge(recipients: Int, on node: any NodeGateway) async -> Reply? {
+        reply(await node.charge(self, messages: 1, recipients: recipients), recipients: recipients)
     }
 
-    private func reply(_ result: HourlyUse.Taken, recipients: Int) -> Reply? {
+    func reply(_ result: HourlyUse.Taken, recipients: Int) -> Reply? {
         let amounts = [limits.messages.map { "\($0) messages" }, limits.recipients.map { "\($0) recipients" }]
         let limit = "\(user.printableASCII) may send \(amounts.compactMap(\.self).joined(separator: " and ")) per hour"
         return switch result {

@@ -104,7 +104,7 @@ def suppressed():
         response = api.postmark(Cc=BOB)
         equal((everyone(api.sent(response)), inactive in response[1]), ([ANN], True), response[1])
         api.rejected(api.postmark(To=BOB), inactive)
-        api.rejected(api.native(to=BOB), "suppression list")
+        api.rejected(api.native(to=BOB), '"This address is on the suppression list"')
         equal(api.sent(api.resend(to=BOB)), [], "mail to a suppressed address")
 
         response = api.native(bcc=BOB)
@@ -139,6 +139,16 @@ def responses():
         equal(sorted(json.loads(api.sendgrid(x=1)[1])["errors"][0]), ["field", "help", "message"], "SendGrid's error")
         check("Invalid 'To' address: 'nobody'." in api.postmark(To="nobody")[1], "Postmark's wording")
         check("Invalid 'To'" not in api.postmark(To="nobody", Cc=ANN)[1], "clients would think that Cc got the mail")
+
+
+def copies():
+    """the one id of a personalized request cancels all its copies"""
+    with providers() as api:
+        first, _ = (json.loads(api.resend(scheduled_at="in 1 hour", headers={
+            "X-SMTPAPI": json.dumps({"to": [ANN, BOB]})})[1])["id"] for _ in range(2))
+        until(lambda: api.get(f"/api/v1/messages/{first}")[1].get("labels"), "the message is known")
+        equal(api.post(f"/emails/{first}/cancel", {})[0], 200, "the cancellation")
+        equal(json.loads(api.node.get("/api/v1/queue?state=scheduled")[1])["matched"], 2, "the other request's copies")
 
 
 def test_token():
@@ -186,6 +196,9 @@ def parts():
             part = list(api.message(send()).walk())[-1]
             equal((part.get_content_type(), part.get_param("method"), part.get_content()),
                   ("text/calendar", "REQUEST", EVENT), "the invitation")
+
+        table = {"filename": "a.csv", "content": b64("Größe")}
+        equal(next(api.message(api.resend(attachments=[table])).iter_attachments()).get_content(), "Größe", "a text")
 
         def attached(content):
             file = {"Name": "a.eml", "ContentType": "message/rfc822", "Content": b64(content)}
@@ -372,4 +385,4 @@ def round_trip():
 
 
 if __name__ == "__main__":
-    main(suppressed, recipients, responses, test_token, lenient, parts, variables, control_headers, smtp, round_trip)
+    main(suppressed, recipients, responses, copies, test_token, lenient, parts, variables, control_headers, smtp, round_trip)

@@ -8,8 +8,8 @@ import Testing
     func literalNames(seed: UInt64) throws {
         var random = SeededRandom(seed: seed)
         func word(_ lengths: ClosedRange<Int>) -> String {
-            String(
-                (0..<Int.random(in: lengths, using: &random)).map { _ in random.pick(["a", "b", "-"] as [Character]) })
+            let (letters, count): ([Character], Int) = (["a", "b", "-"], Int.random(in: lengths, using: &random))
+            return String((0..<count).map { _ in letters[Int.random(in: letters.indices, using: &random)] })
         }
         let values = Dictionary((0..<8).map { _ in (word(1...5), word(0...6).uppercased()) }) { $1 }
         // Every tenth text is longer than the pieces in which it is read.

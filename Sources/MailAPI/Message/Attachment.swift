@@ -15,6 +15,8 @@ struct Attachment: Sendable {
     /// Without angle brackets.
     var contentID: String?
     let content: MessagePart
+    /// It is a text that readers would take for ASCII unless its type names UTF-8.
+    private(set) var isUTF8Text = false
 
     /// - Parameter type: Nil guesses it from the name.
     init(
@@ -25,7 +27,9 @@ struct Attachment: Sendable {
         self.type = type ?? MediaTypes.builtIn.type(ofFile: name ?? "")
         needsType = type == nil && self.type == MediaTypes.unknown
         try setName(name ?? "")
-        _ = try MediaType(self.type, content.field)
+        let parsed = try MediaType(self.type, content.field)
+        isUTF8Text =
+            parsed.name.hasPrefix("text/") && parsed["charset"] == nil && !content.lines.isASCII && content.isUTF8
         guard let contentID, !contentID.isEmpty else { return }
         let id = contentID.removing(prefix: "<")?.removing(suffix: ">") ?? contentID
         self.contentID = try HeaderText.unfolded(

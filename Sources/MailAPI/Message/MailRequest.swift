@@ -9,6 +9,8 @@ package struct MailRequest: Sendable {
         package var complaints = false
     }
 
+    /// Starts the `batch_id` that the scheduled copies of one request share.
+    package static let copiesBatchPrefix = "copies-"
     /// In bytes, for all header fields together.
     static let maximumHeader = 1 << 20
     private static let maximumLabelBytes = 16 << 10
@@ -65,7 +67,7 @@ package struct MailRequest: Sendable {
     private(set) var fieldBytes = 0
     private var isContentPrepared = false
     /// Whether other messages share its content.
-    private(set) var isCopy = false
+    package private(set) var isCopy = false
 
     package init() {}
 

@@ -134,6 +134,7 @@ struct MessageLayout: Sendable {
         // A composite type cannot be encoded (RFC 2046 §5.2.1), so content that needs an encoding is sent as a plain file.
         let isMessage = type.name.hasPrefix("message/") && part.lines.fitsSMTP
         if type.isComposite, !isMessage { type = MediaType(name: MediaTypes.unknown) }
+        if attachment.isUTF8Text { type["charset"] = "utf-8" }
         var disposition = attachment.isInline ? "inline" : "attachment"
         if !attachment.name.isEmpty {
             type["name"] = attachment.name

@@ -111,7 +111,7 @@ def anymail():
         command(baton.node, "suppressions", "add", "bob@example.net").check_returncode()
         check_mail(baton.django(setup + everywhere + """
         states = {address: one.status for address, one in mail.anymail_status.recipients.items()}
-        assert states == {"ann@example.net": "sent", "bob@example.net": "rejected", "hidden@example.net": "sent"}, states
+        assert states == {"ann@example.net": "sent", "bob@example.net": "rejected", "hidden@example.net": "sent"}
         """), 5, [RECIPIENTS[0], RECIPIENTS[2]])
 
 
@@ -120,8 +120,9 @@ def django_ses():
     with relay("django-ses", PYTHON) as baton:
         for is_v2 in False, True:
             check_mail(baton.django(f"""
-                settings.configure(EMAIL_BACKEND="django_ses.SESBackend", USE_SES_V2={is_v2}, AWS_SES_ACCESS_KEY_ID=KEY_ID,
-                                   AWS_SES_SECRET_ACCESS_KEY=KEY, AWS_SES_REGION_ENDPOINT_URL=URL)
+                settings.configure(EMAIL_BACKEND="django_ses.SESBackend", USE_SES_V2={is_v2},
+                                   AWS_SES_ACCESS_KEY_ID=KEY_ID, AWS_SES_SECRET_ACCESS_KEY=KEY,
+                                   AWS_SES_REGION_ENDPOINT_URL=URL)
                 assert message().send() == 1"""), 1)
 
 

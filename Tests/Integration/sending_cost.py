@@ -7,20 +7,19 @@ import http.client
 import json
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from types import SimpleNamespace
 from urllib.parse import urlencode
 
 from api_client import API, MESSAGE
-from support import Stage, check, command, equal, main, until
+from support import Stage, check, command, equal, free_port, main, until
 
 MIB = 1 << 20
 SENDGRID = "/v3/mail/send"
 
 
 def start(stage):
-    """A node whose mail stays in the queue."""
-    api = API(stage, stage.sink())
-    command(api.node, "upstreams", "disable", "up1", "--yes").check_returncode()
-    return api
+    """A node whose upstream is down, so that its mail stays in the queue."""
+    return API(stage, SimpleNamespace(port=free_port()))
 
 
 def batch(count, text="hello", **fields):
@@ -100,12 +99,11 @@ def resumed():
         accepted = until(lambda: max(0, api.node.queued()), "the queue is recovered")
         until(lambda: api.post("/api/v1/messages", {})[0] != 401, "the key is known")
         # On a busy machine the kill can come too late.
-        if accepted < 600:
-            check(first.exception(), "a partial request succeeded")
+        if first.exception():
             equal(api.post(SENDGRID, request)[0], 202, "the retry")
-            equal(api.node.queued(), 600, "messages after the retry")
-            equal(api.post(SENDGRID, request)[0], 202, "the same request again")
-            equal(api.node.queued(), 1200, "messages after the second request")
+        until(lambda: api.node.queued() == 600, "each copy is queued once")
+        equal(api.post(SENDGRID, request)[0], 202, "the same request again")
+        until(lambda: api.node.queued() == 1200, "each copy is queued twice")
         return f"killed after {accepted} of 600"
 
 

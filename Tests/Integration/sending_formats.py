@@ -4,7 +4,6 @@
 import base64
 import email.message
 import email.policy
-import itertools
 import json
 import random
 import re
@@ -277,7 +276,7 @@ SENDGRID = template("X-SMTPAPI", {"to": [ANN, f"Bob <{BOB}>"], "sub": {"-c-": ["
 
 def check_copies(mails):
     equal([mail.recipients for mail in mails], [[ANN], [BOB]], "copies")
-    for mail, code in zip(mails, ("ä1", "€2")):
+    for mail, code in zip(mails, ("ä1", "€2"), strict=True):
         message = mail.parsed()
         equal([message["Subject"], text(mail), message.get_body(("html",)).get_content().strip(),
                message["To"].addresses[0].addr_spec],
@@ -291,7 +290,8 @@ def control_headers():
     with providers() as api:
         check_copies(api.sent(api.mailgun({"to": [ANN, BOB], "message": MAILGUN}, "messages.mime")))
         check_copies(api.sent(api.ses({"Raw": {"Data": b64(SENDGRID)}})))
-        mails = api.sent(api.resend(text="-c-", headers={"X-SMTPAPI": '{"to": ["b@example.net"], "sub": {"-c-": [7]}}'}))
+        header = {"X-SMTPAPI": '{"to": ["b@example.net"], "sub": {"-c-": [7]}}'}
+        mails = api.sent(api.resend(text="-c-", headers=header))
         equal([(mail.recipients, text(mail)) for mail in mails], [(["b@example.net"], "7")], "a custom header")
         for padding in 1, 100_000:
             raw = f"From: {SHOP}\nX-Mailgun-Tag: a\n b\nTo: {ANN}\n\n" + "line\n" * padding
@@ -358,7 +358,7 @@ def round_trip():
             def body(chance=chance, words=words):
                 lines = [chance.choice([words(20), "", ".", "From x", "end ", "x" * 1200, "\t", "\0"])
                          for _ in range(chance.choice([1, 5, 300]))]
-                return "x" + "".join(itertools.chain(*zip(lines, chance.choices(["\n", "\r\n"], k=len(lines)))))
+                return "x" + "".join(line + chance.choice(["\n", "\r\n"]) for line in lines)
 
             case = {"subject": words(30), "text": body(), "html": body(), "name": words(1),
                     "files": [(f"f{words(6)}.bin", chance.randbytes(chance.choice([0, 1, 56, 57, 58, 50_000])))
@@ -385,4 +385,5 @@ def round_trip():
 
 
 if __name__ == "__main__":
-    main(suppressed, recipients, responses, copies, test_token, lenient, parts, variables, control_headers, smtp, round_trip)
+    main(suppressed, recipients, responses, copies, test_token, lenient, parts, variables, control_headers, smtp,
+         round_trip)

@@ -34,7 +34,7 @@ class Mailboxes(Upstream):
 
 
 def smtp_and_http():
-    """Short, streamed and HTTP messages reach the other recipients; an operator's entry is rejected"""
+    """Short, streamed and HTTP messages reach the other recipients; an operator's entry is rejected at RCPT"""
     with Stage() as stage:
         upstream, port = Mailboxes(stage), free_port()
         node = stage.node([upstream.port], api={"listen": f"127.0.0.1:{port}"}).start()
@@ -55,7 +55,10 @@ def smtp_and_http():
         upstream.expect(b"Subject: posted")
 
         command(node, "suppressions", "add", GONE).check_returncode()
-        equal(post(), 422, "HTTP status for an operator's entry")
+        equal(post(), 202, "HTTP status for an operator's entry")
+        node.await_empty()
+        posted = [mail.recipients for mail in upstream.mail if mail.sender and b"posted" in mail.content]
+        equal(posted, [[ANN]] * 2, "recipients of both requests")
         with connect(node) as client:
             client.ehlo()
             client.mail("app@example.com")

@@ -121,7 +121,8 @@ extension AdminAPI {
         }
         remains += await look(in: "store/store.db") { () throws(BadRequest) in
             try await SuppressionSource(services).hasEnded(Suppression.key(address), at: services.state.time())
-                ? "the address of a removed or expired suppression in store/store.db, which keeps it from returning" : nil
+                ? "the address of a removed or expired suppression in store/store.db, which keeps it from returning"
+                : nil
         }
         if await services.state.status().rules.contains(where: {
             RuleAnswer($0).value.lowercased() == address.lowercased()

@@ -4,15 +4,17 @@ import http.client
 import json
 from contextlib import closing
 
-from support import command, equal, free_port, until
+from support import BATON, command, equal, free_port, until
 
 MESSAGE = {"from": "shop@example.com", "to": "ann@example.net", "text": "hello"}
 
 
 class API:
-    def __init__(self, stage, upstream, key="a-key-for-the-sending-api", **settings):
+    def __init__(self, stage, upstream, key="a-key-for-the-sending-api", program=BATON, **settings):
         self.port, self.key = free_port(), key
-        self.node = stage.node([upstream.port], api={"listen": f"127.0.0.1:{self.port}"}, **settings).start()
+        self.node = stage.node([upstream.port], api={"listen": f"127.0.0.1:{self.port}"}, **settings)
+        self.node.process = stage.spawn([program, "serve", "--config", self.node.path], self.node.log_path)
+        self.node.await_ready()
         added = command(self.node, "key", "add", "shop", "--sender", "example.com", "--take-over", stdin=key)
         equal(added.returncode, 0, added.stderr)
         until(lambda: self.post("/api/v1/messages", {})[0] != 401, "the key is known")

@@ -7,6 +7,7 @@ import email.policy
 import json
 import random
 import re
+import runpy
 import smtplib
 import subprocess
 import uuid
@@ -14,7 +15,7 @@ from contextlib import contextmanager
 from urllib.parse import urlencode
 
 from api_client import API
-from support import BATON, Stage, Upstream, check, command, connect, equal, free_port, main, until, write_file
+from support import BATON, ROOT, Stage, Upstream, check, command, connect, equal, free_port, main, until, write_file
 
 SHOP, ANN, BOB = "shop@example.com", "ann@example.net", "bob@example.net"
 EVENT = "BEGIN:VCALENDAR\r\nMETHOD:REQUEST\r\nEND:VCALENDAR\r\n"
@@ -113,6 +114,22 @@ def suppressed():
               "the status shows both recipients")
 
 
+def bypass():
+    """bypass_list_management overrides only the suppressions that the key's own mail caused"""
+    unknown = {BOB}
+    with providers(lambda _, step, address: step == "RCPT" and address in unknown and "550 5.1.1 no such user") as api:
+        equal(api.sent(api.sendgrid(to=[BOB])), [], "mail to an unknown user")
+        until(lambda: api.get(f"/api/v1/suppressions/{BOB}")[0] == 200, "the bounce is on the list")
+        unknown.clear()
+        for setting, expected in ("spam", []), ("bounce", [BOB]), ("list", [BOB]):
+            response = api.sendgrid(to=[BOB], mail_settings={f"bypass_{setting}_management": {"enable": True}})
+            equal(everyone(api.sent(response)), expected, f"recipients with bypass_{setting}_management")
+        api.key = json.loads(command(api.node, "key", "add", "other", "--sender", SHOP, "--json").stdout)["key"]
+        until(lambda: api.post("/api/v1/messages", {})[0] != 401, "the key is known")
+        response = api.sendgrid(to=[BOB], mail_settings={"bypass_list_management": {"enable": True}})
+        equal(api.sent(response), [], "another key's mail")
+
+
 def recipients():
     """everyone who is named gets the mail, or the request is rejected"""
     with providers() as api:
@@ -148,6 +165,25 @@ def copies():
         until(lambda: api.get(f"/api/v1/messages/{first}")[1].get("labels"), "the message is known")
         equal(api.post(f"/emails/{first}/cancel", {})[0], 200, "the cancellation")
         equal(json.loads(api.node.get("/api/v1/queue?state=scheduled")[1])["matched"], 2, "the other request's copies")
+
+
+def released_keys():
+    """a retry with an idempotency key that a released version stored gets the first response"""
+    with Stage() as stage:
+        program = dict(runpy.run_path(f"{ROOT}/Tests/Integration/upgrade")["programs"](stage))["eaf190e"]
+        api = Providers(stage, Upstream(stage), program=program)
+        request = {
+            "from": {"email": SHOP, "name": "Shöp"}, "subject": "For -n-", "headers": {"X-Order": "42"},
+            "personalizations": [{"to": [{"email": to}], "substitutions": {"-n-": to}} for to in (ANN, BOB)],
+            "content": [{"type": "text/plain", "value": "Grüße\n-n-"}, {"type": "text/html", "value": "cid:a b"}],
+            "attachments": [{"filename": "a", "content": "eA==", "disposition": "inline", "content_id": "a b"}]}
+        once = {"Idempotency-Key": "once"}
+        equal(everyone(api.sent(api.post("/v3/mail/send", request, once))), [ANN, BOB], "recipients")
+        api.node.stop()
+        api.node.start()
+        until(lambda: api.post("/api/v1/messages", {})[0] != 401, "the key is known")
+        equal(api.sent(api.post("/v3/mail/send", request, once)), [], "mail after the retry")
+        equal(api.post("/v3/mail/send", request | {"subject": "other"}, once)[0], 409, "other content")
 
 
 def test_token():
@@ -385,5 +421,5 @@ def round_trip():
 
 
 if __name__ == "__main__":
-    main(suppressed, recipients, responses, copies, test_token, lenient, parts, variables, control_headers, smtp,
-         round_trip)
+    main(suppressed, bypass, recipients, responses, copies, released_keys, test_token, lenient, parts, variables,
+         control_headers, smtp, round_trip)

@@ -255,7 +255,11 @@ def released_subjects():
 
 
 def journals_contain(node, text):
-    return any(text in path.read_bytes() for path in Path(node.data, "journals").glob("*.journal"))
+    try:
+        return any(text in path.read_bytes() for path in Path(node.data, "journals").glob("*.journal"))
+    except FileNotFoundError:
+        # A journal was retired after it had been listed.
+        return journals_contain(node, text)
 
 
 def late_subjects():

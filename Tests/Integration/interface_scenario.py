@@ -240,6 +240,9 @@ class Scenario:
         """Every path that commands and dashboards use."""
         for path in GETS:
             yield f"GET {path}", *self.ask("GET", path)
+        # Any node may coordinate the limits, and only the others list its grants among their peers.
+        local = "/api/v1/status?scope=local"
+        yield f"GET {local}", *self.ask("GET", local, port=self.admin["b"])
         for path, body in POSTS:
             what = f" {body['verb']}" if body and "verb" in body else ""
             yield f"POST {path}{what}", *self.ask("POST", path, body)

@@ -188,7 +188,7 @@ def short_of_space(names, leaving):
             nodes = [stage.node(traffic.ports, **traffic.settings)]
         else:
             nodes = stage.cluster(traffic.ports, **traffic.settings).nodes
-        # The reserve is a sixteenth of the disk.
+        # The reserve is 13 MiB. The last checkpoint may retain up to twice the waiting mail.
         disks = [SmallDisk(stage, node.data, 256 * MIB) for node in nodes]
         first = nodes[0]
         for node in nodes:
@@ -198,9 +198,9 @@ def short_of_space(names, leaving):
         hold = command(first, "queue", "suspend", "--to-domain", "example.net", "--hold", "--reason", "test", "--yes")
         equal(hold.returncode, 0, f"baton queue suspend ({hold.stderr})")
         for number in range(BATCHES):
-            queue_id, content = traffic.submit(first, f"r{number}@slow.example", 12_000_000 // BATCHES)
+            queue_id, content = traffic.submit(first, f"r{number}@slow.example", 5_000_000 // BATCHES)
             traffic.waiting[queue_id] = content
-        equal(send(first.port, "--count", 270, "--size", "200KiB", "--retry")["accepted"], 270, "accepted messages")
+        equal(send(first.port, "--count", 305, "--size", "200KiB", "--retry")["accepted"], 305, "accepted messages")
         for node, disk in zip(nodes, disks, strict=True):
             until(lambda node=node: sum(journal_sizes(node)) > 62 * MIB, f"{node.name} has its copy", PATIENCE)
             disk.fill(leaving)

@@ -448,7 +448,7 @@ final class NodeProbe {
             diskEvents.append(.recordsStored(version: version))
         case .markDisk(let version): diskEvents.append(.diskMarked(version: version))
         case .compact(let journal, let checkpoint, _):
-            diskEvents.append(.compacted(journal, upTo: checkpoint.upperBound, failure: nil))
+            diskEvents.append(.compacted(journal, upTo: checkpoint.upperBound, failure: isFull ? "no room" : nil))
         case .writeWithGaps: Issue.record("no other node sends gaps here")
         case .forgetTombstone, .damaged, .whole: break
         }
@@ -488,6 +488,7 @@ extension NodeProbe {
     var attempts: [AttemptRecord] { frames.compactMap { if case .attempt(let a) = $0.record { a } else { nil } } }
     var outcomes: [OutcomeRecord] { frames.compactMap { if case .outcome(let o) = $0.record { o } else { nil } } }
     var accepts: [AcceptRecord] { frames.compactMap { if case .accept(let a) = $0.record { a } else { nil } } }
+    var checkpoints: [[MessageID]] { frames.compactMap { if case .checkpoint(let c) = $0.record { c } else { nil } } }
     var notices: [AcceptRecord] { outcomes.compactMap(\.notice) }
     func trust(of upstream: String, at provider: String?) -> UpstreamTrust? {
         node.trust(of: upstream, at: provider, now)

@@ -39,6 +39,8 @@ struct JournalUsage: Sendable {
     private(set) var checkpoint: Range<UInt64>?
     var isCompacted = false
     var nextAttempt = Instant(nanoseconds: .min)
+    /// Whether compacting up to the last checkpoint has failed.
+    var hasFailed = false
     var hasGaps = false
 
     /// An estimate of the copy's size; nil unless it is compacted.
@@ -67,7 +69,7 @@ struct JournalUsage: Sendable {
 
     /// - Parameter listsFinished: The checkpoint retains finished messages, so another one must follow.
     mutating func noteCheckpoint(_ frame: Range<UInt64>, listsFinished: Bool) {
-        (checkpoint, isCompacted) = (frame, false)
+        (checkpoint, isCompacted, hasFailed) = (frame, false, false)
         finished = listsFinished ? 1 : 0
         (finishedSince, mostlyFinishedSince, due) = (nil, nil, nil)
         if let urgentFrom, frame.lowerBound >= urgentFrom, !listsFinished { self.urgentFrom = nil }
@@ -133,6 +135,8 @@ extension Node {
         usage.due = isDue ? usage.due ?? (now.instant, cluster.journals[id]?.copy.end ?? 0) : nil
         journals[id]?.usage = usage
         if usage.isUrgent || (isMostlyFinished && storage.disk.isLow) { return true }
+        // A newer checkpoint retains less, and may fit where the last one did not.
+        if usage.hasFailed, !usage.isCompacted, storage.disk.isLow, now.instant >= usage.nextAttempt { return true }
         guard let due = usage.due, let owner = cluster.journals[id]?.owner else { return false }
         return now.instant - due.since >= settings.patience
             || owner.replicas.allSatisfy { owner.acknowledged(by: $0) >= due.end }
@@ -194,6 +198,7 @@ extension Node {
         _ id: JournalID, upTo end: UInt64, failure: String?, _ now: Now, _ effects: inout [NodeEffect]
     ) {
         if let failure {
+            journals[id]?.usage.hasFailed = true
             effects.append(.note(.compactionFailed(id, reason: failure)))
         } else {
             journals[id]?.usage.nextAttempt = now.instant

@@ -73,8 +73,9 @@ extension DiskThread {
         case .written(let rewrite, let end): try install(rewrite, writtenTo: end, compaction)
         case .needsRoom(let needed, let reason):
             noteFull()
-            // Compaction frees more than it needs, so it may use the reserve.
-            guard reserve.release(bytes: needed) else { return answer(journal, upTo: 0, failure: reason) }
+            // Compaction frees more than it needs, so it may use the reserve, but only if that is enough.
+            guard let space = noteSpace(), needed <= space.free.bytes + reserve.held, reserve.release(bytes: needed)
+            else { return answer(journal, upTo: 0, failure: reason) }
             compact(journal, checkpoint: compaction.checkpoint, end: compaction.end)
         case .failed(let reason): answer(journal, upTo: 0, failure: reason)
         }

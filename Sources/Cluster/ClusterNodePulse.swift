@@ -157,7 +157,7 @@ extension Replica {
         to renewals: inout [ReplicaID: [JournalEpoch]], acquainted: Set<ReplicaID>, isWithdrawn: Bool, at now: Instant
     ) {
         if isLeftOver || isForsaken(at: now) {
-            // Whoever has a tombstone, or owns it without this copy, says so. Nobody promised epoch 0: nothing is renewed.
+            // Epoch 0 renews nothing. It asks whether the journal was retired, or continues without this copy.
             for peer in acquainted { renewals[peer, default: []].append(JournalEpoch(journal, 0)) }
         }
         guard let epoch = renewable, !isWithdrawn else { return }

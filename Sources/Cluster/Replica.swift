@@ -126,6 +126,9 @@ package struct Replica: Sendable {
         return max(.zero, until - now)
     }
 
+    /// Whether the writer of the copy's last frame was heard from since this process started.
+    package var hasSameOwner: Bool { heard != 0 && promisedEpoch == copy.lastEpoch }
+
     /// A copy on a disk that the journal does not count on: it was removed, or never became a replica.
     var isLeftOver: Bool { opening == nil && !replicas.contains(me) }
 

@@ -88,6 +88,24 @@ struct FailoverTests {
         #expect(simulation.violation == nil)
     }
 
+    @Test("after an outage, a message that only a late node has stored is not delivered twice when it is sent again")
+    func sentAgainBeforeLateNode() throws {
+        let simulation = FailoverTests.simulation()
+        simulation.run(for: .seconds(1))
+        for node in [1, 2] { simulation.kill(node) }
+        let id = try #require(simulation.send(to: ["r@example.net"], mayStream: false))
+        simulation.run(for: .milliseconds(100))
+        simulation.kill(0)
+        for node in [1, 2] { simulation.start(node) }
+        simulation.run(for: .seconds(1))
+        simulation.sendAgain(id, at: 1)
+        simulation.run(for: .milliseconds(200))
+        simulation.start(0)
+        simulation.run(for: .seconds(30))
+        #expect(simulation.totals.deliveries == 1 && simulation.totals.recognised == 1)
+        #expect(simulation.violation == nil)
+    }
+
     @Test("a message is known when its client sends it again long after another node has delivered it")
     func sentAgainLater() throws {
         let simulation = FailoverTests.simulation()

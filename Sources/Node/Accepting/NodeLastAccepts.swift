@@ -129,9 +129,20 @@ extension Node {
 
     /// Whether some node may know of messages that a lost one took and has not told of them yet.
     mutating func mayHearOfMore(at now: Now) -> Bool {
-        inbound.repeats.lostPeers.contains { peer, lost in
+        if !inbound.repeats.unsettled.isEmpty, hasUnsettledJournals(now) { return true }
+        return inbound.repeats.lostPeers.contains { peer, lost in
             lost.deadline.map { now.instant < $0 } ?? false
                 && tellable.contains { $0 != peer && !lost.heardFrom.contains($0) }
         }
+    }
+
+    /// After an outage of the whole cluster, the last accepts of a node that starts late are only on its own disk. A takeover
+    /// either copies them here or discards them.
+    private mutating func hasUnsettledJournals(_ now: Now) -> Bool {
+        let isOverdue = now.instant - began > configuration.lease * 2
+        inbound.repeats.unsettled = inbound.repeats.unsettled.filter { id in
+            !isOverdue && journals[id]?.isSealed == false && cluster.journals[id]?.hasSameOwner == false
+        }
+        return !inbound.repeats.unsettled.isEmpty
     }
 }

@@ -18,6 +18,8 @@ struct Repeats: Sendable {
     var nextReview: Instant
     /// Peers whose connections ended just now.
     var lostPeers: [ReplicaID: LostPeer] = [:]
+    /// Journals that took mail before this process started, and whose other copies may end with accepts that this one lacks.
+    var unsettled: [JournalID] = []
 
     init(at now: Instant) { nextReview = now }
 }

@@ -97,6 +97,9 @@ extension Node {
                 // It was finished before the end of the process, whatever a gap hides.
                 if found.isRetired { forgetMessages(of: id) }
                 cluster.recover(id, copy: found.copy, promise: found.promise, at: now.instant)
+                if journals[id]?.isSealed == false, found.copy.replicas?.count ?? 1 > 1 {
+                    inbound.repeats.unsettled.append(id)
+                }
                 if found.copy.isEmpty, configuration.replicas == 1, cluster.otherNodes.isEmpty {
                     carryOut(cluster.abandon(id, at: now.instant), now, &effects)
                 }

@@ -158,6 +158,26 @@ import Testing
         #expect(try raw.message().contains("\r\n\r\nCode 7"))
     }
 
+    @Test(arguments: [
+        ("Subject:x", "%recipient.unsubscribe_url%"), ("X-SMTPAPI:{}", "<%asm_group_unsubscribe_url%>"),
+        (#"X-SMTPAPI:{"category":"news"}"#, "<%asm_group_unsubscribe_url%>"),
+    ]) func unfilledUnsubscribePlaceholderInMIME(field: String, placeholder: String) {
+        let message = "From:a@example.com\n\(field)\n\nLeave: \(placeholder)"
+        let error = #expect(throws: RequestError.self) {
+            try MailAPIRequest(
+                "/v3/example.com/messages.mime", "to=b@example.net&message=\(message.percentEncoded)",
+                type: "application/x-www-form-urlencoded"
+            ).mail()
+        }
+        #expect(error?.text.contains(placeholder) == true)
+    }
+
+    @Test func contentBesideRawIsRejected() {
+        let raw = Data("From: a@example.com\n\nhello".utf8).base64EncodedString()
+        #expect(refusal(#""raw": "\#(raw)""#) == nil)
+        #expect(refusal(#""text": "x", "raw": "\#(raw)""#)?.field == "raw")
+    }
+
     @Test func responseNamesAnActionThatComesLast() throws {
         let raw = Data(("From: a@example.com\nTo: b@example.net\n\n" + String(repeating: "xx\n", count: 3000)).utf8)
         let request = MailAPIRequest(

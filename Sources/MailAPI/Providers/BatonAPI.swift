@@ -46,6 +46,11 @@ struct BatonAPI: MailAPI {
                     isInline: id != nil, contentID: id))
             try file.end()
         }
+        let hasContent = mail.subject?.isEmpty == false || !mail.texts.isEmpty || !mail.attachments.isEmpty
+        guard mail.raw == nil || !hasContent else {
+            throw RequestError(
+                .malformed, fields.path("raw"), "is the whole message: omit subject, text, html and attachments")
+        }
         if let text = try fields.text("sendAt") {
             guard let time = WallTime(rfc3339: text) else {
                 throw RequestError(

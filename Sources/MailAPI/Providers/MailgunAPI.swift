@@ -17,6 +17,8 @@ struct MailgunAPI: MailAPI {
             try mail.setRaw(MessagePart(BodyFile(text: message.value), "message"))
             // The message's own subject counts.
             _ = form.all("subject")
+            // Without recipient variables, nothing is substituted in a MIME message.
+            mail.unsubscribePlaceholders.append("%recipient.unsubscribe_url%")
         } else {
             try readContent(&form, into: &mail)
         }

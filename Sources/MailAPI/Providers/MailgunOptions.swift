@@ -34,6 +34,9 @@ enum MailgunOptions {
 
     static func apply(_ option: Option, _ value: String, field: String, to mail: inout MailRequest) throws(RequestError)
     {
+        if !mail.unsubscribePlaceholders.contains(unsubscribePlaceholders[0]) {
+            mail.unsubscribePlaceholders += unsubscribePlaceholders
+        }
         switch option {
         case .tag: mail.labels.append(("tag", value))
         case .variables:
@@ -42,7 +45,6 @@ enum MailgunOptions {
             }
             for (name, node) in members { mail.labels.append((name, try node.scalar(field) ?? node.kind)) }
         case .recipientVariables:
-            mail.unsubscribePlaceholders += unsubscribePlaceholders
             try mail.personalize(by: .mailgun(try JSONNode(document: BodyText(Array(value.utf8)), field), field: field))
         case .deliveryTime:
             guard let time = DateText.time(rfc5322: value) ?? Int(value).map(DateText.time(unix:)) else {

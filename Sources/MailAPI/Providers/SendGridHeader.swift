@@ -13,6 +13,7 @@ struct SendGridHeader: Sendable {
         // A fold may lie inside a string, where a line end is not valid JSON.
         let text = try HeaderText.unfolded(value, name, limit: .max)
         let node = try JSONNode(document: BodyText(Array(text.utf8)), name)
+        mail.unsubscribePlaceholders += SendGridAPI.unsubscribePlaceholders
         guard !node.isEmpty else { return }
         var fields = try ObjectReader(node, at: name)
         mail.labels += try fields.texts("category").map { ("category", $0) } + fields.pairs("unique_args")
@@ -38,7 +39,6 @@ struct SendGridHeader: Sendable {
         else { return }
         // As at SendGrid, these replace the message's own `To`, which is only a placeholder.
         if !recipients.isEmpty { mail.to = recipients }
-        mail.unsubscribePlaceholders += SendGridAPI.unsubscribePlaceholders
         try mail.personalize(by: .sendGrid(header))
     }
 

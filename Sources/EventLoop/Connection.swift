@@ -33,9 +33,9 @@ package final class Connection {
     var stream: TLSStream?
 
     // Edge-triggered: a flag stays until a call came back short.
-    private var readable = false
-    private var writable = false
-    private var peerFinished = false
+    var readable = false
+    var writable = false
+    var peerFinished = false
     /// Is called once, when the peer has ended its stream, or at once if it has: while an answer is worked out, nobody reads.
     /// What the peer sent before may still wait to be read.
     package var whenPeerEnds: (() -> Void)? {
@@ -57,18 +57,18 @@ package final class Connection {
     /// Nothing can be sent any more; what the peer sent before can still be read.
     package private(set) var writeFailure: ConnectionError?
 
-    private var turn: UInt64 = 0
-    private var bytesThisTurn = 0
+    var turn: UInt64 = 0
+    var bytesThisTurn = 0
 
     enum Wake { case ready, timedOut, closed }
     var reader: UnsafeContinuation<Wake, Never>?
     var readDeadline = Instant.distantFuture
-    private var writer: UnsafeContinuation<Wake, Never>?
-    private var writeDeadline = Instant.distantFuture
+    var writer: UnsafeContinuation<Wake, Never>?
+    var writeDeadline = Instant.distantFuture
     /// The writer goes on when no more than this waits.
-    private var writerLevel = 0
+    var writerLevel = 0
     /// When the wheel looks at the deadlines next.
-    private var looksAt = Instant.distantFuture
+    var looksAt = Instant.distantFuture
 
     /// Takes over a connected (or connecting) socket that is non-blocking and close-on-exec.
     package init(adopting descriptor: consuming Descriptor, peer: SocketAddress, on loop: Loop) throws(ConnectionError)
@@ -299,7 +299,7 @@ package final class Connection {
         return .wouldBlock
     }
 
-    private func failWriting(_ error: ConnectionError) {
+    func failWriting(_ error: ConnectionError) {
         if writeFailure == nil { writeFailure = error }
         resumeWriter(.ready)
     }
@@ -307,149 +307,5 @@ package final class Connection {
     func flushAtEndOfTurn() {
         isNotedWritten = false
         if isOpen, !output.isEmpty { sendQueued() }
-    }
-}
-
-// MARK: - What the loop calls
-
-extension Connection {
-    /// The kernel has news.
-    func happened(_ events: UInt32) {
-        let ends = EPOLLRDHUP.rawValue | EPOLLHUP.rawValue | EPOLLERR.rawValue
-        if events & (EPOLLIN.rawValue | ends) != 0 { becameReadable(ended: events & ends != 0) }
-        if events & (EPOLLOUT.rawValue | EPOLLHUP.rawValue | EPOLLERR.rawValue) != 0 { becameWritable() }
-    }
-
-    private func tellOfEnd() {
-        guard let tell = whenPeerEnds else { return }
-        whenPeerEnds = nil
-        tell()
-    }
-
-    private func becameReadable(ended: Bool) {
-        if ended {
-            peerFinished = true
-            tellOfEnd()
-        }
-        if let stream {
-            stream.wire.pointee.readable = 1
-            if ended { stream.wire.pointee.hangup = 1 }
-            // A write can wait for input (a key update).
-            if !output.isEmpty { sendQueued() }
-        } else {
-            readable = true
-        }
-        read()
-    }
-
-    /// Whoever reads may go on.
-    func read() {
-        if let whenReadable { whenReadable() } else { resumeReader(.ready) }
-    }
-
-    private func becameWritable() {
-        if let stream {
-            stream.wire.pointee.writable = 1
-            if stream.readWaitsForRoom { read() }
-        } else {
-            writable = true
-        }
-        if !output.isEmpty { sendQueued() }
-        if mayWrite { resumeWriter(.ready) }
-    }
-
-    private var isReadable: Bool { stream.map { $0.wire.pointee.readable != 0 } ?? readable }
-
-    /// Whether the writer need not wait any more.
-    private var mayWrite: Bool {
-        let isWritable = stream.map { $0.wire.pointee.writable != 0 } ?? writable
-        return writeFailure != nil || isWritable && output.count <= writerLevel
-    }
-
-    /// From here on the stream keeps the books of the socket.
-    func handOver(to stream: TLSStream) {
-        stream.wire.pointee.readable = readable ? 1 : 0
-        stream.wire.pointee.writable = writable ? 1 : 0
-        stream.wire.pointee.hangup = peerFinished ? 1 : 0
-        self.stream = stream
-    }
-
-    func resumeReader(_ wake: Wake) {
-        guard let continuation = reader else { return }
-        reader = nil
-        continuation.resume(returning: wake)
-    }
-
-    private func resumeWriter(_ wake: Wake) {
-        guard let continuation = writer else { return }
-        writer = nil
-        continuation.resume(returning: wake)
-    }
-
-    private func check(_ wake: Wake) throws(ConnectionError) {
-        switch wake {
-        case .ready: return
-        case .timedOut: throw .timedOut
-        case .closed: throw closedBecause ?? .closed
-        }
-    }
-
-    enum Wait { case read, write }
-
-    /// Until the connection wakes the task.
-    private func suspend(to wait: Wait) async -> Wake {
-        guard heedsCancellation else { return await withUnsafeContinuation { begin(wait, $0) } }
-        let (loop, token) = (loop, token)
-        return await withTaskCancellationHandler {
-            await withUnsafeContinuation { begin(wait, $0) }
-        } onCancel: {
-            loop.post { $0.core.connection(token)?.shut(.cancelled) }
-        }
-    }
-
-    /// The task is suspended from here on. Things are looked at once more: it may have changed places since it looked.
-    private func begin(_ wait: Wait, _ continuation: UnsafeContinuation<Wake, Never>) {
-        switch wait {
-        case .read:
-            reader = continuation
-            if !isOpen { resumeReader(.closed) } else if isReadable { resumeReader(.ready) }
-        case .write:
-            writer = continuation
-            if !isOpen { resumeWriter(.closed) } else if mayWrite { resumeWriter(.ready) }
-        }
-    }
-
-    // MARK: Deadlines
-
-    /// Makes sure that the wheel looks no later than this. Mostly it looks earlier, and nothing is to be done.
-    func look(at deadline: Instant) {
-        if deadline < looksAt { looksAt = core.lookAgain(token, at: deadline) }
-    }
-
-    func lookAtDeadlines(at now: Instant) {
-        guard looksAt <= now else { return }  // an entry that an earlier deadline has replaced
-        looksAt = .distantFuture
-        if reader != nil {
-            if readDeadline <= now { resumeReader(.timedOut) } else { look(at: readDeadline) }
-        }
-        if writer != nil {
-            if writeDeadline <= now { resumeWriter(.timedOut) } else { look(at: writeDeadline) }
-        }
-    }
-
-    // MARK: Its share of a turn
-
-    func spend(_ count: Int) {
-        if turn != core.turn {
-            turn = core.turn
-            bytesThisTurn = 0
-        }
-        bytesThisTurn += count
-    }
-
-    var hadItsShare: Bool { bytesThisTurn >= Connection.bytesPerTurn && turn == core.turn }
-
-    private func untilNextTurn() async {
-        await withUnsafeContinuation { core.postpone($0) }
     }
 }

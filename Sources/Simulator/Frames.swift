@@ -90,7 +90,7 @@ extension Simulation {
             machine.now(scheduler.now).instant - machine.now(lastStep).instant < .minutes(10)
         {
             // A report quotes the header: when it had to be read, the decision may be older than the step.
-            if !machine.isAnsweringRead {
+            if machine.lastContentRead != scheduler.now {
                 fail("\(name) expired \(scheduler.now - lastStep) after a step of the wall clock")
             }
             return

@@ -53,8 +53,8 @@ final class Machine {
 
     var peers: [Int: Peer] = [:]
     var inbox: [NodeEvent] = []
-    /// What follows now was decided before a read, and so may be before a step of the clock.
-    var isAnsweringRead = false
+    /// What is written at that instant was decided before the read, and so may be before a step of the clock.
+    var lastContentRead: Instant?
     var isDiskScheduled = false
     var nextTick: Instant?
     /// Ticks since then.

@@ -14,7 +14,7 @@ extension Simulation {
         while violation == nil, !machine.inbox.isEmpty, machine.node != nil, machine.process == owner {
             let event = machine.inbox.removeFirst()
             say("\(machine.name) → \(event.summary)")
-            if case .contentRead = event { machine.isAnsweringRead = true } else { machine.isAnsweringRead = false }
+            if case .contentRead = event { machine.lastContentRead = scheduler.now }
             if case .cluster(let event) = event { heard(event, machine) }
             effects.removeAll(keepingCapacity: true)
             machine.node?.handle(event, at: machine.now(scheduler.now), into: &effects)

@@ -30,6 +30,9 @@ struct SeedTests {
         #expect(totals.accepted > 100 && totals.deliveries > 100 && totals.starts > 25)
     }
 
+    @Test("an expiry whose header is read from a stalled disk may be recorded after a step of the clock")
+    func expiryAcrossClockStep() { #expect(SeedTests.check(9271, nodes: 5).starts > 5) }
+
     @Test("a few seeds of three nodes and of five break no promise", arguments: 0..<2)
     func clusters(_ block: Int) {
         var totals = Totals()

@@ -75,6 +75,8 @@ let package = Package(
             exclude: ["Replies/reply-rules.tsv", "Replies/reply-words.tsv", "Replies/providers.tsv"],
             swiftSettings: lesser),
         part("Node", ["Primitives", "SMTP", "Journal", "Cluster", "Routing", "CCrypto"]),
+        part("MailEvents", ["Primitives", "SMTP", "Journal", "CCrypto"], settings: lesser),
+        part("Tracking", ["Primitives", "SMTP", "CCrypto"], settings: lesser),
         part("Simulator", ["Primitives", "SMTP", "Journal", "Cluster", "Routing", "Node"]),
         .executableTarget(
             name: "simulate", dependencies: ["Simulator", "Cluster", "Primitives"], swiftSettings: strict),
@@ -82,7 +84,7 @@ let package = Package(
         // With I/O.
         part("Authentication", ["Primitives", "CSASL", "CCrypto"], settings: lesser),
         .target(
-            name: "MailAPI", dependencies: ["Primitives", "SMTP", "CEmbeddedFiles"],
+            name: "MailAPI", dependencies: ["Primitives", "SMTP", "MailEvents", "Tracking", "CEmbeddedFiles"],
             exclude: ["openapi.json"], swiftSettings: lesser),
         part("Feedback", ["Primitives", "SMTP", "CCrypto"], settings: lesser),
         part("SQLiteDatabase", ["Primitives", "CSQLite"], settings: lesser),
@@ -98,6 +100,13 @@ let package = Package(
                 "Primitives", "SMTP", "Routing", "Node", "Authentication", "Feedback", "MailHistory", "Platform",
                 "EventLoop", "DNS", "HTTP",
             ], settings: unoptimised),
+        part(
+            "EventStore",
+            [
+                "Primitives", "Routing", "MailEvents", "MailHistory", "Platform", "EventLoop", "HTTP", "SQLiteDatabase",
+                "Store",
+            ],
+            settings: lesser),
         part("Logging", ["Primitives", "SMTP", "Cluster", "Node", "Platform", "EventLoop", "Configuration"]),
 
         // Accepting mail. These targets reach the node only through `NodeGateway`: they must not depend on Relay or Admin.
@@ -106,7 +115,7 @@ let package = Package(
             [
                 "Primitives", "SMTP", "Journal", "Cluster", "Routing", "Node", "Authentication", "Platform",
                 "EventLoop",
-                "Configuration", "Logging", "CLinux",
+                "Configuration", "Logging", "Tracking", "CLinux",
             ]),
         part(
             "SMTPServer",
@@ -118,8 +127,7 @@ let package = Package(
             "SendingAPI",
             [
                 "Primitives", "SMTP", "Node", "MailAPI", "MailHistory", "Platform", "EventLoop", "HTTP",
-                "Configuration",
-                "Logging", "Submission",
+                "Configuration", "Logging", "Submission", "Journal", "Tracking",
             ], settings: lesser),
 
         // The running node, its admin API, and the program.
@@ -128,15 +136,14 @@ let package = Package(
             [
                 "Primitives", "SMTP", "Journal", "Cluster", "Routing", "Node", "Authentication", "Feedback",
                 "MailHistory", "Platform", "EventLoop", "DNS", "HTTP", "Configuration", "Logging", "Submission",
-                "SMTPServer", "SQLiteDatabase", "Store", "CLinux",
+                "SMTPServer", "SQLiteDatabase", "Store", "MailEvents", "EventStore", "Tracking", "CLinux",
             ]),
         .target(
             name: "Admin",
             dependencies: [
                 "Primitives", "SMTP", "Cluster", "Routing", "Node", "Feedback", "MailHistory", "Platform",
                 "EventLoop", "HTTP", "Configuration", "Logging", "Submission", "SMTPServer", "SendingAPI", "Relay",
-                "MailAPI",
-                "SQLiteDatabase", "CEmbeddedFiles",
+                "MailAPI", "MailEvents", "EventStore", "Tracking", "SQLiteDatabase", "CEmbeddedFiles",
             ],
             exclude: ["Dashboard/index.html", "Dashboard/dashboard.js", "Dashboard/dashboard.css"],
             swiftSettings: lesser),
@@ -145,7 +152,7 @@ let package = Package(
             dependencies: [
                 "Primitives", "SMTP", "Journal", "Cluster", "Node", "Routing", "Authentication", "Platform",
                 "EventLoop", "DNS", "HTTP", "Configuration", "Logging", "SendingAPI", "Relay", "Admin",
-                "CEmbeddedFiles", "MailHistory", "SQLiteDatabase",
+                "CEmbeddedFiles", "MailHistory", "SQLiteDatabase", "EventStore",
                 "CJemalloc", "CLinux",
             ],
             swiftSettings: lesser),
@@ -155,7 +162,7 @@ let package = Package(
             name: "Fuzzing",
             dependencies: [
                 "MailAPI", "Configuration", "Relay", "Store", "Node", "Cluster", "Journal", "SMTP", "Primitives",
-                "MailHistory", "Routing",
+                "MailHistory", "Routing", "MailEvents", "Tracking",
             ],
             path: "Tests/Fuzzing", exclude: ["Corpora", "words.txt"], swiftSettings: strict),
         tests("FuzzingTests", ["Fuzzing", "Primitives"]),
@@ -178,6 +185,8 @@ let package = Package(
         .testTarget(
             name: "MailAPITests", dependencies: ["MailAPI", "Primitives"], exclude: ["Samples"],
             swiftSettings: unoptimised),
+        tests("TrackingTests", ["Tracking", "SMTP", "Primitives"]),
+        tests("MailEventsTests", ["MailEvents", "Primitives"]),
         tests("MailHistoryTests", ["MailHistory", "Journal", "Routing", "Primitives"]),
         tests("StoreTests", ["Store", "SQLiteDatabase", "Primitives"]),
         tests("FeedbackTests", ["Feedback", "SMTP", "Primitives"]),

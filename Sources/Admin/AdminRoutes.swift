@@ -6,7 +6,7 @@ extension AdminAPI {
     private typealias Routes = [HTTPRoute<AdminAPI>]
 
     static let routes = RouteTable(
-        prefix: "/api/v1/", cluster + upstreams + queue + history + policy + backup + replication)
+        prefix: "/api/v1/", cluster + upstreams + queue + history + policy + events + backup + replication)
 
     private static let cluster: Routes = [
         .get("me", .read) { try $0.currentUser($1) },
@@ -84,6 +84,22 @@ extension AdminAPI {
         .post("suppressions/remove", .operate, audit: "suppressions remove", dryRun: .supported) {
             try await $0.removeSuppressions($1)
         },
+    ]
+
+    private static let events: Routes = [
+        .get("webhooks", .read) { api, _ in try await api.webhooks() },
+        .post("webhooks", .administer, audit: "webhook add") { try await $0.addWebhook($1) },
+        .post("webhooks/{name}/remove", .administer, audit: "webhook remove") { try await $0.removeWebhook($1) },
+        .post("webhooks/{name}/test", .operate, audit: "webhook test") { try await $0.testWebhook($1) },
+        .post("webhooks/{name}/replay", .operate, audit: "webhook replay") { try await $0.replayWebhook($1) },
+        .get("unsubscribes", .read) { try await $0.unsubscribes($1) },
+        .post("unsubscribes", .operate, audit: "unsubscribes add", dryRun: .supported) {
+            try await $0.changeUnsubscribes($1, isAdding: true)
+        },
+        .post("unsubscribes/remove", .operate, audit: "unsubscribes remove", dryRun: .supported) {
+            try await $0.changeUnsubscribes($1, isAdding: false)
+        },
+        .post("tracking/rotate", .administer, audit: "tracking rotate") { try await $0.rotateTrackingKey($1) },
     ]
 
     private static let backup: Routes = [

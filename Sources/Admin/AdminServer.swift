@@ -16,6 +16,7 @@ package struct AdminServer: Sendable {
     private let catchUp: Task<Void, Never>
     private let historyCopying: Task<Void, Never>
     private let erasing: Task<Void, Never>
+    private let watching: Task<Void, Never>
 
     /// A quarter of the connections that a server takes.
     private static let connectionsOfAddress: UInt32 = 64
@@ -47,6 +48,7 @@ package struct AdminServer: Sendable {
             throw error
         }
         historyCopying = Task(executorPreference: TaskPool.shared) { await services.replicator?.run(services) }
+        watching = Task(executorPreference: TaskPool.shared) { await services.complaints.run(services) }
         erasing = Task(executorPreference: TaskPool.shared) { await services.sweeper?.run(services) }
         catchUp = Task(executorPreference: TaskPool.shared) {
             // At first the node is still connecting to its peers.
@@ -136,6 +138,7 @@ package struct AdminServer: Sendable {
         catchUp.cancel()
         historyCopying.cancel()
         erasing.cancel()
+        watching.cancel()
         await local.stop()
         await remote.stop()
         await health.stop()

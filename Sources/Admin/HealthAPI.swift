@@ -1,6 +1,8 @@
 package import HTTP
+internal import EventStore
 internal import Node
 internal import Primitives
+internal import Relay
 internal import SendingAPI
 
 /// Health checks and metrics, which need no token. On `health.listen` every other request gets an empty 404.
@@ -63,7 +65,7 @@ package struct HealthAPI: HTTPService {
         let clocks = await services.clockOffsets(status, facts)
         let text = Metrics.render(
             status, facts, AdminAPI.ownView(status, facts, clocks: clocks), clocks: clocks,
-            requests: services.requestCounts.all)
+            requests: services.requestCounts.all, events: await services.eventServices()?.log.counts)
         return HTTPResponse(contentType: "text/plain; version=0.0.4; charset=utf-8", body: Array(text.utf8))
     }
 }

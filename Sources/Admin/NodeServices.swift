@@ -1,8 +1,10 @@
 internal import Cluster
+internal import HTTP
 internal import Node
 internal import Primitives
 internal import Relay
 internal import Routing
+internal import SQLiteDatabase
 package import SendingAPI
 internal import Submission
 
@@ -22,12 +24,26 @@ package struct NodeServices: Sendable {
     var sweeper: ErasureSweeper?
     /// Nil while the suppression list is in the cluster's records.
     var suppressionStore: @Sendable () async -> SuppressionStore? = { nil }
+    /// Nil until the cluster is finalized.
+    var eventServices: @Sendable () async -> EventServices? = { nil }
+    let complaints = ComplaintWatch()
     /// How late the event loop is. Never blocks.
     var loopDelay: @Sendable () -> Duration = { .zero }
     var backup: BackupAccess?
 
     /// Nil while `history.retention` is "off".
     var history: HistoryFollower? { follower?.isKept == true ? follower : nil }
+
+    /// Runs work on the event log or the unsubscriptions, and turns a failure into an error response.
+    func withEvents<Value>(_ work: (EventServices) async throws(DatabaseError) -> Value) async throws(BadRequest)
+        -> Value
+    {
+        guard let events = await eventServices() else {
+            throw BadRequest(
+                "events, webhooks and unsubscribes need cluster version 2: baton cluster finalize 2", status: 409)
+        }
+        do { return try await work(events) } catch { throw BadRequest(error.description, status: 500) }
+    }
 }
 
 /// The node as a whole.

@@ -17,7 +17,7 @@ extension NodeServices {
             audit: AuditStore(path: directory + "/audit.db", log: relay.log),
             idempotencyLog: IdempotencyLog(path: directory + "/requests.db", log: relay.log), feedback: relay.feedback,
             follower: relay.mail, replicator: HistoryReplicator(log: relay.log), sweeper: ErasureSweeper(relay),
-            suppressionStore: { await relay.suppressionStore() },
+            suppressionStore: { await relay.suppressionStore() }, eventServices: { await relay.eventServices() },
             loopDelay: { [health = relay.health] in health.loopDelay })
         backup = BackupAccess(relay)
     }

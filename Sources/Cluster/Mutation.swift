@@ -90,4 +90,6 @@ package enum Mutation: String, Hashable, Sendable, CaseIterable {
     case checkpointInStream = "checkpoint-in-stream"
     /// Checkpoints are written before version 2 is active.
     case checkpointUnfinalized = "checkpoint-unfinalized"
+    /// Frames are dropped before their events are collected.
+    case eventsUncollected = "events-uncollected"
 }

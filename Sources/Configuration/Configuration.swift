@@ -182,6 +182,34 @@ package struct Configuration: Hashable, Sendable {
         package var privateKeyFile: String?
     }
 
+    /// How long events are kept for webhooks, feeds and reports.
+    package struct Events: Hashable, Sendable {
+        package var retention = Duration.days(30)
+        package var maximumSize = ByteCount.gibibytes(10)
+
+        package init() {}
+    }
+
+    package struct Tracking: Hashable, Sendable {
+        package var listen: HostPort?
+        /// How links start, without a final slash. Nil if tracking is off.
+        package var url: String?
+        package var certificateFile: String?
+        package var privateKeyFile: String?
+        /// The keys and users whose mail is tracked unless a message says otherwise; `*` stands for all.
+        package var opens: Set<String> = []
+        package var clicks: Set<String> = []
+        /// The keys and users whose links no longer redirect.
+        package var revoked: Set<String> = []
+        package var storeAddresses = false
+
+        package init() {}
+
+        package func defaults(for user: String) -> (opens: Bool, clicks: Bool) {
+            (opens.contains(user) || opens.contains("*"), clicks.contains(user) || clicks.contains("*"))
+        }
+    }
+
     package struct Health: Hashable, Sendable {
         package var listen: HostPort?
     }
@@ -210,6 +238,8 @@ package struct Configuration: Hashable, Sendable {
     package var admin = Admin()
     package var health = Health()
     package var api = API()
+    package var events = Events()
+    package var tracking = Tracking()
     package var rewrites: [Rewrite] = []
     package var log = Log()
 

@@ -2,12 +2,14 @@ internal import Platform
 internal import Routing
 
 extension Configuration {
-    /// The maximum number of connections to the sending API.
+    /// The maximum number of connections to the sending API, and to the tracking listener.
     package static let apiConnections = 2000
 
     /// File descriptors reserved for upstreams, journals, peers and HTTP connections.
     package var filesBesideClients: Int {
-        upstreams.reduce(api.listen == nil ? 500 : 500 + Configuration.apiConnections) { $0 + $1.maximumConnections }
+        upstreams.reduce(500 + [api.listen, tracking.listen].count { $0 != nil } * Configuration.apiConnections) {
+            $0 + $1.maximumConnections
+        }
     }
 
     /// How many SMTP clients the remaining descriptors allow.

@@ -208,6 +208,9 @@ extension Configuration {
           // baton key add NAME. Without a certificate it serves plain HTTP, for a load balancer that terminates TLS.
           // api: { listen: "0.0.0.0:8025", certificateFile: "api.pem", privateKeyFile: "api.key" },
 
+          // Open and click tracking, and unsubscribe links. url must lead to listen on any node.
+          // tracking: { listen: "0.0.0.0:8026", url: "https://t.example.com", opens: ["shop"], clicks: ["shop"] },
+
           // Modifies mail on acceptance, before it is signed. Baton applies the first rule whose user (a login or API key),
           // sender, client and recipientDomain match.
           // rewrite: [

@@ -89,6 +89,8 @@ extension Configuration {
         }
         check(admin.certificateFile, "admin.certificateFile")
         check(admin.privateKeyFile, "admin.privateKeyFile", secret: true)
+        check(tracking.certificateFile, "tracking.certificateFile")
+        check(tracking.privateKeyFile, "tracking.privateKeyFile", secret: true)
         check(api.certificateFile, "api.certificateFile")
         check(api.privateKeyFile, "api.privateKeyFile", secret: true)
         for (index, file) in cluster.secretFiles.enumerated() {

@@ -28,7 +28,7 @@ extension Configuration {
         }
         let keys = [
             "node", "cluster", "smtp", "upstreams", "routes", "routing", "delivery", "suppressions", "admin", "health",
-            "log", "feedback", "dns", "dkim", "history", "api", "rewrite",
+            "log", "feedback", "dns", "dkim", "history", "api", "rewrite", "events", "tracking",
         ]
         if let file = ConfigurationSection(root, at: "", keys: keys, report) {
             configuration.read(file, directory: directory)
@@ -51,6 +51,8 @@ extension Configuration {
         readSuppressions(file)
         readFeedback(file, directory)
         readHistory(file)
+        readEvents(file)
+        readTracking(file, directory)
         readAdmin(file, directory)
         readRewrites(file)
         if let health = file.section("health", keys: ["listen"]) { self.health.listen = health.hostPort("listen") }
@@ -65,7 +67,7 @@ extension Configuration {
         var bound = smtp.listeners.enumerated().map { (path: "smtp.listeners[\($0)].address", address: $1.address) }
         let others = [
             ("cluster", cluster.listen), ("admin", admin.listen), ("health", health.listen), ("api", api.listen),
-            ("feedback", feedback.listen),
+            ("feedback", feedback.listen), ("tracking", tracking.listen),
         ]
         for case (let section, let address?) in others where address.port != 0 {
             if let other = bound.first(where: { $0.address.conflicts(with: address) }) {

@@ -17,7 +17,7 @@ extension Configuration {
 
     private static let sections: Set<String> = [
         "node", "cluster", "smtp", "routing", "delivery", "dns", "feedback", "suppressions", "admin", "health", "log",
-        "history", "api",
+        "history", "api", "events", "tracking",
     ]
     /// What is called otherwise here than in the file.
     private static let keys = [

@@ -26,6 +26,7 @@ final class HTTPExchange: Sendable {
             .flatMap { UInt64(String(cString: $0)) } ?? 0
         // HEAD is GET of which the daemon sends only the head.
         var request = HTTPRequest(method: method == "HEAD" ? "GET" : method, path: path)
+        request.isHead = method == "HEAD"
         request.isTLS = options.tls != nil
         withUnsafeMutablePointer(to: &request) { pointer in
             _ = MHD_get_connection_values(connection, .GET_ARGUMENT_KIND, addArgument, pointer)

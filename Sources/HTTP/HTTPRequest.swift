@@ -11,6 +11,8 @@ package struct HTTPRequest: Sendable {
     /// The SHA-256 of the body as it was sent, if `spooled` was decompressed.
     package var compressedBodyHash: [UInt8]?
     package var isTLS = false
+    /// The request was HEAD, which `method` shows as GET.
+    package var isHead = false
     /// The token of `Authorization: Bearer`.
     package var bearer: [UInt8]?
 

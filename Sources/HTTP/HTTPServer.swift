@@ -286,11 +286,13 @@ private func send(_ response: HTTPResponse, on connection: OpaquePointer) -> MHD
     MHD_add_response_header(made, "Content-Type", response.contentType)
     MHD_add_response_header(made, "Cache-Control", "no-store")
     MHD_add_response_header(made, "X-Content-Type-Options", "nosniff")
-    MHD_add_response_header(
-        made, "Content-Security-Policy",
-        "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src data:; base-uri 'none'; "
-            + "form-action 'none'; frame-ancestors 'none'"
-    )
+    // A browser would enforce both policies.
+    if !response.headers.contains(where: { $0.name == "Content-Security-Policy" }) {
+        MHD_add_response_header(
+            made, "Content-Security-Policy",
+            "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src data:; base-uri 'none'; "
+                + "form-action 'none'; frame-ancestors 'none'")
+    }
     if response.status == 401 { MHD_add_response_header(made, "WWW-Authenticate", "Bearer") }
     for (name, value) in response.headers { MHD_add_response_header(made, name, value) }
     return MHD_queue_response(connection, UInt32(response.status), made)

@@ -7,6 +7,7 @@ package struct MailCall: Sendable {
     private static let maximumRecipients = 100_000
     private static let maximumFieldBytes = 32 << 20
     private static let maximumBytes = 2 << 30
+    private static let maximumCopies = 10_000
 
     /// In order, including those that cannot be sent.
     package private(set) var messages: [Result<MailRequest, RequestError>] = []
@@ -39,11 +40,12 @@ package struct MailCall: Sendable {
 
     /// A message that was submitted over SMTP, with control headers to be obeyed.
     package init(
-        smtp content: [UInt8], from sender: Address?, to recipients: [Address], maximumMessageSize: Int
+        smtp content: [UInt8], from sender: Address?, to recipients: [Address], obeysProviderHeaders: Bool,
+        maximumMessageSize: Int
     ) throws(RequestError) {
         var mail = MailRequest()
         try mail.setRaw(MessagePart(BodyFile(text: BodyText(content)), "message"))
-        mail.envelopeSender = sender
+        (mail.envelopeSender, mail.obeysProviderHeaders) = (sender, obeysProviderHeaders)
         mail.to = try recipients.map { address throws(RequestError) in
             try Mailbox(address: address.description, "RCPT")
         }
@@ -54,6 +56,37 @@ package struct MailCall: Sendable {
     package var isTest: Bool {
         let valid = messages.compactMap { try? $0.get() }
         return !valid.isEmpty && valid.allSatisfy(\.isTest)
+    }
+
+    /// The number of messages that will be queued.
+    package var copies: Int {
+        messages.reduce(0) { count, message in
+            guard case .success(let mail) = message, mail.plan != nil else { return count + 1 }
+            return count + mail.recipients.count
+        }
+    }
+
+    /// The last step of reading a call.
+    ///
+    /// - Parameter defaults: Nil while tracking is off.
+    package mutating func planTracking(_ defaults: TrackingDefaults?) throws(RequestError) {
+        for index in messages.indices {
+            guard case .success(var mail) = messages[index] else { continue }
+            do throws(RequestError) {
+                try mail.planTracking(defaults)
+                messages[index] = .success(mail)
+                if mail.plan != nil { size += mail.size * (mail.recipients.count - 1) }
+            } catch {
+                if isWhole { throw error }
+                messages[index] = .failure(error)
+            }
+        }
+        guard copies <= MailCall.maximumCopies, size <= MailCall.maximumBytes else {
+            throw RequestError(
+                .tooLarge,
+                "with a tracked copy for each recipient, there would be more than \(MailCall.maximumCopies) messages or "
+                    + "\(MailCall.maximumBytes) bytes: send to fewer recipients at once")
+        }
     }
 
     /// Reads and checks the next message. Unless the call is whole, an invalid one becomes that entry's result.

@@ -54,7 +54,8 @@ package struct RequestError: Error, Codable, Hashable, Sendable {
     }
 
     static let noTemplates = "baton does not store templates: send the content in the request"
-    static let noUnsubscribeLinks = "baton does not generate unsubscribe links: put your own link into the content"
+    static let noUnsubscribeLinks =
+        "unsubscribe links need tracking.url in the configuration and a finalized cluster (baton cluster finalize)"
 
     /// With the field in front.
     package var sentence: String { field.map { "\($0): \(text)" } ?? text }

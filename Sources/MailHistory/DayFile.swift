@@ -416,15 +416,3 @@ final class DayFile {
 extension MailRow {
     var hour: Int { Int(accepted.milliseconds / 3_600_000) }
 }
-
-extension ULID {
-    /// Sorted like the ids.
-    var bytes: [UInt8] {
-        withUnsafeBytes(of: (high.bigEndian, low.bigEndian)) { Array($0) }
-    }
-
-    init(bytes: [UInt8]) {
-        func half(_ bytes: ArraySlice<UInt8>) -> UInt64 { bytes.reduce(0) { $0 << 8 | UInt64($1) } }
-        self.init(high: half(bytes.prefix(8)), low: half(bytes.dropFirst(8).prefix(8)))
-    }
-}

@@ -5,6 +5,8 @@ internal import Routing
 package struct ReportQuery: Hashable, Sendable {
     package enum Grouping: String, Hashable, Sendable, CaseIterable {
         case provider, upstream, domain, sender, user, node, day, hour, cause
+        /// Only the event log knows tags.
+        case tag
     }
 
     package var by = Grouping.provider
@@ -13,6 +15,7 @@ package struct ReportQuery: Hashable, Sendable {
     package var provider: String?
     package var upstream: String?
     package var user: String?
+    package var tag: String?
     /// The nodes that are asked. Of those that have a journal only the first one counts it.
     package var nodes: [String] = []
     /// Exceptions, by the keys of `MailHistory.positions`: the node that has read more of a journal than the first one.
@@ -196,7 +199,7 @@ extension ReportQuery {
         case .day, .hour:
             let time = WallTime(milliseconds: Int64(key.hour) * 3_600_000).rfc3339
             return by == .day ? String(time.prefix(10)) : "\(time.prefix(13)):00Z"
-        case .domain, .sender: return ""
+        case .domain, .sender, .tag: return ""
         }
     }
 }

@@ -96,3 +96,15 @@ struct RowKey: Hashable {
 
     private static func millisecond(_ time: WallTime) -> Int64 { max(0, time.milliseconds) % day }
 }
+
+extension ULID {
+    /// Sorted like the ids.
+    package var bytes: [UInt8] {
+        withUnsafeBytes(of: (high.bigEndian, low.bigEndian)) { Array($0) }
+    }
+
+    package init(bytes: [UInt8]) {
+        func half(_ bytes: ArraySlice<UInt8>) -> UInt64 { bytes.reduce(0) { $0 << 8 | UInt64($1) } }
+        self.init(high: half(bytes.prefix(8)), low: half(bytes.dropFirst(8).prefix(8)))
+    }
+}

@@ -109,6 +109,7 @@ package struct Node: ~Copyable, Sendable {
             scanned(journal, scan, frames, isLast: isLast, now, &effects)
         case .compacted(let journal, let end, let failure):
             compacted(journal, upTo: end, failure: failure, now, &effects)
+        case .eventsCollected(let journal, let end): eventsCollected(in: journal, upTo: end, now, &effects)
         case .compactJournals: compactPromptly(ownedOnly: false, now, &effects)
         case .compactOwnedJournals: compactPromptly(ownedOnly: true, now, &effects)
         case .recordsStored(let version): recordsStored(version, now, &effects)

@@ -52,6 +52,8 @@ package enum NodeEvent: Sendable {
     case scanned(JournalID, scan: UInt64, [ScannedFrame], isLast: Bool)
     /// Answers `.compact`: the copy is compacted up to this offset, which is 0 if nothing was done.
     indirect case compacted(JournalID, upTo: UInt64, failure: String?)
+    /// The events of the journal's frames up to this offset are stored on a majority of the nodes.
+    case eventsCollected(JournalID, upTo: UInt64)
     /// The records' file is on the disk, as of this `.storeRecords`.
     case recordsStored(version: UInt64)
     /// Answers `.markDisk`.

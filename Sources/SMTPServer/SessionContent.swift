@@ -4,6 +4,7 @@ internal import Node
 internal import Primitives
 internal import SMTP
 internal import Submission
+internal import Synchronization
 
 /// Messages: from the first byte of their content to the reply that answers them.
 extension SMTPSession {
@@ -113,7 +114,8 @@ extension SMTPSession {
         let senders = account.map { PermittedSenders($0.senders) }
         let content: Submission.Content
         do throws(ArrivingMessage.Refusal) {
-            if let account, account.obeysProviderHeaders, !session.isForReports(envelope),
+            if account?.obeysProviderHeaders == true || needsRequest(message, envelope),
+                !session.isForReports(envelope),
                 let reply = try await obeyControlHeaders(of: message, envelope, account)
             {
                 return reply
@@ -134,14 +136,31 @@ extension SMTPSession {
         }
     }
 
-    /// Nil if the message has no control header.
+    /// Whether the message is tracked or has Baton's options. Bounces never are, and neither is mail from untrusted clients.
+    private func needsRequest(_ message: ArrivingMessage, _ envelope: Envelope) -> Bool {
+        let isTracked = server.pipeline.isTracked(user: user)
+        return (isTracked || message.hasOptionFields) && envelope.reversePath != nil && session.mayRelay
+    }
+
+    /// Nil if the message needs no special handling.
     private func obeyControlHeaders(
-        of message: ArrivingMessage, _ envelope: Envelope, _ account: User
+        of message: ArrivingMessage, _ envelope: Envelope, _ account: User?
     ) async throws(ArrivingMessage.Refusal) -> Reply? {
         guard let handler = server.pipeline.controlHeaders else { return Reply(451, 4, 3, 2, "Starting, try again") }
-        guard let content = try await message.content(ifHeaderHas: handler.fieldNames, envelope) else { return nil }
-        let limit = Int(clamping: session.maximumMessageSize)
-        switch await handler.submit(content, envelope, by: account, client: clientName, maximumSize: limit) {
+        let names =
+            needsRequest(message, envelope) ? nil : handler.fieldNames(isTracking: server.pipeline.tracking.url != nil)
+        guard let content = try await message.content(ifHeaderHas: names, envelope) else { return nil }
+        var envelope = envelope
+        server.addressPostmaster(in: &envelope)
+        let mail = ControlledMail(
+            content, envelope, by: account, client: clientName,
+            trace: ReceivedField(session: session, envelope: envelope, id: ULID(high: 0, low: 0), time: Clock.wall()),
+            maximumSize: Int(clamping: session.maximumMessageSize),
+            keyField: server.settings.idempotencyHeader.lowercased())
+        let client = ClientPresence()
+        connection.whenPeerEnds = { client.isGone.store(true, ordering: .relaxed) }
+        defer { connection.whenPeerEnds = nil }
+        switch await handler.submit(mail, isClientGone: { client.isGone.load(ordering: .relaxed) }) {
         case .queued(let id): return .queued(id)
         case .refused(let reply): return reply
         }
@@ -175,6 +194,10 @@ extension SMTPSession {
             fingerprint: message.fingerprint, client: clientName, helo: session.hello?.name ?? [],
             tls: connection.tls?.protocolVersion ?? "", user: user, quota: quota)
     }
+}
+
+private final class ClientPresence: Sendable {
+    let isGone = Atomic(false)
 }
 
 extension SMTPServer {

@@ -7,20 +7,21 @@ internal import Primitives
 internal import SMTP
 internal import Submission
 
-/// Turns SMTP mail with control headers into a request, as if the user were an API key.
+/// Turns SMTP mail that is tracked or has control headers into a request, as if the user were an API key.
 struct ControlledSMTPMail: ControlHeaderHandler {
-    let fieldNames = ControlHeaders.names.map { Array($0.utf8) }
     let sender: MailSender
-    let threads: KeyThreads
 
-    func submit(_ content: [UInt8], _ envelope: Envelope, by user: User, client: String, maximumSize: Int) async
-        -> SubmissionAnswer
-    {
+    func fieldNames(isTracking: Bool) -> [[UInt8]] {
+        ControlHeaders.names.union(isTracking ? ControlHeaders.trackingNames : []).map { Array($0.utf8) }
+    }
+
+    func submit(_ mail: ControlledMail, isClientGone: @escaping @Sendable () -> Bool) async -> SubmissionAnswer {
         // The pipeline's loop must not do this work.
         await Task(executorPreference: TaskPool.shared) {
             do throws(RequestError) {
-                let results = try await send(content, envelope, user, client, maximumSize)
-                return results.first?.messageID.map { .queued($0) }
+                let outcome = try await sender.send(order(for: mail))
+                if isClientGone() { await sender.responseWasLost(outcome) }
+                return outcome.results.first?.messageID.map { .queued($0) }
                     ?? .refused(Reply(250, 2, 0, 0, "Ok: test mode, nothing was sent"))
             } catch {
                 return .refused(Reply(error))
@@ -28,23 +29,32 @@ struct ControlledSMTPMail: ControlHeaderHandler {
         }.value
     }
 
-    private func send(
-        _ content: [UInt8], _ envelope: Envelope, _ user: User, _ client: String, _ maximumSize: Int
-    ) async throws(RequestError) -> MailSender.Results {
+    private func order(for mail: ControlledMail) async throws(RequestError) -> MailSender.Order {
+        let (user, envelope) = (mail.user, mail.envelope)
         var key = SendingKey(
-            name: user.name, secret: "", accessKeyID: nil, senders: user.senders, by: "", at: Clock.wall())
-        (key.messagesPerHour, key.recipientsPerHour) = (user.limits.messages, user.limits.recipients)
-        var order = try await threads.run(for: user.name) { [key] in
+            name: user?.name ?? "", secret: "", accessKeyID: nil, senders: user?.senders ?? ["*"], by: "",
+            at: Clock.wall())
+        (key.messagesPerHour, key.recipientsPerHour) = (user?.limits.messages, user?.limits.recipients)
+        let tracking = await sender.pipeline.trackingContext()
+        var order = try await sender.threads.run(for: key.name) { [key] in
             Result { () throws(RequestError) in
                 let call = try MailCall(
-                    smtp: DotStuffing.unstuffed(content), from: envelope.reversePath, to: envelope.recipients,
-                    maximumMessageSize: maximumSize)
-                return MailSender.Order(call, key, client: client, at: Clock.wall())
+                    smtp: DotStuffing.unstuffed(mail.content), from: envelope.reversePath, to: envelope.recipients,
+                    obeysProviderHeaders: user?.obeysProviderHeaders == true, maximumMessageSize: mail.maximumSize)
+                return try MailSender.Order(call, key, client: mail.client, at: Clock.wall(), tracking: tracking)
             }
         }.get()
-        (order.options.hold, order.options.tls) = (envelope.options.hold, envelope.options.tls)
-        order.options.priority = envelope.options.priority
-        return try await sender.send(order).results
+        order.trace = mail.trace
+        (order.envelope, order.followsSMTPAuthorRule) = (envelope, user?.obeysProviderHeaders != true)
+        guard !mail.keyField.isEmpty,
+            let name = HeaderSection(ofStuffed: mail.content, limit: 1 << 20).values(of: mail.keyField).first
+        else { return order }
+        // Over SMTP, the key and the envelope alone identify a message: a client may compose its retry anew.
+        let addresses = ([envelope.reversePath].compactMap(\.self) + envelope.recipients).map(\.description)
+        order.idempotencyKey = hexadecimal(SHA256.hash(Array(([name] + addresses).joined(separator: "\n").utf8)))
+        order.digests = order.digests.map { _ in [] }
+        order.removedFields = [mail.keyField]
+        return order
     }
 }
 

@@ -1,3 +1,4 @@
+internal import Configuration
 internal import MailAPI
 internal import MailHistory
 internal import Node
@@ -5,6 +6,7 @@ internal import Platform
 internal import Primitives
 internal import SMTP
 internal import Submission
+internal import Tracking
 
 /// Submits the messages of a parsed request, and answers retries with the first result.
 struct MailSender: Sendable {
@@ -16,19 +18,33 @@ struct MailSender: Sendable {
         let key: SendingKey
         let client: String
         let time: WallTime
+        /// Nil while tracking is off.
+        let tracking: TrackingContext?
         /// One for each message.
-        let digests: [[UInt8]]
+        var digests: [[UInt8]]
         /// The client's socket; nil for mail from SMTP.
         var socket: Int32?
         var idempotencyKey: String?
         /// Whether the application chose the key, and may therefore reuse it for other content.
         var isKeyChosen = false
-        /// Defaults for every message.
-        var options = EnvelopeOptions()
+        /// The envelope of mail from SMTP, whose options apply to every message.
+        var envelope: Envelope?
+        var trace: ReceivedField?
+        /// In lower case.
+        var removedFields: [String] = []
+        var followsSMTPAuthorRule = false
 
         /// Reads all content, so it is slow for a large request.
-        init(_ call: MailCall, _ key: SendingKey, client: String, at time: WallTime) {
-            (self.call, self.key, self.client, self.time) = (call, key, client, time)
+        init(
+            _ call: MailCall, _ key: SendingKey, client: String, at time: WallTime, tracking: TrackingContext?
+        ) throws(RequestError) {
+            var call = call
+            let defaults = tracking?.settings.defaults(for: key.name)
+            try call.planTracking(defaults.map { TrackingDefaults(opens: $0.opens, clicks: $0.clicks) })
+            if tracking?.keys.isEmpty == true, call.messages.contains(where: { (try? $0.get().plan) != nil }) {
+                throw RequestError(.notNow, "the key for tracking links is not available yet; try again")
+            }
+            (self.call, self.key, self.client, self.time, self.tracking) = (call, key, client, time, tracking)
             // The stored response to a test entry must not answer a request that really sends it.
             digests = zip(call.digests, call.messages).map {
                 $0 + ((try? $1.get().isTest) == true ? Array("test".utf8) : [])
@@ -36,47 +52,46 @@ struct MailSender: Sendable {
         }
 
         /// How many messages are submitted at once. Large ones take turns, so that other keys' mail gets to the disk between them.
-        fileprivate var concurrency: Int {
-            min(32, max(1, (4 << 20) / max(1, call.size / max(1, call.messages.count))))
-        }
+        fileprivate var concurrency: Int { min(32, max(1, (4 << 20) / max(1, call.size / max(1, call.copies)))) }
     }
 
     struct Outcome: Sendable {
         /// One for each message.
         var results: Results
+        /// Every message that was queued, including all tracked copies.
+        var queued: [MessageID] = []
         fileprivate var run: BatchRun?
     }
 
     private static let conflict = RequestError(
         .otherContent, "this Idempotency-Key was already used for a request with different content")
-    /// Read on first use. Without the file, only the built-in types are guessed.
-    private static let mediaTypes = MediaTypes(
-        table: String(decoding: SmallFile.read("/etc/mime.types") ?? [], as: UTF8.self))
 
     let pipeline: Pipeline
     let cluster: any SendingCluster
     let idempotencyLog: IdempotencyLog
+    let threads: KeyThreads
     let inFlight = InFlightIdempotencyKeys()
 
     /// Throws if the whole request fails.
     func send(_ order: Order) async throws(RequestError) -> Outcome {
-        guard !order.call.isTest else { return Outcome(results: try await submit(order, identity: nil)) }
+        guard !order.call.isTest else { return try await submit(order, identity: nil) }
         let digest = hexadecimal(SHA256.hash(order.digests.flatMap(\.self)))
         if let key = order.idempotencyKey { return Outcome(results: try await submit(order, key: key, digest: digest)) }
-        guard order.call.messages.count > order.concurrency else {
-            return Outcome(results: try await submit(order, identity: nil))
+        guard order.call.copies > order.concurrency else {
+            return try await submit(order, identity: nil)
         }
         let run = await BatchRun("\(order.key.name)\n\(digest)", idempotencyLog, cluster)
-        let results = try await submit(order, identity: "run \(run.token)")
-        guard !results.contains(where: { $0.failure?.isTransient == true }) else { return Outcome(results: results) }
+        var outcome = try await submit(order, identity: "run \(run.token)")
+        guard !outcome.results.contains(where: { $0.failure?.isTransient == true }) else { return outcome }
         await run.complete()
-        return Outcome(results: results, run: run)
+        outcome.run = run
+        return outcome
     }
 
     /// The client did not get the response, so an identical request is a retry.
     func responseWasLost(_ outcome: Outcome) async {
         await outcome.run?.reopen()
-        await pipeline.responseWasLost(for: outcome.results.compactMap(\.messageID))
+        await pipeline.responseWasLost(for: outcome.queued)
     }
 
     private func submit(_ order: Order, key: String, digest: String) async throws(RequestError) -> Results {
@@ -110,7 +125,7 @@ struct MailSender: Sendable {
                 }
             }
         }
-        let results = try await submit(order, identity: order.idempotencyKey)
+        let results = try await submit(order, identity: order.idempotencyKey).results
         guard !results.contains(where: { $0.failure?.isTransient == true }) else { return results }
         let entry = RequestLog.Entry(
             name: name, digest: digest, answer: StoredAnswer.text(results), at: order.time)
@@ -123,92 +138,109 @@ struct MailSender: Sendable {
     }
 
     /// - Parameter identity: The key by which the journals recognise each message; nil for its content alone.
-    private func submit(_ order: Order, identity: String?) async throws(RequestError) -> Results {
+    private func submit(_ order: Order, identity: String?) async throws(RequestError) -> Outcome {
         let call = order.call
-        let attempt = identity ?? String(UInt64.random(in: 0 ... .max))
-        var mails = call.messages.enumerated().map { index, mail in
-            mail.map { mail in
-                var requested = prepare(mail, at: index, of: order, identity: identity)
-                // The response has one id for all copies, so cancelling that message must find the others.
-                if call.isWhole, mail.isCopy, requested.envelope.options.hold != nil {
-                    let name = hexadecimal(SHA256.hash(Array(attempt.utf8) + order.digests[0])).prefix(32)
-                    requested.labels.append("batch_id=\(MailRequest.copiesBatchPrefix)\(name)")
-                }
-                return requested
+        var failures = call.messages.map(\.failure)
+        var copies = try await admit(MessageCopy.all(of: order, identity: identity), of: order, &failures)
+        var accepted = [Results.Element?](repeating: nil, count: copies.count)
+        // A copy is stored with what its predecessors were answered with, so they go first.
+        for rank in MessageCopy.Rank.allCases {
+            let due = copies.indices.filter { copies[$0].rank == rank && failures[copies[$0].entry] == nil }
+            for index in due { copies[index].follow { try? accepted[$0]?.get() } }
+            for (index, result) in zip(due, await submit(due.map { copies[$0] }, of: order)) {
+                accepted[index] = result
+                if let failure = result.failure { failures[copies[index].entry] = failure }
+            }
+            if call.isWhole, failures.contains(where: { $0 != nil }) { break }
+        }
+        var results: Results = failures.map { .failure($0 ?? RequestError(.notNow, "the message was not submitted")) }
+        var partial: RequestError?
+        for case (let copy, .success(let mail)?) in zip(copies, accepted) {
+            if let failure = failures[copy.entry] {
+                if failure.isTransient { partial = failure }
+            } else if case .success(var first) = results[copy.entry] {
+                if let suppressed = mail.suppressed { first.suppressed = (first.suppressed ?? []) + suppressed }
+                results[copy.entry] = .success(first)
+            } else {
+                results[copy.entry] = .success(mail)
             }
         }
-        // A single message is checked when it is submitted.
-        if call.isWhole, !call.isTest, mails.count > 1 {
-            var all = try mails.map { mail throws(RequestError) in try mail.get() }
-            if let (refusal, delay) = await pipeline.admit(&all) { throw await error(refusal, order.key, delay: delay) }
-            mails = all.map { .success($0) }
-        }
-        let results = await submit(mails, of: order)
-        let failures = results.compactMap(\.failure)
-        // A batch reports each entry separately, unless all of them can be retried.
-        guard let failure = failures.first, call.isWhole || failures.count(where: \.isTransient) == results.count else {
-            return results
-        }
+        let outcome = Outcome(results: results, queued: accepted.compactMap { $0?.messageID })
+        let errors = failures.compactMap(\.self)
+        // A batch reports each entry separately, unless all of them can be retried, or only some copies of one were accepted.
+        guard let failure = partial ?? errors.first,
+            call.isWhole || partial != nil || errors.count(where: \.isTransient) == results.count
+        else { return outcome }
         // A retry of the request must not duplicate the messages that were accepted.
-        await pipeline.responseWasLost(for: results.compactMap(\.messageID))
+        await pipeline.responseWasLost(for: outcome.queued)
         throw failure
     }
 
-    private func prepare(_ mail: MailRequest, at index: Int, of order: Order, identity: String?) -> RequestedMail {
-        var envelope = Envelope(reversePath: mail.sender, recipients: mail.recipients, body: .eightBit)
-        envelope.options = order.options
-        if let time = mail.sendAt, time > order.time { envelope.options.hold = .until(time) }
-        if let delay = mail.delay { envelope.options.hold = .interval(UInt32(clamping: Int(delay.inSeconds))) }
-        if mail.requiresTLS { envelope.options.tls = .required }
-        envelope.options.priority = order.key.priority(requested: mail.priority ?? order.options.priority)
-        let digest = order.digests[index] + withUnsafeBytes(of: UInt32(index).littleEndian) { Array($0) }
-        var mail = mail
-        mail.guessAttachmentTypes(from: MailSender.mediaTypes)
-        let writer = LazyWriter(mail)
-        var requested = RequestedMail(
-            envelope, key: order.key, originators: mail.originators, client: order.client,
-            identity: identity.map { .idempotencyKey(Array($0.utf8), digest: digest) } ?? .digest(digest),
-            next: { writer.next() })
-        requested.labels = mail.labels.map { "\($0.name)=\($0.value)" }
-        requested.socket = order.socket
-        requested.removedFields = mail.removedFields
-        requested.needsUnsuppressedRecipient = mail.needsUnsuppressedRecipient
-        if mail.bypass.bounces { requested.bypassed.insert(.bounce) }
-        if mail.bypass.complaints { requested.bypassed.insert(.complaint) }
-        return requested
+    /// Checks and counts the copies that are accepted all or none. A single message is checked when it is submitted.
+    private func admit(
+        _ copies: [MessageCopy], of order: Order, _ failures: inout [RequestError?]
+    ) async throws(RequestError) -> [MessageCopy] {
+        guard copies.count > 1 else { return copies }
+        var copies = copies
+        let entries = Dictionary(grouping: copies.indices.filter { !copies[$0].request.isTest }) { copies[$0].entry }
+            .sorted { $0.key < $1.key }.map(\.value)
+        for indices in entries where indices.count > 1 && copies[indices[0]].request.needsUnsuppressedRecipient {
+            var whole = copies[indices[0]].mail
+            (whole.envelope.recipients, whole.needsUnsuppressedRecipient) = (
+                copies[indices[0]].request.recipients, true
+            )
+            let preview = await pipeline.preview(whole)
+            guard let refusal = preview.refusal, preview.suppressed.count == indices.count else { continue }
+            let error = await error(refusal, order.key, suppressed: preview.suppressed.map(\.address))
+            if order.call.isWhole { throw error }
+            failures[copies[indices[0]].entry] = error
+        }
+        let groups = order.call.isWhole ? [entries.flatMap(\.self)] : entries
+        for indices in groups where indices.count > 1 && failures[copies[indices[0]].entry] == nil {
+            var mails = indices.map { copies[$0].mail }
+            if let (refusal, delay) = await pipeline.admit(&mails) {
+                let error = await error(refusal, order.key, delay: delay)
+                if order.call.isWhole { throw error }
+                failures[copies[indices[0]].entry] = error
+            }
+            for (index, mail) in zip(indices, mails) { copies[index].mail = mail }
+        }
+        return copies
     }
 
-    /// The results are in the order of the request.
-    private func submit(_ mails: [Result<RequestedMail, RequestError>], of order: Order) async -> Results {
-        if mails.count == 1 { return [await submit(mails[0], at: 0, of: order)] }
-        var results: Results = mails.map { _ in .failure(RequestError(.notNow, "the message was not submitted")) }
-        await withTaskGroup(of: (Int, Results.Element).self) { group in
-            for (index, mail) in mails.enumerated() {
-                if index >= order.concurrency, let (done, result) = await group.next() { results[done] = result }
-                group.addTask { (index, await submit(mail, at: index, of: order)) }
+    /// The results are in the order of the copies.
+    private func submit(_ copies: [MessageCopy], of order: Order) async -> Results {
+        if copies.count <= 1 { return copies.isEmpty ? [] : [await submit(copies[0], of: order)] }
+        var results: Results = copies.map { _ in .failure(RequestError(.notNow, "the message was not submitted")) }
+        await withTaskGroup(of: (Int, Results.Element).self) { [concurrency = order.concurrency] group in
+            for (index, copy) in copies.enumerated() {
+                if index >= concurrency, let (done, result) = await group.next() { results[done] = result }
+                group.addTask { (index, await submit(copy, of: order)) }
             }
             for await (done, result) in group { results[done] = result }
         }
         return results
     }
 
-    private func submit(
-        _ mail: Result<RequestedMail, RequestError>, at index: Int, of order: Order
-    ) async -> Results.Element {
+    private func submit(_ copy: MessageCopy, of order: Order) async -> Results.Element {
         do throws(RequestError) {
-            let (mail, request) = (try mail.get(), try order.call.messages[index].get())
-            guard !request.isTest else {
+            var mail = copy.mail
+            guard !copy.request.isTest else {
                 let preview = await pipeline.preview(mail)
                 let suppressed = preview.suppressed.map(\.address)
                 if let refusal = preview.refusal { throw await error(refusal, order.key, suppressed: suppressed) }
-                return .success(AcceptedMail(testOf: request, suppressed: suppressed.map(\.description)))
+                return .success(AcceptedMail(testOf: copy.request, suppressed: suppressed.map(\.description)))
+            }
+            if copy.request.plan != nil, let context = order.tracking {
+                let id = await pipeline.allotMessageID()
+                mail = try await threads.run(for: order.key.name) { copy.tracked(as: id, context) }.get()
             }
             let result = await pipeline.submit(mail)
             switch result.answer {
             case .queued(let id):
                 return .success(
                     AcceptedMail(
-                        id: id.description, messageID: result.messageID, to: request.toText,
+                        id: id.description, messageID: result.messageID, to: copy.request.toText,
                         suppressed: result.suppressed.map(\.description)))
             case .refused(let reply): throw await error(reply, order.key, suppressed: result.suppressed)
             }
@@ -234,7 +266,9 @@ struct MailSender: Sendable {
 extension Result<AcceptedMail, RequestError> {
     /// Nil unless the message was queued.
     var messageID: MessageID? { (try? get()).flatMap { ULID(text: $0.id) }.map { MessageID($0) } }
+}
 
+extension Result where Failure == RequestError {
     fileprivate var failure: RequestError? { if case .failure(let error) = self { error } else { nil } }
 }
 

@@ -17,7 +17,6 @@ struct SendingAPI: HTTPService {
 
     let sender: MailSender
     let keys: SendingKeys
-    let threads: KeyThreads
     let maximumMessageSize: MessageSizeLimit
 
     private var log: LogWriter { sender.pipeline.log }
@@ -126,17 +125,20 @@ struct SendingAPI: HTTPService {
         guard ["gzip", "identity", ""].contains(encoding) else {
             throw RequestError(.malformed, "Content-Encoding", "expected gzip or none, got \"\(encoding)\"")
         }
+        let tracking = await sender.pipeline.trackingContext()
         let parse: @Sendable () -> Result<MailSender.Order, RequestError> = {
             Result { () throws(RequestError) in
                 try credentials.verify(request, key)
-                var order = MailSender.Order(try api.read(request), key, client: request.client, at: request.time)
+                var order = try MailSender.Order(
+                    api.read(request), key, client: request.client, at: request.time, tracking: tracking)
                 order.socket = socket
                 order.idempotencyKey = try request.repeatKey(credentials)
                 order.isKeyChosen = request.hasChosenName
                 return order
             }
         }
-        return try await (request.body.count > SendingAPI.largeBody ? threads.run(for: key.name, parse) : parse()).get()
+        return try await
+            (request.body.count > SendingAPI.largeBody ? sender.threads.run(for: key.name, parse) : parse()).get()
     }
 
     private func status(_ request: MailAPIRequest, _ key: SendingKey) async throws(RequestError) -> DeliveryStatus {

@@ -14,15 +14,15 @@ package final class SendingServer: Sendable {
         _ configuration: Configuration, pipeline: Pipeline, keys: SendingKeys, idempotencyLog: IdempotencyLog,
         cluster: any SendingCluster
     ) throws(HTTPServerError) {
-        let sender = MailSender(pipeline: pipeline, cluster: cluster, idempotencyLog: idempotencyLog)
-        let threads = KeyThreads()
-        pipeline.loop.post { _ in pipeline.controlHeaders = ControlledSMTPMail(sender: sender, threads: threads) }
+        let sender = MailSender(
+            pipeline: pipeline, cluster: cluster, idempotencyLog: idempotencyLog, threads: KeyThreads())
+        pipeline.loop.post { _ in pipeline.controlHeaders = ControlledSMTPMail(sender: sender) }
         maximumMessageSize.bytes.store(Int(configuration.smtp.maximumMessageSize.bytes), ordering: .relaxed)
         server = try ReloadableServer(
             "api.listen", on: configuration.api.listen, try SendingServer.options(configuration),
             SendingService(
                 sending: SendingAPI(
-                    sender: sender, keys: keys, threads: threads, maximumMessageSize: maximumMessageSize),
+                    sender: sender, keys: keys, maximumMessageSize: maximumMessageSize),
                 cluster: cluster))
     }
 

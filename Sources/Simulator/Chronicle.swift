@@ -43,6 +43,10 @@ final class Chronicle {
     /// The highest epoch in which something was committed.
     var committedEpoch: UInt64 = 0
     var isRetired = false
+    /// How far its events are stored, the messages that have events, and their frames beyond that.
+    var collected: UInt64 = 0
+    var marked: Set<MessageID> = []
+    var uncollected: [(end: UInt64, id: MessageID)] = []
     /// Where the last committed checkpoint is.
     var checkpoint: UInt64 = 0
     /// The only copy was damaged: nothing is promised of its frames any more.
@@ -214,6 +218,7 @@ extension Simulation {
             let key = FrameKey(journal: id, epoch: placed.epoch, offset: placed.offset)
             books.apply(frame.record, key, end: placed.end)
             checkAgainstCheckpoints(frame.record, at: placed.offset, of: chronicle)
+            checkEvents(frame.record, end: placed.end, of: chronicle)
         }
         if !fresh.isEmpty { dirty.insert(id) }
     }

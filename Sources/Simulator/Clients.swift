@@ -146,7 +146,7 @@ extension Simulation {
         }
         let submission = Submission(
             id: id, envelope: envelope, prefix: prefix, content: .inline(content), size: size,
-            hasEightBit: letter.isEightBit,
+            hasEightBit: letter.isEightBit, headerFields: plan.collectsEvents ? [StoredField.events.with("")] : [],
             fingerprint: fingerprint, clientAddress: "192.0.2.7", helo: Array("client.example".utf8))
         letter.ids.append(id)
         books.add(

@@ -17,6 +17,8 @@ extension Simulation {
         case .noEgressHandover: strandedMessage([.noEgressHandover])
         case .checkpointInStream: compactionDuringStreams([.checkpointInStream])
         case .checkpointIgnored: gapInPlaceOfOutcome([.checkpointIgnored])
+        case .eventsUncollected:
+            (1...20).lazy.map { collectingEvents(seed: $0, nodes: 3, mutant: mutant) }.first { $0.violation != nil }
         case .versionUnready:
             (1...40).lazy.map { finalizing([.versionUnready], seed: $0) }.first { $0.violation != nil }
         default: nil

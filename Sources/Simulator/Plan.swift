@@ -47,6 +47,8 @@ package struct Plan: Sendable {
     package var createsNewDisks = false
     /// The mean time between two requests to compact all journals; nil for none.
     package var promptCompactionEvery: Duration?
+    /// Every message has events, which a collector on each node stores.
+    package var collectsEvents = false
     /// The negative test: clocks beyond the bound that leases allow for.
     package var clocksBeyondBound = false
     /// For scenarios: how fast each node's clock runs, by its index; by chance when empty.

@@ -115,6 +115,7 @@ package final class Simulation {
     package func start() {
         scheduleUpgrades()
         schedulePromptCompactions()
+        scheduleEventCollection()
         for machine in machines {
             if machine.index == 0 { boot(machine) } else { bootSoon(machine, within: .milliseconds(50)) }
         }

@@ -13,6 +13,7 @@ extension NodeEvent {
             "scan \(scan) of \(journal.short): \(frames.count) frames\(isLast ? ", the last" : "")"
         case .recordsStored(let version): "records stored, version \(version)"
         case .diskMarked(let version): "disk marked with version \(version)"
+        case .eventsCollected(let journal, let end): "events of \(journal.short) collected up to \(end)"
         case .compacted(let journal, let end, let failure): "\(journal.short) compacted up to \(end) \(failure ?? "")"
         case .compactJournals: "compact journals"
         case .compactOwnedJournals: "compact owned journals"

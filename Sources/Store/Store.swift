@@ -53,6 +53,7 @@ package final class Store: @unchecked Sendable {
     private static let backlogDelay = Duration.seconds(10)
 
     private let directory: String
+    private let overwrites: Bool
     private let environment: Environment
     private let thread = WorkThread("store")
     private let published = Mutex(Status())
@@ -65,7 +66,9 @@ package final class Store: @unchecked Sendable {
     private var lastComplaint = ""
 
     /// - Parameter peers: The names of the other known nodes, alive or not.
-    package init(directory: String, peers: Set<String>, _ environment: Environment) {
+    /// - Parameter overwrites: Whether replaced and discarded values are overwritten in the file.
+    package init(directory: String, peers: Set<String>, overwrites: Bool = false, _ environment: Environment) {
+        self.overwrites = overwrites
         self.directory = directory
         self.peers = peers
         self.environment = environment
@@ -211,7 +214,8 @@ package final class Store: @unchecked Sendable {
     private func open() throws(DatabaseError) -> StoreReplica {
         try onFiles { () throws(FileError) in try makeDirectory(directory) }
         let session = Int64(truncatingIfNeeded: randomBits()) | 1
-        var replica = StoreReplica(try StoreFile(directory + "/" + Store.fileName), session: session)
+        var replica = StoreReplica(
+            try StoreFile(directory + "/" + Store.fileName, overwrites: overwrites), session: session)
         let now = environment.now()
         try replica.tick(peers: peers, at: now)
         try review(replica, at: now)

@@ -4,7 +4,7 @@ package import SQLiteDatabase
 /// A page of the change log, for a backup. Merging all pages, in any order, gives the store as it was at the last one.
 package struct StoreExport: Sendable {
     /// Where a page starts. Like a peer's cursor, it stays valid if the file is replaced.
-    package struct Cursor: Sendable {
+    package struct Cursor: Hashable, Sendable {
         package var session: Int64
         package var position: Int64
 
@@ -35,14 +35,21 @@ extension StoreFile {
     package var applied: [String: Int64] { log.cursors.mapValues(\.position) }
 
     package func export(after cursor: StoreExport.Cursor, bytes: Int) throws(DatabaseError) -> StoreExport {
+        let page = try changes(after: cursor, bytes: bytes)
+        var writer = ByteWriter()
+        for entry in page.entries { entry.write(to: &writer) }
+        return StoreExport(entries: writer.bytes, next: page.isLast ? nil : page.end)
+    }
+
+    /// The next page of this node's log.
+    package func changes(
+        after cursor: StoreExport.Cursor, bytes: Int
+    ) throws(DatabaseError) -> (entries: [StoreEntry], end: StoreExport.Cursor, isLast: Bool) {
         let after = LogMark(session: cursor.session, position: cursor.position)
         // A page omits what its requester sent. Sessions are odd, and local writes have the source 0.
         let nobody: Int64 = 2
         var page = StorePage(after: after, requester: nobody, sender: 0, through: head, head: log.head, entries: [])
         try fill(&page, after: log.position(of: after), bytes: bytes)
-        var writer = ByteWriter()
-        for entry in page.entries { entry.write(to: &writer) }
-        let next = StoreExport.Cursor(session: page.end.session, position: page.end.position)
-        return StoreExport(entries: writer.bytes, next: page.end == page.head ? nil : next)
+        return (page.entries, .init(session: page.end.session, position: page.end.position), page.end == page.head)
     }
 }

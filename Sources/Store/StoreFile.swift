@@ -20,18 +20,20 @@ package final class StoreFile {
     /// A search for a part of a key looks at this many keys in one call.
     private static let searchedAtOnce: Int64 = 50_000
 
-    private let path: String
-    private let database: Database
+    let path: String
+    let database: Database
     private(set) var log = LogState()
     private(set) var countsAtLastChange: [String: Int] = [:]
 
-    init(_ path: String) throws(DatabaseError) {
+    /// - Parameter overwrites: Whether deleted content is overwritten in the file.
+    init(_ path: String, overwrites: Bool = false) throws(DatabaseError) {
         self.path = path
         database = try Database(path, .create)
         try database.execute(
             """
             PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA cache_size = -6000;
             PRAGMA journal_size_limit = 16777216; PRAGMA cell_size_check = ON;
+            \(overwrites ? "PRAGMA secure_delete = ON;" : "")
             """)
         try migrate()
         try database.run("SELECT session, position FROM sessions ORDER BY position") { row in
@@ -103,10 +105,10 @@ package final class StoreFile {
         package init(after time: WallTime) { expiry = time.milliseconds }
     }
 
-    /// The entries that expire after the cursor and whose value contains these bytes. Entries that never expire are not read.
+    /// The entries that expire after the cursor and whose value contains these bytes, if any. Entries that never expire are not read.
     /// One call examines at most `limit` entries; `next` is nil at the end.
     package func scanExpiring(
-        _ collection: String, after cursor: ExpiryCursor, containing part: [UInt8], limit: Int
+        _ collection: String, after cursor: ExpiryCursor, containing part: [UInt8]?, limit: Int
     ) throws(DatabaseError) -> (entries: [StoreEntry], next: ExpiryCursor?) {
         var (last, examined) = (cursor, 0)
         var matches: [Int64] = []
@@ -114,11 +116,12 @@ package final class StoreFile {
         for condition in ["expiry = ?3 AND position > ?4", "expiry > ?3 AND ?4 IS NOT NULL"] {
             try database.run(
                 """
-                SELECT expiry, position, instr(value, ?1) FROM entries INDEXED BY entries_by_expiry
+                SELECT expiry, position, CASE WHEN ?1 IS NULL THEN 1 ELSE instr(value, ?1) END FROM entries INDEXED BY entries_by_expiry
                 WHERE collection = ?2 AND \(condition) ORDER BY expiry, position LIMIT ?5
                 """,
                 [
-                    .blob(part), .text(collection), .integer(cursor.expiry), .integer(cursor.position),
+                    part.map { .blob($0) } ?? .null, .text(collection), .integer(cursor.expiry),
+                    .integer(cursor.position),
                     .integer(Int64(limit - examined)),
                 ]
             ) { row in
@@ -176,7 +179,7 @@ package final class StoreFile {
             "position > ? AND position <= ? AND source != ?", [.integer(after), .integer(last), .integer(requester)])
     }
 
-    private func select(_ condition: String, _ values: [Database.Value]) throws(DatabaseError) -> [StoreEntry] {
+    func select(_ condition: String, _ values: [Database.Value]) throws(DatabaseError) -> [StoreEntry] {
         var entries: [StoreEntry] = []
         var isIntact = true
         try database.run("SELECT \(StoreFile.columns) FROM entries WHERE \(condition)", values) { row in

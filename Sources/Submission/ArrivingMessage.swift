@@ -29,6 +29,8 @@ package final class ArrivingMessage {
 
     private let pipeline: Pipeline
     private let purpose: Purpose
+    /// As in `RequestedMail`.
+    var followsSMTPAuthorRule = false
     private let rewrite: Configuration.Rewrite?
     private var collector: ContentCollector
     private var framing: ContentFraming
@@ -155,8 +157,15 @@ package final class ArrivingMessage {
         return .streamed(try await send(piece))
     }
 
-    /// Before `end`: the whole repaired message, dot-stuffed, if its header has one of these fields.
-    package func content(ifHeaderHas names: [[UInt8]], _ envelope: Envelope) async throws(Refusal) -> [UInt8]? {
+    /// Once the message is complete: whether its header has one of `Pipeline.optionFields`.
+    package var hasOptionFields: Bool {
+        collector.result.headerFields.contains {
+            $0.starts(with: "x-baton-".utf8) && Pipeline.optionFields.contains(Array($0.prefix { $0 != 0x3a }))
+        }
+    }
+
+    /// Before `end`: the whole repaired message, dot-stuffed, if its header has one of these fields. Nil names match any message.
+    package func content(ifHeaderHas names: [[UInt8]]?, _ envelope: Envelope) async throws(Refusal) -> [UInt8]? {
         if let refusal { throw Refusal(reply: refusal) }
         summary = collector.result
         if summary.needsRepair { try await repair(envelope) }
@@ -164,7 +173,9 @@ package final class ArrivingMessage {
         var (bytes, extents) = ([UInt8](), content.extents[...])
         while bytes.count < summary.headerSize, let extent = extents.popFirst() { bytes += try await read(extent) }
         if extents.isEmpty { bytes += content.tail }
-        guard names.contains(where: { !HeaderSection.places(of: $0, inStuffed: bytes).isEmpty }) else { return nil }
+        guard names?.contains(where: { !HeaderSection.places(of: $0, inStuffed: bytes).isEmpty }) != false else {
+            return nil
+        }
         for extent in extents { bytes += try await read(extent) }
         return extents.isEmpty ? bytes : bytes + content.tail
     }
@@ -206,8 +217,9 @@ package final class ArrivingMessage {
     private func authorize(
         _ originators: Originators, user: String, _ senders: PermittedSenders
     ) throws(Refusal) {
-        if purpose == .request || pipeline.settings.foreignFrom == .reject {
-            let name = purpose == .request ? "The key \(user)" : "The user \(user)"
+        let isKey = purpose == .request && !followsSMTPAuthorRule
+        if isKey || pipeline.settings.foreignFrom == .reject {
+            let name = isKey ? "The key \(user)" : "The user \(user)"
             if let reply = senders.rejection(of: originators, by: name) { throw Refusal(reply: reply) }
         }
         guard rewrite?.setsFrom != true else { return }

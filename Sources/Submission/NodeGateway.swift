@@ -4,6 +4,7 @@ package import Journal
 package import Node
 package import Primitives
 package import SMTP
+package import Tracking
 
 /// Everything that the pipeline and SMTP sessions need from the node. Their targets cannot import `Relay`, so there is no
 /// other way to reach it. Call it on the pipeline's loop.
@@ -44,6 +45,11 @@ package protocol NodeGateway: AnyObject {
     func withClients<Result>(_ body: (inout ClientBook) -> Result) -> Result
     func ban(of network: String) -> Ban?
     func add(_ ban: Ban)
+
+    // Events and tracking, which need cluster version 2.
+    var recordsEvents: Bool { get }
+    /// Nil until the cluster is finalized; empty while its first key is being created or read.
+    var trackingKeys: TrackingKeys? { get }
 
     // Delivery reports.
     /// Whether the node sends delivery status notifications.

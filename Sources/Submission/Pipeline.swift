@@ -6,6 +6,8 @@ package import Platform
 internal import Primitives
 internal import Routing
 package import SMTP
+internal import Synchronization
+internal import Tracking
 
 /// The path of every message into the queue, whether it arrives over SMTP, over HTTP or by import:
 ///
@@ -29,12 +31,19 @@ package final class Pipeline: @unchecked Sendable {
 
     package private(set) var settings: Configuration.SMTP
     package private(set) var rewrites: [Configuration.Rewrite] = []
+    package private(set) var tracking = Configuration.Tracking()
+    /// For other threads.
+    let isTrackingConfigured = Atomic(false)
     // Header field names, in lower case.
+    /// Baton's own options in SMTP mail.
+    package static let optionFields = ["x-baton-track", "x-baton-list", "x-baton-tag", "x-baton-metadata"].map {
+        Array($0.utf8)
+    }
     /// The field with the client's idempotency key; empty for none.
     private(set) var keyField: [UInt8] = []
     /// Fields that are removed from SMTP mail.
     private(set) var removedFields: [[UInt8]] = []
-    /// Fields whose values are collected: those that routes match, and the idempotency key.
+    /// Fields whose values are collected: those that routes match, the idempotency key, and options.
     package private(set) var headerFields: [[UInt8]] = []
 
     /// Nil until the sending API has started.
@@ -61,10 +70,12 @@ package final class Pipeline: @unchecked Sendable {
     package func reload(_ configuration: Configuration) {
         settings = configuration.smtp
         rewrites = configuration.rewrites
+        tracking = configuration.tracking
+        isTrackingConfigured.store(tracking.url != nil, ordering: .relaxed)
         signer.keys = configuration.domainKeys
         keyField = Array(settings.idempotencyHeader.lowercased().utf8)
         let key = keyField.isEmpty ? [] : [keyField]
-        headerFields = Route.headerFields(of: configuration.routes).map { Array($0.utf8) } + key
+        headerFields = Route.headerFields(of: configuration.routes).map { Array($0.utf8) } + key + Pipeline.optionFields
         removedFields = key + (settings.keepBcc ? [] : Recognition.blindCopies)
     }
 
@@ -76,6 +87,11 @@ package final class Pipeline: @unchecked Sendable {
     }
 
     package var problems: [Problem] { foreignAuthors.problems(at: Clock.instant()) }
+
+    /// Whether this user's mail is tracked by default.
+    package func isTracked(user: String) -> Bool {
+        tracking.url != nil && tracking.defaults(for: user) != (false, false) && node.trackingKeys != nil
+    }
 
     /// Whether arriving messages together use more memory than they should.
     package var isShortOfMemory: Bool { contentInMemory > Pipeline.contentLimit }

@@ -1,10 +1,13 @@
 internal import Authentication
-internal import Configuration
+package import Configuration
 internal import EventLoop
+internal import Journal
 package import Node
 internal import Platform
 package import Primitives
 package import SMTP
+internal import Synchronization
+package import Tracking
 
 package struct RequestedMailAnswer: Sendable {
     package var answer: SubmissionAnswer
@@ -19,6 +22,12 @@ package struct EnvelopeCheck: Sendable {
     package var refusal: Reply?
     /// In the order of the envelope.
     package var suppressed: [(address: Address, reply: Reply)] = []
+}
+
+package struct TrackingContext: Sendable {
+    package var url: String
+    package var keys: TrackingKeys
+    package var settings: Configuration.Tracking
 }
 
 /// The entry points for mail submitted over HTTP. They can be called from any thread.
@@ -39,6 +48,18 @@ extension Pipeline {
     package func submit(_ mail: RequestedMail) async -> RequestedMailAnswer {
         let first = mail.next() ?? []
         return await loop.perform { await self.receive(mail, startingWith: first) }
+    }
+
+    package func allotMessageID() async -> MessageID { await loop.perform { self.node.allotMessageID() } }
+
+    /// Nil unless tracking is configured and the cluster is finalized.
+    package func trackingContext() async -> TrackingContext? {
+        // Most clusters do not track, and their requests need not wait for the loop.
+        guard isTrackingConfigured.load(ordering: .relaxed) else { return nil }
+        return await loop.perform {
+            guard let url = self.tracking.url, let keys = self.node.trackingKeys else { return nil }
+            return TrackingContext(url: url, keys: keys, settings: self.tracking)
+        }
     }
 
     /// How long until the key's quota allows another message; nil if it does now.
@@ -82,7 +103,11 @@ extension Pipeline {
         if let sender, !senders.contains(sender) {
             return Reply(553, 5, 7, 1, "The key \(mail.key.name) may not send as \(sender.description.printableASCII)")
         }
-        if let refusal = senders.rejection(of: mail.originators, by: "The key \(mail.key.name)") { return refusal }
+        if !mail.followsSMTPAuthorRule,
+            let refusal = senders.rejection(of: mail.originators, by: "The key \(mail.key.name)")
+        {
+            return refusal
+        }
         if let sender, let refusal = senderDomainReply(for: sender) { return refusal }
         if let refusal = node.suspensionReply(forSender: sender, user: mail.key.name) { return refusal }
         if let refusal = mail.pendingQuota?.check(on: node) { return refusal }
@@ -149,6 +174,7 @@ extension Pipeline {
         let message = ArrivingMessage(
             .request, collector, envelope, in: self, rewrite: rewrite,
             removing: mail.removedFields.map { Array($0.utf8) })
+        message.followsSMTPAuthorRule = mail.followsSMTPAuthorRule
         defer { message.release() }
         var piece = first
         while !piece.isEmpty {
@@ -158,7 +184,8 @@ extension Pipeline {
         }
         message.endChunks()
         do throws(ArrivingMessage.Refusal) {
-            let senders = PermittedSenders(mail.key.senders)
+            // A trusted client that did not log in has no name.
+            let senders = mail.key.name.isEmpty ? nil : PermittedSenders(mail.key.senders)
             let content = try await message.end(envelope, user: mail.key.name, senders: senders)
             return await enqueue(
                 mail, message, content, rewrittenSender: rewrite?.envelopeSender, suppressed: suppressed)
@@ -182,12 +209,19 @@ extension Pipeline {
         }
         var (summary, envelope) = (message.summary, mail.envelope)
         envelope.smtputf8 = summary.hasInternationalizedField
-        let id = node.allotMessageID()
-        let trace = ReceivedField(
+        let id = mail.id ?? node.allotMessageID()
+        var trace = ReceivedField(
             application: mail.key.name, client: mail.client, hostname: settings.hostname, envelope: envelope,
             id: id.ulid, time: Clock.wall())
+        if var session = mail.trace {
+            (session.id, session.recipient, session.time) = (trace.id, trace.recipient, trace.time)
+            session.messageIDDomain = trace.messageIDDomain
+            trace = session
+        }
         if let rewrittenSender { envelope.reversePath = rewrittenSender }
-        summary.headerFields += mail.labels.map { Array((RequestedMail.labelField + $0).utf8) }
+        summary.headerFields += mail.stored.filter { $0.field != .events || node.recordsEvents }.map {
+            $0.field.with($0.value)
+        }
         var prefix: [UInt8] = []
         trace.appendPrefix(for: summary, to: &prefix)
         summary.name(by: trace)
@@ -199,7 +233,8 @@ extension Pipeline {
             client?.watch(on: loop) { [node] in node.submitterGone(id) }
             answer = await IncomingMessage(
                 id: id, envelope: envelope, content: content, prefix: prefix, summary: summary, digest: message.digest,
-                fingerprint: mail.fingerprint, client: mail.client, user: mail.key.name,
+                fingerprint: mail.fingerprint, client: mail.client, helo: mail.trace?.hello ?? [],
+                tls: mail.trace?.tls.map { String(decoding: $0.version, as: UTF8.self) } ?? "", user: mail.key.name,
                 suppressedRecipients: suppressed
             ).submit(to: self, at: trace.time)
         }

@@ -1,6 +1,6 @@
-internal import Journal
+package import Journal
 package import Node
-internal import Primitives
+package import Primitives
 package import SMTP
 
 /// A message that an application submitted over HTTP.
@@ -13,23 +13,26 @@ package struct RequestedMail: Sendable {
         case digest([UInt8])
     }
 
-    /// The prefix of labels among the fields stored with a message. No header field can have this name.
-    package static let labelField = " label:"
-
     package var envelope: Envelope
     package var key: SendingKey
     /// For rejecting a request before any of its messages is queued. The final header is authorized again.
     package var originators: Originators
     package var client: String
     package var identity: Identity
-    /// `name=value` pairs that are stored with the message but not sent.
-    package var labels: [String] = []
+    /// Facts that are stored with the message but not sent.
+    package var stored: [(field: StoredField, value: String)] = []
+    /// Set if the content already contains it.
+    package var id: MessageID?
     /// The lower-case names of header fields to remove.
     package var removedFields: [String] = []
     /// Suppressions with these causes are ignored, if this key's mail caused them.
     package var bypassed: Set<Suppression.Cause> = []
     /// Rejects the message if all recipients are suppressed. Otherwise it is accepted, and they bounce.
     package var needsUnsuppressedRecipient = false
+    /// Set for mail from SMTP, as in `ControlledMail`.
+    package var trace: ReceivedField?
+    /// For mail from SMTP: `smtp.foreignFrom` decides about an author that the user may not send as.
+    package var followsSMTPAuthorRule = false
     /// The client's socket, which stays open until the response; nil if no client is waiting.
     package var socket: Int32?
     /// Returns the next piece of the message; nil at its end.

@@ -75,6 +75,7 @@ package final class SendingKeys: Sendable {
         /// Keyed by hash, so the time of a lookup reveals nothing about a key.
         var byHash: [String: SendingKey] = [:]
         var byID: [String: SendingKey] = [:]
+        var names: Set<String> = []
         var hasLimits = false
     }
 
@@ -89,12 +90,15 @@ package final class SendingKeys: Sendable {
 
     package func key(id: String) -> SendingKey? { table.withLock { $0.byID[id] } }
 
+    package func has(name: String) -> Bool { table.withLock { $0.names.contains(name) } }
+
     package var hasLimits: Bool { table.withLock { $0.hasLimits } }
 
     package func replace(with records: [ClusterRecord]) {
         var new = Table()
         for key in records.compactMap({ SendingKey($0) }) {
             new.byHash[key.hash] = key
+            new.names.insert(key.name)
             if let id = key.accessKeyID { new.byID[id] = key }
             if key.quota != nil { new.hasLimits = true }
         }

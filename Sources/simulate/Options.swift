@@ -19,6 +19,7 @@ struct Options: Sendable {
     var mutant: String?
     /// Whole clusters of this kind instead of those by chance.
     var refusals: [Refusal] = []
+    var collectsEvents = false
     var traces = false
     var goesOn = false
     var lists = false
@@ -37,7 +38,7 @@ struct Options: Sendable {
         print(
             """
             usage: ops/simulate [--seeds N] [--nodes 1|3|5|mix] [--from S] [--minutes M] [--jobs J]
-                                [--shortest S] [--go-on]
+                                [--shortest S] [--go-on] [--events]
                    ops/simulate --seed S [--nodes N] [--shortest S] [--trace] [--mutant NAME]
 
             Runs nodes under simulated faults, one seed after another, until an invariant is violated.
@@ -51,6 +52,7 @@ struct Options: Sendable {
               --trace       prints the run's whole timeline
               --shortest S  the minimum length of a run, in simulated seconds
               --go-on       continues after a seed fails
+              --events      all mail has events, which must be collected before its frames are dropped
               --refusals F  upstreams reject some senders with the replies in table F; other mail must not be delayed
               --mutant NAME disables this safety check and runs until a seed detects it ('--mutants' lists them)
             """)
@@ -84,6 +86,7 @@ struct Options: Sendable {
             case "--mutant": options.mutant = value(word) { $0 }
             case "--mutants": options.lists = true
             case "--trace": options.traces = true
+            case "--events": options.collectsEvents = true
             case "--go-on": options.goesOn = true
             case "--help", "-h": usage()
             default: usage("unknown option \(word)")

@@ -29,6 +29,10 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
     case form
     /// Of a request by a client of Amazon SES.
     case signature
+    /// An HTML or plain body that gets tracking links.
+    case html
+    /// A stored batch of events.
+    case events
 
     /// A trap, an endless loop and too much memory show themselves; the rest is thrown.
     package func run(_ bytes: [UInt8]) throws(Broken) {
@@ -49,6 +53,8 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
         case .json: try fuzzJSON(bytes)
         case .form: try fuzzForm(bytes)
         case .signature: try fuzzSignature(bytes)
+        case .html: try fuzzTrackedBody(bytes)
+        case .events: try fuzzEventBatch(bytes)
         }
     }
 }

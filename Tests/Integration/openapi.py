@@ -10,10 +10,11 @@ from contextlib import closing
 from api_client import API, MESSAGE
 from jsonschema import Draft202012Validator
 from openapi_spec_validator import OpenAPIV31SpecValidator
-from support import Stage, Upstream, check, command, equal, main, until
+from support import Stage, Upstream, check, command, equal, free_port, main, until
 
 SEND, BATCH, STATE = "/api/v1/messages", "/api/v1/messages/batch", "/api/v1/messages/{id}"
 CANCEL, SUPPRESSIONS, SUPPRESSION = STATE + "/cancel", "/api/v1/suppressions", "/api/v1/suppressions/{address}"
+EVENTS = "/api/v1/events"
 RAW = base64.b64encode(b"From: shop@example.com\r\nTo: ann@example.net\r\n\r\nhello\r\n").decode()
 FOREIGN = MESSAGE | {"from": "shop@other.example"}
 
@@ -22,7 +23,7 @@ def in_days(days):
     return (datetime.datetime.now(datetime.UTC) + datetime.timedelta(days)).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
-EVERY_FIELD = {
+UNTRACKED = {
     "from": "Shop <shop@example.com>", "to": ["Ann <ann@example.net>", "gone@example.net"], "cc": "busy@example.net",
     "bcc": ["eve@example.net"], "replyTo": "help@example.com", "bouncesTo": "bounces@example.com", "subject": "Order",
     "text": "hello", "html": '<img src="cid:logo">', "headers": {"X-Order": "42", "X-Items": 3},
@@ -30,8 +31,11 @@ EVERY_FIELD = {
     "labels": {"order": 42, "paid": True, "shop": "north"}, "sendAt": in_days(-1), "priority": "high",
     "requireTls": False, "test": False,
 }
+# Tracking makes a message for each recipient.
+EVERY_FIELD = UNTRACKED | {"tags": ["order"], "trackOpens": True, "trackClicks": True, "list": "news"}
 VALID = [
     MESSAGE, {"raw": RAW}, {"raw": RAW, "to": "bob@example.net"}, MESSAGE | {"sendAt": in_days(1)},
+    MESSAGE | {"tags": "order"},
     {"from": "shop@example.com", "cc": "ann@example.net", "html": "x"},
     {"from": "shop@example.com", "bcc": "ann@example.net", "attachments": [{"content": "eA=="}]},
     MESSAGE | {"labels": {f"label{number}": "x" for number in range(200)}},
@@ -40,6 +44,7 @@ INVALID = [
     *({name: value for name, value in MESSAGE.items() if name != missing} for missing in MESSAGE),
     *(MESSAGE | {name: [[]]} for name in [*EVERY_FIELD, "raw"] if name != "attachments"),
     MESSAGE | {"colour": "red"}, MESSAGE | {"priority": "urgent"}, MESSAGE | {"sendAt": "tomorrow"},
+    MESSAGE | {"list": "x" * 101},
     MESSAGE | {"attachments": [{"name": "a"}]}, MESSAGE | {"attachments": [{"content": "eA==", "path": "a"}]},
     MESSAGE | {"labels": {f"label{number}": "x" for number in range(201)}},
 ]
@@ -58,7 +63,9 @@ class Client:
 
     def __init__(self, stage):
         replies = {"gone@example.net": "550 5.1.1 no such user", "busy@example.net": "450 4.2.1 mailbox busy"}
-        self.api = API(stage, Upstream(stage, lambda _, step, to: replies.get(to) if step == "RCPT" else None))
+        upstream = Upstream(stage, lambda _, step, to: replies.get(to) if step == "RCPT" else None)
+        self.api = API(stage, upstream, tracking={"listen": f"127.0.0.1:{free_port()}", "url": "https://t.example.com"})
+        until(lambda: self.api.post(SEND, MESSAGE | {"list": "news", "test": True})[0] == 200, "links have a key")
         self.node, self.seen = self.api.node, set()
         response, self.description = self.request("GET", "/api/v1/openapi.json")
         equal(response.status, 200, "status of the description, without a key")
@@ -75,7 +82,8 @@ class Client:
         validator = Draft202012Validator(root, format_checker=Draft202012Validator.FORMAT_CHECKER)
         return [error.message for error in validator.iter_errors(value)]
 
-    def call(self, path, status, body=None, *, valid=True, key=None, headers=None, message_id="", method=None):
+    def call(self, path, status, body=None, *, valid=True, key=None, headers=None, message_id="", method=None,
+             query=""):
         """Expects this status; `valid` says whether the body should match the request schema."""
         operations = self.description["paths"][path]
         method = method or next(iter(operations))
@@ -85,7 +93,8 @@ class Client:
             errors = self.violations(body, operation["requestBody"]["content"]["application/json"]["schema"])
             equal(not errors, valid, f"{what} matches the request schema {errors!r:.200}")
         headers = {"Authorization": f"Bearer {key or self.api.key}", **(headers or {})}
-        response, value = self.request(method.upper(), path.format(id=message_id, address=message_id), body, headers)
+        target = path.format(id=message_id, address=message_id) + query
+        response, value = self.request(method.upper(), target, body, headers)
         equal(response.status, status, f"{what} {value}")
         described = operation["responses"].get(str(status))
         check(described, f"{what}: status {status} is not described")
@@ -136,7 +145,7 @@ def schemas():
 
 
 def states(client):
-    sent = client.call(SEND, 202, EVERY_FIELD)
+    sent = client.call(SEND, 202, UNTRACKED)
     expected = {"ann@example.net": "delivered", "gone@example.net": "bounced", "busy@example.net": "deferred",
                 "eve@example.net": "delivered"}
 
@@ -165,6 +174,14 @@ def suppressions(client):
         client.call(SUPPRESSION, 401, message_id="gone@example.net", method=method, key="wrong")
         client.call(SUPPRESSION, 404, message_id="ann@example.net", method=method)
         client.call(SUPPRESSION, 200, message_id="gone@example.net", method=method)
+
+
+def events(client):
+    """Expects the results that `states` caused."""
+    expected = {"email.accepted", "email.delivered", "email.deferred", "email.bounced"}
+    until(lambda: expected <= {event["type"] for event in client.call(EVENTS, 200)["events"]}, "the events are listed")
+    client.call(EVENTS, 400, query="?after=nonsense")
+    client.call(EVENTS, 401, key="wrong")
 
 
 def rejections(client):
@@ -199,6 +216,7 @@ def responses():
         client.send(202, MESSAGE)
         states(client)
         suppressions(client)
+        events(client)
         rejections(client)
         command(client.node, "drain", "--yes", "--no-wait").check_returncode()
         client.send(503, MESSAGE)

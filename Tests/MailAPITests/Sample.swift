@@ -48,7 +48,11 @@ extension MailAPIRequest {
     }
 
     /// The first message that it asks for.
-    func mail() throws -> MailRequest { try MailAPIs.api(for: self).api.read(self).messages[0].get() }
+    func mail(tracking: TrackingDefaults? = nil) throws -> MailRequest {
+        var call = try MailAPIs.api(for: self).api.read(self)
+        try call.planTracking(tracking)
+        return try call.messages[0].get()
+    }
 }
 
 extension MailRequest {

@@ -1,9 +1,13 @@
+internal import EventStore
 internal import FoundationEssentials
 internal import HTTP
 package import MailAPI
+internal import MailEvents
 internal import Node
 internal import Primitives
+internal import Relay
 internal import SMTP
+internal import SQLiteDatabase
 package import Submission
 
 extension NodeServices {
@@ -46,8 +50,8 @@ struct KeyAccount: Account {
     /// Clients ask before they send, so a history that is disabled or unreadable (see `baton status`) gives 0 and no error.
     func sentInLastDay() async -> Int {
         let query = [(name: "by", value: "user"), (name: "user", value: key.name), (name: "since", value: "24h")]
-        let report: ReportAnswer? = await admin(HTTPRequest(method: "GET", path: "/api/v1/report", query: query))
-            .decode()
+        let request = HTTPRequest(method: "GET", path: "/api/v1/report", query: query)
+        let report = try? await AdminAPI(services, scope: .local).historyReport(request)
         return report?.total.accepted ?? 0
     }
 
@@ -123,6 +127,41 @@ struct KeyAccount: Account {
             removal.reason = KeyAccount.auditReason
             let _: SuppressionsChange = try await post("suppressions/remove", removal).value()
         }
+    }
+
+    // MARK: Events and unsubscribes
+
+    func events(_ query: FeedQuery) async throws -> FeedPage {
+        try await available {
+            try await services.withEvents { events throws(DatabaseError) in
+                try await events.log.page(query, of: key.name)
+            }
+        }
+    }
+
+    func unsubscribes() async throws -> [UnsubscribedAddress] {
+        var all: [UnsubscribedAddress] = []
+        var next: String? = key.name + "\t"
+        while let after = next {
+            let query = [(name: "user", value: key.name), ("after", after), ("limit", "\(AdminAPI.maximumListed)")]
+            let page: UnsubscribesAnswer = try await admin(
+                HTTPRequest(method: "GET", path: "/api/v1/unsubscribes", query: query)
+            ).value()
+            all += page.unsubscribes.map {
+                UnsubscribedAddress(
+                    address: $0.address, list: $0.list,
+                    created: WallTime(rfc3339: $0.at ?? "") ?? WallTime(milliseconds: 0))
+            }
+            next = page.next
+        }
+        return all.sorted { $0.address < $1.address }
+    }
+
+    func remove(_ unsubscribes: [UnsubscribedAddress]) async throws {
+        let entries = unsubscribes.map { UnsubscribesAnswer.Entry(address: $0.address, user: key.name, list: $0.list) }
+        let _: UnsubscribesChange = try await post(
+            "unsubscribes/remove", UnsubscribesRequest(entries, dryRun: false, by: nil)
+        ).value()
     }
 
     // MARK: The admin API

@@ -1,5 +1,6 @@
 internal import HTTP
 internal import MailAPI
+internal import MailHistory
 internal import Node
 internal import Primitives
 
@@ -53,7 +54,28 @@ extension ClusterQueries {
         else { return nil }
         if let queued { message.addSchedule(of: queued) }
         if let trace = await trace(id).trace { message.addFeedback(of: trace) }
+        if !message.copiesBatches.isEmpty, services.history != nil { try await addCopies(to: &message, user: user) }
         return message
+    }
+
+    /// Adds the recipients of the other tracked copies, which share the Message-ID and follow within the same request.
+    private func addCopies(to message: inout SentMessage, user: String) async throws(BadRequest) {
+        var query = MailQuery()
+        (query.messageID, query.user, query.since, query.limit) = (
+            message.messageID, user, message.id.time, AdminAPI.maximumListed
+        )
+        let parameters = [
+            ("messageId", message.messageID), ("user", user), ("since", query.since.rfc3339),
+            ("limit", "\(query.limit)"),
+        ]
+        var seen = Set(message.recipients.map(\.address))
+        let rows = try await mail(query, parameters: parameters).mail.sorted { $0.id < $1.id }
+            .filter { seen.insert($0.recipient).inserted }
+        var copies = SentMessage(message.id, history: rows)?.recipients ?? []
+        for index in copies.indices where message.scheduledFor != nil && copies[index].state == .waiting {
+            copies[index].state = .scheduled
+        }
+        message.recipients += copies
     }
 }
 

@@ -39,7 +39,7 @@ package enum BackupPartKind: String, Codable, Sendable, CaseIterable {
 
 package struct BackupRecord: Codable, Hashable, Sendable {
     /// The kinds that mean the same in another cluster. The others describe nodes, disks or a passing outage.
-    static let kinds = ["ban", "count", "key", "rule", "spent", "suppression", "upstream", "warmup"]
+    static let kinds = ["ban", "count", "key", "rule", "spent", "suppression", "upstream", "warmup", "webhook"]
 
     package var key: String
     /// Empty in a removal marker.

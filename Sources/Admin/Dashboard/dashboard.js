@@ -38,7 +38,8 @@
  * @typedef {{node: string, alive: boolean, lost: boolean, lagBytes?: number}} Replica
  * @typedef {{id: string, owner?: string, state: string, bytes: number, unfinished: number,
  *   copies: Replica[]}} JournalStatus
- * @typedef {{id: string, accepted: string, state: string, complained: boolean, delaySeconds: number, sender: string,
+ * @typedef {{id: string, accepted: string, state: string, complained: boolean,
+ *   opens?: number, clicks?: number, unsubscribed?: boolean, delaySeconds: number, sender: string,
  *   recipient: string, subject?: string, code?: number, reply?: string}} MailRecord
  * @typedef {{id: string, state: string, uncertain: boolean, ageSeconds: number, sender: string,
  *   recipients: {address: string, lastReply: string}[]}} QueuedMessage
@@ -50,8 +51,9 @@
  * @typedef {{node: string, upstream: string, remote: string, attempt: number,
  *   lines: {from: string, text: string}[]}} Transaction
  * @typedef {{key: string, accepted: number, delivered: number, deferred: number, bounced: number, complained: number,
- *   suppressed: number, waiting: number, p50Seconds?: number, p95Seconds?: number}} ReportRow
- * @typedef {{rows: ReportRow[], silent: string[],
+ *   suppressed: number, waiting: number, p50Seconds?: number, p95Seconds?: number,
+ *   rates?: Record<string, number>}} ReportRow
+ * @typedef {{rows: ReportRow[], silent: string[], links?: {url: string, clicked: number, clicks: number}[],
  *   causes: {cause: string, bounced: number, deferred: number, example: string}[]}} DeliveryReport
  * @typedef {{time: string, by: string, from: string, action: string, count?: number, subject: string,
  *   reason: string}} AuditEntry
@@ -659,7 +661,10 @@ async function searchResults(parameters) {
       { title: "Message", value: row => messageLink(row.id) },
       {
         title: "State",
-        value: row => row.complained ? `${row.state}, complaint` : row.state,
+        value: row => [
+          row.state, row.complained && "complaint", row.opens && "opened", row.clicks && "clicked",
+          row.unsubscribed && "unsubscribed",
+        ].filter(Boolean).join(", "),
         tone: row => deliveryTone(row.state),
       },
       {
@@ -783,7 +788,11 @@ async function messageView(_, id) {
 
 // Report
 
-const REPORT_GROUPS = ["provider", "upstream", "user", "domain", "sender", "node", "cause"];
+const REPORT_GROUPS = ["provider", "upstream", "user", "domain", "sender", "tag", "node", "cause"];
+const RATES = ["Delivery", "Bounce", "Complaint", "Open", "Click", "Unsubscribe"];
+
+/** @type {(share: number | undefined) => string} */
+const formatRate = share => share === undefined ? "-" : `${(100 * share).toFixed(share < 0.01 ? 2 : 1)} %`;
 
 /** @type {View} */
 async function reportView(parameters) {
@@ -817,6 +826,18 @@ async function reportView(parameters) {
         { title: "p95 delay", layout: "number", value: row => formatDuration(row.p95Seconds) },
       ], "No mail in this period."),
       incompleteWarning(report.silent)),
+    section(table("rates", `Rates by ${by}`, by === "cause" ? [] : report.rows.slice(0, 50), [
+      { title: by, value: row => row.key || "(none)" },
+      ...RATES.map(title => ({
+        title, layout: /** @type {const} */ ("number"),
+        value: (/** @type {ReportRow} */ row) => formatRate(row.rates?.[title.toLowerCase()]),
+      })),
+    ])),
+    section(table("links", "Top links", report.links ?? [], [
+      { title: "Link", value: row => row.url },
+      { title: "Recipients", layout: "number", value: row => formatCount(row.clicked) },
+      { title: "Clicks", layout: "number", value: row => formatCount(row.clicks) },
+    ])),
     section(table("causes", "Causes of bounces and deferrals", report.causes, [
       { title: "Cause", layout: "nowrap", value: row => row.cause },
       { title: "Bounced", layout: "number", value: row => formatCount(row.bounced) },

@@ -124,6 +124,14 @@ extension AdminAPI {
                 ? "the address of a removed or expired suppression in store/store.db, which keeps it from returning"
                 : nil
         }
+        remains += await look(in: "the unsubscribes") { () throws(BadRequest) in
+            guard await services.eventServices() != nil else { return nil }
+            return try await services.withEvents { events throws(DatabaseError) in
+                try await events.unsubscriptions.mentions(address)
+            }
+                ? "unsubscribes, which keep list mail away from this address: baton unsubscribes list --match \(quoted)"
+                : nil
+        }
         if await services.state.status().rules.contains(where: {
             RuleAnswer($0).value.lowercased() == address.lowercased()
         }) {

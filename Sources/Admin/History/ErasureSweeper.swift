@@ -1,5 +1,6 @@
 internal import Cluster
 internal import EventLoop
+internal import EventStore
 internal import HTTP
 internal import Logging
 internal import MailHistory
@@ -65,6 +66,8 @@ final class ErasureSweeper: Sendable {
             guard try await catchUp(openedBy: time, services, goesOn),
                 try await compact(openedBy: time, services, goesOn)
             else { return }
+            activity.withLock { $0 = "rewriting the event log" }
+            try await services.eventServices()?.log.applyErasures()
         }
         try await history.markSwept(due).get()
         relay.log.log("erasure-applied", .info, [.init("count", "\(due.count)")])

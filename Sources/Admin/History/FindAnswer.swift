@@ -25,6 +25,10 @@ package struct FindAnswer: Codable, Hashable, Sendable {
         package var messageId: String
         package var subject: String?
         package var complained: Bool
+        /// Nil unless the recipient used a tracking link.
+        package var opens: Int?
+        package var clicks: Int?
+        package var unsubscribed: Bool?
 
         package init(_ row: MailRow) {
             id = row.id.description

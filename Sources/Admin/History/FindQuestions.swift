@@ -90,7 +90,10 @@ extension AdminAPI {
             let rows = try await services.history?.find(ids).fromHistory() ?? []
             return FindAnswer(mail: rows.map { FindAnswer.Mail($0) }, since: nil, endedAt: nil, silent: [])
         }
-        return try await queries(request).mail(mailQuery(request), parameters: request.query)
+        var answer = try await queries(request).mail(mailQuery(request), parameters: request.query)
+        if case .peer = scope { return answer }
+        await services.addVisits(to: &answer)
+        return answer
     }
 
     static func idRange(_ prefix: String) throws(BadRequest) -> ClosedRange<ULID> {

@@ -1,3 +1,4 @@
+package import EventStore
 internal import MailHistory
 internal import Primitives
 
@@ -20,8 +21,21 @@ package struct ReportAnswer: Codable, Hashable, Sendable {
         package var p95Seconds: Double?
         /// Of the same length of time before `since`.
         package var before: Before?
+        /// Nil unless some of the mail was tracked.
+        package var engagement: Engagement?
+        package var rates: Rates?
         /// Between nodes: pairs of a bucket and its count.
         var delays: [UInt64]?
+
+        /// From 0 to 1; nil where there is no mail to count.
+        package struct Rates: Codable, Hashable, Sendable {
+            package var delivery: Double?
+            package var bounce: Double?
+            package var complaint: Double?
+            package var open: Double?
+            package var click: Double?
+            package var unsubscribe: Double?
+        }
 
         package struct Before: Codable, Hashable, Sendable {
             package var accepted: Int
@@ -46,6 +60,8 @@ package struct ReportAnswer: Codable, Hashable, Sendable {
     package var total: Row
     /// The most frequent first.
     package var causes: [Cause]
+    /// The most clicked first.
+    package var links: [EventReport.Link]?
     /// Messages are remembered since then; sums, for longer.
     package var remembered: String?
     package var silent: [String]

@@ -1,3 +1,4 @@
+internal import EventStore
 internal import HTTP
 internal import MailHistory
 internal import Node
@@ -6,6 +7,27 @@ internal import Primitives
 /// Reports. Several nodes hold each segment of the totals, and exactly one of them counts it: the one with the most complete copy.
 extension AdminAPI {
     func report(_ request: HTTPRequest) async throws(BadRequest) -> ReportAnswer {
+        if case .peer = scope { return try await historyReport(request) }
+        let query = try await reportQuery(request)
+        let events = try await services.eventReport(query)
+        var answer: ReportAnswer
+        if query.by == .tag || query.tag != nil {
+            guard query.by != .node, query.by != .cause, request.value("compare") == nil else {
+                throw BadRequest("tags cannot be combined with compare, or with grouping by node or cause")
+            }
+            var sums = ReportSums()
+            sums.groups = events.groups.mapValues(\.sums)
+            answer = ReportAnswer(query, sums, isShared: false)
+            // A message can have several tags.
+            answer.total = ReportAnswer.Row("", events.total.sums, isShared: false)
+        } else {
+            answer = try await historyReport(request)
+        }
+        answer.complete(with: events)
+        return answer
+    }
+
+    func historyReport(_ request: HTTPRequest) async throws(BadRequest) -> ReportAnswer {
         var query = try await reportQuery(request)
         if isLocal(request) { return try await reportHere(query, request) }
         var question = HTTPRequest(method: "GET", path: "/api/v1/history")
@@ -72,6 +94,7 @@ extension AdminAPI {
             case "provider": query.provider = value.lowercased()
             case "upstream": query.upstream = value
             case "user": query.user = value
+            case "tag": query.tag = value
             case "nodes": query.nodes = value.split(separator: ",").map(String.init)
             case "counters":
                 for pair in value.split(separator: ",") {

@@ -30,6 +30,8 @@ extension AdminAPI {
         }
         all.message = message
         all.silent = silent
+        if case .peer = scope { return all }
+        await services.addVisits(to: &all)
         return all
     }
 

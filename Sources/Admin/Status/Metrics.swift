@@ -1,3 +1,4 @@
+internal import EventStore
 internal import Node
 internal import Primitives
 internal import SendingAPI
@@ -10,11 +11,12 @@ struct Metrics {
     /// `view` is what this node sees of the cluster, `clocks` by how much others' clocks are ahead.
     static func render(
         _ status: NodeStatus, _ facts: NodeFacts, _ view: StatusAnswer, clocks: [String: Double],
-        requests: [RequestCounts.Key: UInt64]
+        requests: [RequestCounts.Key: UInt64], events: EventLog.Counts? = nil
     ) -> String {
         var metrics = Metrics()
         metrics.messages(status, facts)
         metrics.requests(requests)
+        metrics.events(events)
         metrics.queue(status, ownQueue(status, facts, view))
         metrics.times(status, facts)
         metrics.upstreams(status)
@@ -59,6 +61,17 @@ struct Metrics {
         header("baton_api_requests_total", "counter", "Requests to the sending API, by API and HTTP status.")
         for (key, count) in counts.sorted(by: { ($0.key.api, $0.key.status) < ($1.key.api, $1.key.status) }) {
             sample("baton_api_requests_total", [("api", key.api), ("status", String(key.status))], Double(count))
+        }
+    }
+
+    private mutating func events(_ counts: EventLog.Counts?) {
+        for (name, help, count) in [
+            ("baton_webhook_events_delivered_total", "Events that this node delivered to webhooks.", counts?.delivered),
+            ("baton_webhook_events_dropped_total", "Events that webhooks did not accept in time.", counts?.dropped),
+            ("baton_events_lost_total", "Events that this node could not store.", counts?.lost),
+        ] {
+            header(name, "counter", help)
+            sample(name, [], Double(count ?? 0))
         }
     }
 

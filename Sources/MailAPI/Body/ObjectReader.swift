@@ -93,6 +93,11 @@ struct ObjectReader {
         return flag
     }
 
+    /// A tracking switch: a Boolean, a number or a word. Nil if it is missing or unclear.
+    mutating func flag(_ name: String) throws(RequestError) -> Bool? {
+        try value(name)?.scalar(path(name)).flatMap(TrackingOptions.flag)
+    }
+
     /// Also accepts digits in a string.
     mutating func integer(_ name: String) throws(RequestError) -> Int? {
         guard let node = value(name) else { return nil }

@@ -1,3 +1,4 @@
+package import MailEvents
 package import Primitives
 
 /// What one API key can see and change. Functions throw `RequestError`.
@@ -20,6 +21,22 @@ package protocol Account: Sendable {
     /// Those of these addresses that the key's mail caused to be suppressed.
     func suppressions(of addresses: [String]) async throws -> [SuppressedAddress]
     func remove(_ suppressions: [SuppressedAddress]) async throws
+
+    /// A page of the events of the key's mail.
+    func events(_ query: FeedQuery) async throws -> FeedPage
+    /// Who has left the key's lists, sorted by address.
+    func unsubscribes() async throws -> [UnsubscribedAddress]
+    func remove(_ unsubscribes: [UnsubscribedAddress]) async throws
+}
+
+package struct UnsubscribedAddress: Sendable {
+    package let address: String
+    package let list: String
+    let created: WallTime
+
+    package init(address: String, list: String, created: WallTime) {
+        (self.address, self.list, self.created) = (address, list, created)
+    }
 }
 
 package struct AccountProfile: Sendable {
@@ -124,6 +141,11 @@ package struct SentMessage: Sendable {
     }
 
     var accepted: WallTime { id.time }
+
+    /// Not empty if the request was answered with one id for several copies.
+    package var copiesBatches: [String] {
+        labels.compactMap { $0.removing(prefix: "batch_id=") }.filter { $0.hasPrefix(MailRequest.copiesBatchPrefix) }
+    }
 
     var labelPairs: [(name: String, value: String)] {
         labels.compactMap { label in label.split(atFirst: "=").map { (name: $0.before, value: $0.after) } }

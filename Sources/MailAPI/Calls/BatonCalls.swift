@@ -1,3 +1,4 @@
+internal import MailEvents
 internal import Primitives
 
 /// The calls of Baton's own API (`openapi.json`).
@@ -8,6 +9,7 @@ enum BatonCalls {
                 try call.body().end()
                 return .object(["id": try await call.cancelMessage().id.description, "cancelled": true])
             },
+            .init("GET", "/api/v1/events", events),
             .init("GET", "/api/v1/suppressions") { call in
                 let limit = try call.number("limit", in: 1...1000) ?? 100
                 let page = Page(
@@ -22,6 +24,24 @@ enum BatonCalls {
                 return .object(describe(try await call.removeSuppression()))
             },
         ]
+    }
+
+    private static func events(_ call: CallContext) async throws -> MailAPIAnswer {
+        var query = FeedQuery()
+        query.limit = try call.number("limit", in: 1...1000) ?? 100
+        (query.since, query.until) = try (call.time("since"), call.time("until"))
+        if let after = call.query("after") {
+            query.cursor = FeedCursor(after)
+            if query.cursor == nil {
+                throw RequestError(.malformed, "after", "expected the value of next in an earlier response")
+            }
+        }
+        let page = try await call.account.events(query)
+        return .json(
+            .object([
+                "events": .list(page.events.map(\.standard)),
+                "next": page.next.map { .text($0.description) } ?? .literal("null"),
+            ]))
     }
 
     private static func describe(_ entry: SuppressedAddress) -> JSONObject {

@@ -66,7 +66,7 @@ struct CallContext: Sendable {
         return message
     }
 
-    /// Cancels the message that the path names and its scheduled copies, unless it has gone out. Repeating the call succeeds.
+    /// Cancels the message that the path names and its copies, unless it has gone out. Repeating the call succeeds.
     func cancelMessage() async throws -> SentMessage {
         var message = try await message()
         let states = message.recipients.map(\.state)
@@ -74,11 +74,10 @@ struct CallContext: Sendable {
         guard !states.contains(.delivered), hasPending || states.contains(.cancelled) else {
             throw RequestError.tooLate
         }
-        if hasPending { try await account.cancel(.message(message.id)) }
-        for batch in message.labels.compactMap({ $0.removing(prefix: "batch_id=") })
-        where batch.hasPrefix(MailRequest.copiesBatchPrefix) {
-            try await account.cancel(.batch(batch))
-        }
+        let batches = message.copiesBatches
+        // The first of several copies may be finished, for instance if it was suppressed.
+        if batches.isEmpty ? hasPending : !states[0].isFinal { try await account.cancel(.message(message.id)) }
+        for batch in batches { try await account.cancel(.batch(batch)) }
         for index in states.indices where !states[index].isFinal { message.recipients[index].state = .cancelled }
         message.scheduledFor = nil
         return message

@@ -1,3 +1,5 @@
+internal import MailEvents
+
 /// A JSON object of a response, written as a literal so that it reads like the provider's documentation. Nil becomes `null`.
 struct JSONObject: Encodable, ExpressibleByDictionaryLiteral {
     private struct Name: CodingKey {
@@ -32,6 +34,12 @@ struct JSONObject: Encodable, ExpressibleByDictionaryLiteral {
 }
 
 extension MailAPIAnswer {
+    static func json(_ value: JSON) -> MailAPIAnswer {
+        var answer = object([:])
+        answer.body = value.bytes
+        return answer
+    }
+
     static func object(_ object: JSONObject, status: Int = 200) -> MailAPIAnswer {
         MailAPIAnswer(status: status, object)
     }

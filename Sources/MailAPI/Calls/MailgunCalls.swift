@@ -1,7 +1,10 @@
 internal import Primitives
+internal import SMTP
 
 /// The calls of Mailgun's API. Suppressions belong to the key, whatever domain the path names.
 enum MailgunCalls {
+    private typealias Item = (address: String, object: JSONObject)
+
     static let routes: [AccountCall.Route] =
         ["v3", "v4"].flatMap(domains) + list("bounces", isComplaint: false) + list("complaints", isComplaint: true)
         + general
@@ -12,11 +15,18 @@ enum MailgunCalls {
                 try await call.account.cancel(.senderDomain(senderDomain(call)))
                 return .object(["message": "done"])
             },
-            // A key's mail never adds anything to this list.
-            .init("GET", "/v3/*/unsubscribes") { try page([], $0) },
-            .init("POST", "/v3/*/unsubscribes", rejected: AccountCall.cannotAddSuppressions),
-            .init("GET", "/v3/*/unsubscribes/*") { throw RequestError.notSuppressed($0.subject) },
-            .init("DELETE", "/v3/*/unsubscribes/*") { throw RequestError.notSuppressed($0.subject) },
+            .init("GET", "/v3/*/events", MailgunEvents.page), .init("GET", "/v3/*/events/*", MailgunEvents.page),
+            .init("GET", "/v3/*/unsubscribes") { call in
+                try page(describe(await call.account.unsubscribes()), call)
+            },
+            .init(
+                "POST", "/v3/*/unsubscribes",
+                rejected: "an API key cannot add unsubscribes; use: baton unsubscribes add"),
+            .init("GET", "/v3/*/unsubscribes/*") { .object(describe(try await unsubscribes(of: $0))[0].object) },
+            .init("DELETE", "/v3/*/unsubscribes/*") { call in
+                try await call.account.remove(unsubscribes(of: call))
+                return .object(["message": "Unsubscribe event has been removed", "address": call.subject])
+            },
         ]
     }
 
@@ -74,7 +84,8 @@ enum MailgunCalls {
         let noun = isComplaint ? "Complaint" : "Bounced"
         return [
             .init("GET", path) { call in
-                try page(await call.account.suppressions().filter { $0.isComplaint == isComplaint }, call)
+                let entries = try await call.account.suppressions().filter { $0.isComplaint == isComplaint }
+                return try page(entries.map { ($0.address, describe($0)) }, call)
             },
             .init("POST", path, rejected: AccountCall.cannotAddSuppressions),
             .init("DELETE", path) { call in
@@ -89,13 +100,29 @@ enum MailgunCalls {
         ]
     }
 
+    /// Those of the address that the path names, and of the list that `tag` names. Throws if there are none.
+    private static func unsubscribes(of call: CallContext) async throws -> [UnsubscribedAddress] {
+        let (address, tag) = (
+            Address(parsed: Array(call.subject.utf8)).withASCIIDomain.description.lowercased(), call.query("tag")
+        )
+        let found = try await call.account.unsubscribes().filter { $0.address == address && $0.list == tag ?? $0.list }
+        guard !found.isEmpty else { throw RequestError(.notFound, "Address not found in unsubscribers table") }
+        return found
+    }
+
+    /// Mailgun has one item for each address.
+    private static func describe(_ entries: [UnsubscribedAddress]) -> [Item] {
+        Dictionary(grouping: entries, by: \.address).sorted { $0.key < $1.key }.map { address, entries in
+            (address, ["address": address, "tags": entries.map(\.list), "created_at": date(entries[0].created)])
+        }
+    }
+
     /// Clients follow `paging.next` until a page is empty.
-    private static func page(_ entries: [SuppressedAddress], _ call: CallContext) throws(RequestError) -> MailAPIAnswer
-    {
+    private static func page(_ entries: [Item], _ call: CallContext) throws(RequestError) -> MailAPIAnswer {
         let limit = try call.number("limit", in: 1...10_000) ?? 100
         let (term, pivot) = (call.query("term")?.lowercased() ?? "", call.query("address")?.lowercased() ?? "")
         let all = entries.filter { $0.address.hasPrefix(bytes: term) }
-        let items: ArraySlice<SuppressedAddress> =
+        let items: ArraySlice<Item> =
             switch call.query("page") {
             case "next": all.drop { $0.address <= pivot }.prefix(limit)
             case "prev", "previous": all.prefix { $0.address < pivot }.suffix(limit)
@@ -111,7 +138,7 @@ enum MailgunCalls {
             "first": link("first"), "last": link("last"), "next": link("next", items.last?.address ?? pivot),
             "previous": link("previous", items.first?.address ?? pivot),
         ]
-        return .object(["items": items.map { describe($0) }, "paging": paging])
+        return .object(["items": items.map(\.object), "paging": paging])
     }
 
     private static func describe(_ entry: SuppressedAddress) -> JSONObject {

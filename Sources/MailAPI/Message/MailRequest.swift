@@ -1,5 +1,6 @@
 package import Primitives
 package import SMTP
+package import Tracking
 
 /// A message that an application wants to send, in any API.
 package struct MailRequest: Sendable {
@@ -9,7 +10,7 @@ package struct MailRequest: Sendable {
         package var complaints = false
     }
 
-    /// Starts the `batch_id` that the scheduled copies of one request share.
+    /// Starts the `batch_id` that the scheduled or tracked copies of one request share.
     package static let copiesBatchPrefix = "copies-"
     /// In bytes, for all header fields together.
     static let maximumHeader = 1 << 20
@@ -44,9 +45,14 @@ package struct MailRequest: Sendable {
     var variables: Variables?
     /// Placeholders that only the provider can fill in.
     var unsubscribePlaceholders: [String] = []
+    var tracking = TrackingOptions()
+    /// False for SMTP mail from a user without `providerHeaders`.
+    var obeysProviderHeaders = true
 
     /// Stored with the message for the application, and never sent.
     package var labels: [NamedValue] = []
+    /// The values of those labels by which reports group mail.
+    package var tags: [String] = []
     package var sendAt: WallTime?
     /// From now, instead of `sendAt`.
     package var delay: Duration?
@@ -68,6 +74,11 @@ package struct MailRequest: Sendable {
     private var isContentPrepared = false
     /// Whether other messages share its content.
     package private(set) var isCopy = false
+
+    // Set by `planTracking`.
+    /// Nil if the content is sent as it is. Otherwise each recipient gets a copy.
+    package internal(set) var plan: TrackingPlan?
+    package internal(set) var list: String?
 
     package init() {}
 
@@ -91,6 +102,17 @@ package struct MailRequest: Sendable {
     /// The parts in which variables are substituted.
     var texts: [MessagePart] {
         [text, html, amp].compactMap(\.self) + alternatives.map(\.part) + entity.compactMap(\.text)
+    }
+
+    /// - Parameter name: What the provider calls a tag.
+    mutating func addTags(_ values: [String], as name: String = "tag") {
+        tags += values
+        labels += values.map { (name, $0) }
+    }
+
+    /// For providers whose tags are named values: by convention, these names say what kind of mail it is.
+    mutating func takeTagsFromLabels() {
+        tags = labels.filter { ["category", "campaign"].contains($0.name) }.map(\.value)
     }
 
     /// Does the work that all copies of a personalized message share.
@@ -123,7 +145,6 @@ package struct MailRequest: Sendable {
         guard !to.isEmpty || !cc.isEmpty || !bcc.isEmpty else { throw RequestError(.malformed, "to", "is missing") }
         try prepareContent()
         try normalizeHeaders()
-        try rejectUnsubscribePlaceholders()
         let labelBytes = labels.reduce(0) { $0 + $1.name.utf8.count + $1.value.utf8.count }
         guard labelBytes <= MailRequest.maximumLabelBytes, labels.count <= MailRequest.maximumLabels else {
             throw RequestError(
@@ -140,23 +161,6 @@ package struct MailRequest: Sendable {
         }
         guard size <= maximumSize else {
             throw RequestError(.tooLarge, "the message is larger than \(maximumSize) bytes (smtp.maximumMessageSize)")
-        }
-    }
-
-    private func rejectUnsubscribePlaceholders() throws(RequestError) {
-        let names = unsubscribePlaceholders.filter { variables?.isDefined($0) != true }
-        guard !names.isEmpty else { return }
-        func error(_ name: String, _ field: String) -> RequestError {
-            RequestError(.malformed, field, "contains \(name), but \(RequestError.noUnsubscribeLinks)")
-        }
-        let syntax = Placeholders(names)
-        for part in texts + (try raw?.leadingTexts() ?? []) {
-            guard let name = part.placeholders(syntax).keys.first else { continue }
-            throw error(String(decoding: name, as: UTF8.self), part.field)
-        }
-        let rawFields = raw?.header.fields { $0 == "list-unsubscribe" } ?? []
-        for (field, value) in headers + rawFields + [("subject", subject ?? "")] + (variables?.texts ?? []) {
-            if let name = names.first(where: value.contains(bytes:)) { throw error(name, field) }
         }
     }
 }

@@ -5,7 +5,7 @@ internal import Synchronization
 /// Encodes the pieces of a `MessageLayout` one after another, with little memory however large they are.
 package final class MessageWriter: Sendable {
     /// `next` returns at least this many bytes, except at the end.
-    private static let piece = 64 << 10
+    package static let piece = 64 << 10
     /// In bytes: up to this size, the copies of a message keep their shared parts in encoded form.
     private static let maximumCached = 8 << 20
 

@@ -116,6 +116,7 @@ extension MailRequest {
         subject = try subject.map(filled)
         for index in headers.indices { headers[index].value = try filled(headers[index].value) }
         for index in labels.indices { labels[index].value = try filled(labels[index].value) }
+        tags = try tags.map(filled)
         for index in attachments.indices { try attachments[index].setName(try filled(attachments[index].name)) }
     }
 }

@@ -36,6 +36,14 @@ struct BatonAPI: MailAPI {
         mail.html = try fields.body("html")
         mail.headers = try fields.pairs("headers")
         mail.labels = try fields.pairs("labels")
+        mail.addTags(try fields.texts("tags"))
+        (mail.tracking.opens, mail.tracking.clicks) = try (
+            fields.boolean("trackOpens"), fields.boolean("trackClicks").map { $0 ? .html : .none }
+        )
+        if let list = try fields.text("list") {
+            try mail.tracking.setList(list, fields.path("list"))
+            mail.unsubscribePlaceholders = [TrackingOptions.placeholder]
+        }
         mail.requiresTLS = try fields.boolean("requireTls") ?? false
         if fields.value("raw") != nil { try mail.setRaw(fields.file("raw")) }
         for var file in try fields.objects("attachments") {

@@ -4,7 +4,8 @@ internal import Primitives
 enum MailgunOptions {
     enum Option {
         case tag, variables, recipientVariables, deliveryTime, testMode, requireTLS, suppressHeaders, template
-        /// Tracking, IP pools, signing, archiving, and timing by data that Baton does not have.
+        case tracking, clicks, opens, pixelAtTop
+        /// IP pools, signing, archiving, and timing by data that Baton does not have.
         case harmless
     }
 
@@ -14,9 +15,9 @@ enum MailgunOptions {
         ("deliverytime", "deliver-by", .deliveryTime), ("testmode", "drop-message", .testMode),
         ("require-tls", "require-tls", .requireTLS), ("suppress-headers", "suppress-headers", .suppressHeaders),
         (nil, "template-name", .template), (nil, "template-version", .template), (nil, "template-variables", .harmless),
-        ("tracking", "track", .harmless), ("tracking-clicks", "track-clicks", .harmless),
-        ("tracking-opens", "track-opens", .harmless),
-        ("tracking-pixel-location-top", "track-pixel-location-top", .harmless), ("dkim", "dkim", .harmless),
+        ("tracking", "track", .tracking), ("tracking-clicks", "track-clicks", .clicks),
+        ("tracking-opens", "track-opens", .opens),
+        ("tracking-pixel-location-top", "track-pixel-location-top", .pixelAtTop), ("dkim", "dkim", .harmless),
         ("secondary-dkim", "secondary-dkim", .harmless), ("secondary-dkim-public", "secondary-dkim-public", .harmless),
         ("sending-ip", "sending-ip", .harmless), ("sending-ip-pool", "sending-ip-pool", .harmless),
         ("skip-verification", "skip-verification", .harmless), ("deliver-within", "deliver-within", .harmless),
@@ -38,7 +39,13 @@ enum MailgunOptions {
             mail.unsubscribePlaceholders += unsubscribePlaceholders
         }
         switch option {
-        case .tag: mail.labels.append(("tag", value))
+        case .tag: mail.addTags([value])
+        case .tracking:
+            mail.tracking.opens = mail.tracking.opens ?? clicks(value).map { $0 != .none }
+            mail.tracking.clicks = mail.tracking.clicks ?? clicks(value)
+        case .clicks: mail.tracking.clicks = clicks(value) ?? mail.tracking.clicks
+        case .opens: mail.tracking.opens = TrackingOptions.flag(value) ?? mail.tracking.opens
+        case .pixelAtTop: mail.tracking.isPixelAtTop = clicks(value).map { $0 != .none } ?? false
         case .variables:
             guard case .object(let members) = try JSONNode(document: BodyText(Array(value.utf8)), field) else {
                 throw RequestError(.malformed, field, "expected a JSON object")
@@ -62,6 +69,10 @@ enum MailgunOptions {
         case .template: throw RequestError(.unknownTemplate, field, RequestError.noTemplates)
         case .harmless: break
         }
+    }
+
+    private static func clicks(_ value: String) -> TrackingOptions.Clicks? {
+        value.lowercased() == "htmlonly" ? .html : TrackingOptions.flag(value).map { $0 ? .both : .none }
     }
 
     /// An unclear value must not send a test message, or send without TLS.

@@ -6,6 +6,8 @@ package let postmarkTestToken = "POSTMARK_API_TEST"
 
 /// Postmark's API: `POST /email` and `/email/batch`.
 struct PostmarkAPI: MailAPI {
+    /// Without its braces, whose number and spacing vary.
+    static let placeholder = "pm:unsubscribe"
     private static let maximumBatch = 500
 
     func read(_ request: MailAPIRequest) throws(RequestError) -> MailCall {
@@ -35,7 +37,7 @@ struct PostmarkAPI: MailAPI {
         var fields = fields
         var mail = MailRequest()
         (mail.isTest, mail.needsUnsuppressedRecipient) = (isTest, true)
-        mail.unsubscribePlaceholders = ["pm:unsubscribe"]
+        mail.unsubscribePlaceholders = [PostmarkAPI.placeholder]
         mail.from = try fields.mailbox("From")
         // The test token has no permitted senders to check.
         if isTest, let from = mail.from?.address, !from.domain.contains(0x2e) {
@@ -57,9 +59,12 @@ struct PostmarkAPI: MailAPI {
             file.ignore("ContentLength")
             try file.end()
         }
-        if let tag = try fields.text("Tag") { mail.labels.append(("tag", tag)) }
+        if let tag = try fields.text("Tag") { mail.addTags([tag]) }
         mail.labels += try fields.pairs("Metadata")
-        fields.ignore("TrackOpens", "TrackLinks", "MessageStream", "InlineCss")
+        mail.tracking.opens = try fields.flag("TrackOpens")
+        if let links = try fields.value("TrackLinks")?.scalar("TrackLinks") { mail.tracking.setPostmarkLinks(links) }
+        mail.tracking.stream = try fields.value("MessageStream")?.scalar("MessageStream")
+        fields.ignore("InlineCss")
         for name in ["TemplateId", "TemplateAlias", "TemplateModel"] {
             try fields.reject(name, RequestError.noTemplates)
         }

@@ -37,6 +37,7 @@ struct ResendAPI: MailAPI {
         mail.headers = try fields.namedValues("headers", name: "name", value: "value")
         mail.attachments = try fields.objects("attachments").map(attachment)
         mail.labels = try fields.namedValues("tags", name: "name", value: "value")
+        mail.takeTagsFromLabels()
         if let text = try fields.firstText("scheduled_at", "scheduledAt") {
             mail.sendAt = WallTime(rfc3339: text)
             mail.delay = ResendAPI.delay(text)
@@ -47,8 +48,7 @@ struct ResendAPI: MailAPI {
             }
         }
         try fields.reject("template", RequestError.noTemplates)
-        try fields.reject(
-            "topic_id", "baton does not support topics, so recipients who unsubscribed would get this message")
+        if let topic = try fields.text("topic_id") { try mail.tracking.setList(topic, fields.path("topic_id")) }
         try fields.end()
         return mail
     }

@@ -3,6 +3,7 @@ internal import SMTP
 
 /// Amazon SES v2: `SendEmail` and `SendBulkEmail`.
 struct SESAPI: MailAPI {
+    static let placeholder = "{{amazonSESUnsubscribeUrl}}"
     private static let maximumBulk = 50
 
     func read(_ request: MailAPIRequest) throws(RequestError) -> MailCall {
@@ -14,7 +15,9 @@ struct SESAPI: MailAPI {
     /// The last step for one message, in both versions of the API.
     static func call(_ mail: MailRequest, _ request: MailAPIRequest) throws(RequestError) -> MailCall {
         var mail = mail
-        mail.unsubscribePlaceholders = ["{{amazonSESUnsubscribeUrl}}"]
+        mail.unsubscribePlaceholders = [placeholder]
+        mail.tracking.pixelTag = "{{ses:openTracker}}"
+        mail.takeTagsFromLabels()
         try mail.useReturnPath()
         let call = try MailCall(mail, maximumMessageSize: request.maximumMessageSize)
         // Nodemailer verifies its key by sending to `invalid@invalid`, and expects a rejection.
@@ -31,7 +34,11 @@ struct SESAPI: MailAPI {
             throw RequestError(.malformed, "Content", "is missing")
         }
         mail.labels = try fields.namedValues("EmailTags", name: "Name", value: "Value")
-        try fields.reject("ListManagementOptions", RequestError.noUnsubscribeLinks)
+        if var list = try fields.object("ListManagementOptions") {
+            let names = try [list.text("ContactListName"), list.text("TopicName")].compactMap(\.self)
+            try mail.tracking.setList(names.joined(separator: "/"), list.path)
+            try list.end()
+        }
         try fields.end()
         if var raw = try content.object("Raw") {
             try mail.setRaw(raw.file("Data"))
@@ -52,7 +59,12 @@ struct SESAPI: MailAPI {
         mail.envelopeSender = try fields.mailbox("FeedbackForwardingEmailAddress")?.address
         fields.ignore(
             "FromEmailAddressIdentityArn", "FeedbackForwardingEmailAddressIdentityArn", "ConfigurationSetName",
-            "ConfigurationOverrides", "EndpointId", "TenantName")
+            "EndpointId", "TenantName")
+        guard var overrides = try fields.object("ConfigurationOverrides"),
+            var tracking = try overrides.object("Tracking")
+        else { return }
+        mail.tracking.opens = try tracking.flag("OpenTrackingEnabled")
+        mail.tracking.clicks = try tracking.flag("ClickTrackingEnabled").map { $0 ? .html : .none }
     }
 
     private func readDestination(_ fields: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
@@ -162,6 +174,7 @@ struct SESAPI: MailAPI {
             try content.end()
         }
         try entry.end()
+        mail.takeTagsFromLabels()
         try mail.fill(variables)
         return mail
     }

@@ -1,4 +1,5 @@
 internal import Primitives
+internal import Tracking
 
 /// SendGrid's v3 API: `POST /v3/mail/send`.
 struct SendGridAPI: MailAPI {
@@ -18,11 +19,11 @@ struct SendGridAPI: MailAPI {
         try readContent(&fields, into: &common)
         common.headers = try fields.pairs("headers")
         common.sendAt = try fields.integer("send_at").map(DateText.time(unix:))
-        common.labels = try fields.texts("categories").map { ("category", $0) }
+        common.addTags(try fields.texts("categories"), as: "category")
         if let id = try fields.text("batch_id") { common.labels.append(("batch_id", id)) }
         let (arguments, sections) = try (fields.pairs("custom_args"), fields.pairs("sections"))
         try fields.reject("template_id", RequestError.noTemplates)
-        if var groups = try fields.object("asm") { try groups.reject("group_id", RequestError.noUnsubscribeLinks) }
+        if var groups = try fields.object("asm") { try SendGridAPI.readGroup("group_id", of: &groups, into: &common) }
         fields.ignore("ip_pool_name")
         if var settings = try fields.object("mail_settings") { try readMailSettings(&settings, into: &common) }
         if var settings = try fields.object("tracking_settings") { try readTracking(&settings, into: &common) }
@@ -112,12 +113,10 @@ struct SendGridAPI: MailAPI {
     }
 
     private func readTracking(_ settings: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
+        if var opens = try settings.object("open_tracking") { try SendGridAPI.readOpens(&opens, into: &mail) }
+        if var clicks = try settings.object("click_tracking") { try SendGridAPI.readClicks(&clicks, into: &mail) }
         guard var subscription = try enabled("subscription_tracking", in: &settings) else { return }
-        // SendGrid replaces the tag with its link, or without a tag appends one.
-        guard let tag = try subscription.text("substitution_tag"), tag.utf8.count <= Placeholders.maximumLength else {
-            throw RequestError(.malformed, subscription.path, RequestError.noUnsubscribeLinks)
-        }
-        mail.unsubscribePlaceholders.append(tag)
+        try SendGridAPI.readSubscription(&subscription, ("substitution_tag", "text", "html"), into: &mail)
     }
 
     private func enabled(_ name: String, in settings: inout ObjectReader) throws(RequestError) -> ObjectReader? {
@@ -168,5 +167,45 @@ extension [NamedValue] {
         Dictionary((self + other).map { ($0.name, $0.value) }) { $1 }.sorted { $0.key < $1.key }.map {
             ($0.key, $0.value)
         }
+    }
+}
+
+/// The tracking settings, which `X-SMTPAPI` has too.
+extension SendGridAPI {
+    static func readOpens(_ settings: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
+        mail.tracking.opens = try settings.flag("enable")
+        mail.tracking.pixelTag = try tag(settings.firstText("substitution_tag", "replace"), settings.path)
+    }
+
+    static func readClicks(_ settings: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
+        guard let isOn = try settings.flag("enable") else { return }
+        mail.tracking.clicks =
+            try !isOn ? TrackingOptions.Clicks.none : settings.flag("enable_text") == true ? .both : .html
+    }
+
+    /// SendGrid replaces the tag with its link, or without a tag appends a footer.
+    static func readSubscription(
+        _ settings: inout ObjectReader, _ names: (tag: String, text: String, html: String), into mail: inout MailRequest
+    ) throws(RequestError) {
+        if let tag = try tag(settings.text(names.tag), settings.path(names.tag)) {
+            mail.unsubscribePlaceholders.append(tag)
+            return
+        }
+        if mail.tracking.list == nil { try mail.tracking.setList(UnsubscribeLinks.allLists, settings.path) }
+        mail.tracking.footer = try .init(text: settings.text(names.text), html: settings.text(names.html))
+    }
+
+    /// Clients in typed languages send 0 for no group.
+    static func readGroup(_ name: String, of fields: inout ObjectReader, into mail: inout MailRequest)
+        throws(RequestError)
+    {
+        guard let group = try fields.integer(name), group != 0 else { return }
+        try mail.tracking.setList(String(group), fields.path(name))
+        mail.tracking.footer = .init()
+    }
+
+    private static func tag(_ text: String?, _ field: String) throws(RequestError) -> String? {
+        guard text?.utf8.count ?? 0 > Placeholders.maximumLength else { return text }
+        throw .tooLong(field, limit: Placeholders.maximumLength)
     }
 }

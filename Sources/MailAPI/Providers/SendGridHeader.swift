@@ -16,10 +16,11 @@ struct SendGridHeader: Sendable {
         mail.unsubscribePlaceholders += SendGridAPI.unsubscribePlaceholders
         guard !node.isEmpty else { return }
         var fields = try ObjectReader(node, at: name)
-        mail.labels += try fields.texts("category").map { ("category", $0) } + fields.pairs("unique_args")
+        mail.addTags(try fields.texts("category"), as: "category")
+        mail.labels += try fields.pairs("unique_args")
         if let id = try fields.text("batch_id") { mail.labels.append(("batch_id", id)) }
         if let time = try fields.integer("send_at") { mail.sendAt = DateText.time(unix: time) }
-        try fields.reject("asm_group_id", RequestError.noUnsubscribeLinks)
+        try SendGridAPI.readGroup("asm_group_id", of: &fields, into: &mail)
         fields.ignore("ip_pool", "asm_groups_to_display")
         if var filters = try fields.object("filters") { try apply(&filters, to: &mail) }
         var header = SendGridHeader()
@@ -55,16 +56,25 @@ struct SendGridHeader: Sendable {
             else { return nil }
             return settings
         }
-        for name in ["footer", "template", "templates", "subscriptiontrack"] {
+        for name in ["footer", "template", "templates"] {
             guard let settings = try enabled(name) else { continue }
             throw RequestError(.malformed, settings.path, SendGridAPI.changesContent)
+        }
+        if var settings = try enabled("subscriptiontrack") {
+            try SendGridAPI.readSubscription(&settings, ("replace", "text/plain", "text/html"), into: &mail)
+        }
+        if var filter = try filters.object("opentrack"), var settings = try filter.object("settings") {
+            try SendGridAPI.readOpens(&settings, into: &mail)
+        }
+        if var filter = try filters.object("clicktrack"), var settings = try filter.object("settings") {
+            try SendGridAPI.readClicks(&settings, into: &mail)
         }
         if var copy = try enabled("bcc") { mail.bcc += try copy.mailboxes("email") }
         if try enabled("bypass_list_management") != nil { mail.bypass = .init(bounces: true, complaints: true) }
         if try enabled("bypass_bounce_management") != nil { mail.bypass.bounces = true }
         if try enabled("bypass_spam_management") != nil { mail.bypass.complaints = true }
         filters.ignore(
-            "clicktrack", "opentrack", "ganalytics", "spamcheck", "dkim", "domainkeys", "gravatar",
+            "ganalytics", "spamcheck", "dkim", "domainkeys", "gravatar",
             "bypass_unsubscribe_management")
         try filters.end()
     }

@@ -161,6 +161,9 @@ extension Node {
         let key = queue.insert(message)
         if router.hasConditions { queue[key].marks = router.marks(for: RouteFacts(record)) }
         journals.add(key, size: size, to: journal, of: queue)
+        if !record.headerFields.isEmpty, !StoredField.events.values(in: record.headerFields).isEmpty {
+            journals[journal]?.events.hasMarkedMail = true
+        }
         return key
     }
 

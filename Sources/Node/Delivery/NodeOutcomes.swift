@@ -302,6 +302,7 @@ extension Node {
             effects.append(.note(.bounceDropped(message.id, reason: "the message has the null sender")))
         }
         journals.countFinished(size: message.size, in: message.journal)
+        noteFinished(message.id, size: message.size, in: message.journal)
         retireIfFinished(message.journal, now, &effects)
     }
 }

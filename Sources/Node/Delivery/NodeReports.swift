@@ -18,6 +18,8 @@ extension Node {
             guard wanted.wants(.success), !settlement.isReportedOn else { return nil }
             return .relayed
         case .deferred, .stillWaiting: return settlement.isLate && wanted.wants(.delay) ? .delayed : nil
+        // List software would take a bounce for a dead address.
+        case .suppressed(let reply) where reply == Unsubscription.refusal: return nil
         case .failed, .suppressed: cause = .refused
         case .expired: cause = .expired
         case .givenUp(let reason): cause = .givenUp(reason)

@@ -84,6 +84,7 @@ struct HeldJournal: Sendable {
     /// Messages in it that are not finished.
     var unfinished = 0
     var usage = JournalUsage()
+    var events = EventCollection()
     var openStreams = 0
     /// No accept goes here any more.
     var isSealed = false

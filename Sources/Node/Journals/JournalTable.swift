@@ -187,6 +187,8 @@ struct JournalTable: Sendable {
 
     func unfinishedCount(in id: JournalID) -> Int { held[key(id)].unfinished }
 
+    func hasMarkedMail(_ id: JournalID) -> Bool { held[key(id)].events.hasMarkedMail }
+
     func usage(of id: JournalID) -> JournalUsage? { index(id).map { held[keys[$0]].usage } }
 
     /// Whether nothing in it is unfinished and no mail can come into it any more.

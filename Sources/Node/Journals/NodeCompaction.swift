@@ -69,10 +69,12 @@ struct JournalUsage: Sendable {
 
     /// - Parameter listsFinished: The checkpoint retains finished messages, so another one must follow.
     mutating func noteCheckpoint(_ frame: Range<UInt64>, listsFinished: Bool) {
+        // A checkpoint never retains a message that had finished before the previous one.
+        let droppedBefore = listsFinished ? checkpoint?.lowerBound : frame.lowerBound
         (checkpoint, isCompacted, hasFailed) = (frame, false, false)
         finished = listsFinished ? 1 : 0
         (finishedSince, mostlyFinishedSince, due) = (nil, nil, nil)
-        if let urgentFrom, frame.lowerBound >= urgentFrom, !listsFinished { self.urgentFrom = nil }
+        if let urgentFrom, let droppedBefore, droppedBefore >= urgentFrom { self.urgentFrom = nil }
     }
 }
 
@@ -152,19 +154,21 @@ extension Node {
     }
 
     private mutating func appendCheckpoint(to id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
-        guard let usage = journals.usage(of: id) else { return }
+        guard let usage = journals.usage(of: id), let uncollected = uncollectedMessages(in: id) else { return }
         var retained = Set(unfinished(in: id).map { queue[$0].id })
         let unfinished = retained.count
+        retained.formUnion(uncollected.map(\.id))
         if !usage.isUrgent, journals[id]?.isSealed == false {
             // A restarted node recognises repeated messages by their accepts. What an earlier checkpoint has dropped must never
             // be listed again: a replica might have its accept, and a gap in place of its outcome.
             let recent = inbound.repeats.accepts.remembered(
                 in: id, after: usage.checkpoint?.upperBound ?? 0, at: now.instant)
-            retained.formUnion(recent.prefix(configuration.compaction.capacity - unfinished))
+            retained.formUnion(recent.prefix(configuration.compaction.capacity - retained.count))
         }
         let start = journals.end(of: id)
         let end = append(.checkpoint(retained: retained.sorted()), to: id, then: .nothing, now, &effects)
         journals[id]?.usage.noteCheckpoint(start..<end, listsFinished: retained.count > unfinished)
+        journals[id]?.usage.finished += uncollected.reduce(0) { $0 + $1.size }
     }
 
     /// A copy may have received a gap in place of the frame that finished a message. The checkpoint then finishes it.

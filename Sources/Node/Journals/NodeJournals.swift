@@ -190,7 +190,8 @@ extension Node {
     }
 
     mutating func retireIfFinished(_ id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
-        guard journals.isFinished(id) || (has(.retireUnfinished) && id != journals.current), isActive(id)
+        guard journals.isFinished(id) || (has(.retireUnfinished) && id != journals.current), isActive(id),
+            isCollected(id)
         else {
             return
         }

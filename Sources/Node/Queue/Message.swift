@@ -175,15 +175,25 @@ struct Message: ~Copyable, Sendable {
             exception?.options = options
             exception?.start = options.release(accepted: accept.time)
         }
-        if isScheduled {
-            exception?.batches = accept.headerFields.filter { $0.starts(with: Message.batchField) }
-                .map { String(decoding: $0.dropFirst(Message.batchField.count), as: UTF8.self) }
-            scheduleStart(now)
+        if !accept.headerFields.isEmpty {
+            let batches = StoredField.label.values(in: accept.headerFields).compactMap {
+                $0.removing(prefix: "batch_id=")
+            }
+            .filter { isScheduled || $0.hasPrefix("copies-") }
+            if !batches.isEmpty {
+                if exception == nil { exception = Exception() }
+                exception?.batches = batches
+            }
+        }
+        if isScheduled { scheduleStart(now) }
+        if !accept.headerFields.isEmpty, let list = StoredField.list.values(in: accept.headerFields).first {
+            if exception == nil { exception = Exception() }
+            exception?.list = list
         }
     }
 
-    /// How the sending API stores the label `batch_id` among a message's fields.
-    private static let batchField = Array(" label:batch_id=".utf8)
+    /// The list from which its recipients can unsubscribe.
+    var list: String? { exception?.list }
 
     func isInBatch(_ id: String) -> Bool { exception?.batches.contains(id) == true }
 
@@ -295,8 +305,9 @@ extension Message {
         var start: WallTime?
         var pendingCommand: PendingCommand?
         var removals: [Int: Removal] = [:]
-        /// The values of the label `batch_id`, if the message is scheduled.
+        /// The values of the label `batch_id`, if the message is scheduled or one of several tracked copies.
         var batches: [String] = []
+        var list: String?
     }
 
     private mutating func except() -> Exception {

@@ -46,11 +46,12 @@ extension Node {
             }
     }
 
-    /// Ends a job that was just taken from its lane, if the review has yet to apply a new rule to it or its journal is paused
-    /// for a handover. False if the job may proceed.
+    /// Ends a job that was just taken from its lane, if a new rule or an unsubscription may apply to it, or its journal is
+    /// paused for a handover. False if the job may proceed.
     mutating func takeBackForRule(_ key: JobKey, _ lane: Int, _ now: Now) -> Bool {
         let message = queue.jobs[key].message
-        guard hasOtherRule(key) || egress.isPaused(queue[message].journal), queue[message].pendingCommand == nil
+        guard hasOtherRule(key) || egress.isPaused(queue[message].journal) || mayHaveUnsubscribed(key),
+            queue[message].pendingCommand == nil
         else { return false }
         leaveLine(key, lane)
         returnRecipients(of: key, to: message, now)

@@ -66,7 +66,7 @@ extension Node {
         to key: MessageKey, stored: StoredSuppressions = StoredSuppressions(), _ now: Now, _ effects: inout [NodeEffect]
     ) {
         let looksForSuppressions = configuration.suppressions.check == .routing && maySuppress(stored)
-        guard !shared.rules.isEmpty || looksForSuppressions else { return }
+        guard !shared.rules.isEmpty || looksForSuppressions || !stored.isEmpty else { return }
         var held: [(reason: String, recipients: [Int])] = []
         var suppressed: [(recipient: UInt32, verdict: Verdict)] = []
         for position in queue[key].recipients.indices {
@@ -82,6 +82,8 @@ extension Node {
                 }
             } else if looksForSuppressions, let entry = suppression(of: recipient.address, stored: stored, at: now) {
                 suppressed.append((UInt32(position), .suppressed(entry.refusal)))
+            } else if isUnsubscribed(position, key, stored, now) {
+                suppressed.append((UInt32(position), .suppressed(Unsubscription.refusal)))
             }
         }
         for group in held { appendHold(key, group.recipients, reason: group.reason, now, &effects) }

@@ -18,6 +18,8 @@ package enum SuppressionEvent: Sendable {
     /// These keys are in the store.
     case keys([KeyFilter.Hash])
     case keysLoaded
+    /// Some of the last `keys` were unsubscriptions.
+    case unsubscribed
     /// These cluster records are on disk in the store.
     case moved([ClusterRecord])
     case found(Ticket, StoredSuppressions)
@@ -35,6 +37,7 @@ struct SuppressionIndex: Sendable {
 
     var state = State.unused
     var filter = KeyFilter()
+    var unsubscribedAt = Instant(nanoseconds: .min)
     /// Tries that wait for a lookup.
     var tries: [Ticket: (message: MessageKey, forced: [Int])] = [:]
 
@@ -51,6 +54,7 @@ extension Node {
         case .storeOpened: shared.suppressions.index.state = .loading
         case .keys(let hashes): for hash in hashes { shared.suppressions.index.filter.insert(hash) }
         case .keysLoaded: shared.suppressions.index.state = .loaded
+        case .unsubscribed: shared.suppressions.index.unsubscribedAt = now.instant
         case .moved(let records):
             shared.records.drop(records)
             recordsChanged(now, &effects)
@@ -81,14 +85,15 @@ extension Node {
 
     /// Starts the lookup that a try needs, if any. Its result begins the try again.
     mutating func awaitsLookup(_ key: MessageKey, forcing forced: [Int], _ effects: inout [NodeEffect]) -> Bool {
-        guard configuration.suppressions.check == .routing, shared.suppressions.index.mayHaveEntries else {
+        let checksList = configuration.suppressions.check == .routing
+        guard checksList || queue[key].list != nil, shared.suppressions.index.mayHaveEntries else {
             return false
         }
         var keys: [String] = []
         // Not only the due ones: others may be due by the time of the result.
         for position in queue[key].recipients.indices where !queue[key].recipients[position].isFinished {
             let address = queue[key].recipients[position].address
-            keys += storedKeys(of: address)
+            keys += (checksList ? storedKeys(of: address) : []) + unsubscriptionKeys(of: position, key)
         }
         guard !keys.isEmpty else { return false }
         let ticket = ticket()

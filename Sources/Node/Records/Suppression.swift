@@ -97,7 +97,7 @@ package struct Suppression: Hashable, Sendable {
 }
 
 extension Suppression.Cause {
-    var words: String {
+    package var words: String {
         switch self {
         case .hand: "added manually"
         case .bounce: "after a bounce"

@@ -56,6 +56,9 @@ package struct Problem: Hashable, Sendable {
         case suspended
         case redirected
         case recordsFull = "records-full"
+        case webhookFailing = "webhook-failing"
+        case eventsLost = "events-lost"
+        case complaintRate = "complaint-rate"
     }
 
     package var kind: Kind

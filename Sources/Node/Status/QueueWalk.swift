@@ -13,7 +13,7 @@ package struct QueueFilter: Sendable {
     /// A mailbox provider that hosts a recipient, or a recipient's domain.
     package var provider: String?
     package var messageID: String?
-    /// The label `batch_id`. Only scheduled messages match.
+    /// The label `batch_id`. Only scheduled messages and tracked copies match.
     package var batch: String?
     package var upstream: String?
     package var state: MessageStatus.State?

@@ -57,6 +57,8 @@ package final class FeedbackDesk: Sendable {
         /// Hands in a bounce; false when it was not taken.
         var tellSender: @Sendable (SenderNotice) async -> Bool
         var log: @Sendable (FeedbackRecord) -> Void
+        /// Stores events for webhooks; returns why that failed.
+        var publish: @Sendable ([(record: FeedbackRecord, user: String)]) async -> String?
         /// Somebody called a message spam.
         var complained: @Sendable (MessageID, _ recipient: String) -> Void
     }

@@ -195,6 +195,7 @@ extension FeedbackDesk {
         var taken = Taken()
         var records: [FeedbackRecord] = []
         var certain: [FeedbackEvent] = []
+        var published: [(record: FeedbackRecord, user: String)] = []
         var envelopes: [MessageID: SentHistory.Envelope?] = [:]
         for (event, sent) in events {
             guard let message = sent?.message ?? event.tag?.message else {
@@ -210,17 +211,21 @@ extension FeedbackDesk {
                 var learned = FeedbackEvent(record)
                 learned.user = sent?.user ?? envelopes[message]??.user ?? ""
                 if isCertain { certain.append(learned) }
+                if !event.isUnattributed { published.append((record, learned.user)) }
             }
         }
-        if let failure = await store.append(records) {
+        let outlets = state.withLock { $0.outlets }
+        // Events come first: after a crash in between, the upstream reports again and they keep their ids.
+        var failure = published.isEmpty ? nil : await outlets?.publish(published)
+        if failure == nil { failure = await store.append(records)?.description }
+        if let failure {
             state.withLock { state in
                 for record in records { state.heard.remove(record) }
             }
-            taken.tryAgain = failure.description
+            taken.tryAgain = failure
             return taken
         }
         taken.new = records.count
-        let outlets = state.withLock { $0.outlets }
         for record in records {
             count(record.kind.rawValue, at: record.upstream)
             outlets?.log(record)

@@ -74,6 +74,7 @@ extension FeedbackDesk {
                     }
                 },
                 log: { record in host.log.log("feedback", .info, record.fields) },
+                publish: { await host.recordEvents($0) },
                 complained: { [mail = host.mail] in mail?.complained($0, by: $1) }))
     }
 }

@@ -1,6 +1,5 @@
 internal import Journal
 package import Primitives
-internal import Submission
 
 /// One message's life, in order of time (`commands.md`, 'baton trace').
 package struct Trace: Sendable {
@@ -203,8 +202,7 @@ struct TraceBuilder {
             size: ByteCount(bytes: accept.size), messageIDField: String(decoding: accept.messageIDField, as: UTF8.self),
             delivered: delivered.count, isFinished: finished.count >= accept.recipients.count, takeovers: takeovers,
             isUncertain: isUncertain, events: events)
-        trace.labels = accept.headerFields.map { String(decoding: $0, as: UTF8.self) }
-            .compactMap { $0.removing(prefix: RequestedMail.labelField) }
+        trace.labels = StoredField.label.values(in: accept.headerFields)
         return trace
     }
 }

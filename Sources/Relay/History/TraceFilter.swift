@@ -56,7 +56,10 @@ extension OpenJournal {
     private static let headerLimit = 16 << 10
 
     /// The decoded subject of one of this journal's `accept` frames.
-    func subject(of frame: ScannedFrame) throws -> String {
+    func subject(of frame: ScannedFrame) throws -> String { DecodedText.subject(of: try start(of: frame)) }
+
+    /// The first bytes of the content of one of this journal's `accept` frames.
+    func start(of frame: ScannedFrame) throws -> [UInt8] {
         var ranges = frame.content.map { [$0] } ?? []
         if case .accept(let accept) = frame.record, case .pieces(_, let pieces) = accept.content {
             // The first piece holds only the fields that Baton added.
@@ -67,6 +70,6 @@ extension OpenJournal {
             start += try readAround(
                 at: range.lowerBound, count: min(range.count, OpenJournal.headerLimit - start.count))
         }
-        return DecodedText.subject(of: start)
+        return start
     }
 }

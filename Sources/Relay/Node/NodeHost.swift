@@ -9,6 +9,7 @@ internal import Routing
 internal import SMTP
 internal import SMTPServer
 internal import Submission
+internal import Synchronization
 
 /// Runs a `Node` on its loop: feeds it what happens, carries out what it decides, in order.
 ///
@@ -25,6 +26,7 @@ package final class NodeHost: @unchecked Sendable {
         var log: LogWriter
         var events: EventRing
         var storePath: String
+        var eventsPath: String
         /// How long what is under way may take when the node drains.
         var drainTimeout: Duration
         /// The node says that going on would break a promise. Does not return in the product.
@@ -51,7 +53,10 @@ package final class NodeHost: @unchecked Sendable {
     var hourly: HourlyLimits?
     /// Nil until cluster version 2 is active.
     var store: StoreHost?
+    var eventHost: EventHost?
     let storePath: String
+    let eventsPath: String
+    let eventSettings = Mutex(EventSettings())
     /// Of applications that send over HTTP.
     let keys = SendingKeys()
     lazy var questions = PeerQuestions(self)
@@ -86,6 +91,7 @@ package final class NodeHost: @unchecked Sendable {
         log = surroundings.log
         events = surroundings.events
         storePath = surroundings.storePath
+        eventsPath = surroundings.eventsPath
         mustEnd = surroundings.mustEnd
         draining = Draining(timeout: surroundings.drainTimeout)
     }

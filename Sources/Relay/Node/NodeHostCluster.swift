@@ -2,7 +2,6 @@ internal import Cluster
 internal import EventLoop
 internal import Node
 internal import Primitives
-internal import Store
 
 /// How a wish for the whole cluster ended.
 package enum RecordOutcome: Hashable, Sendable {
@@ -50,8 +49,7 @@ extension NodeHost {
     /// What the transport saw. A peer may have moved since it was met, or have taken back a disk that it had before.
     func feed(fromPeers event: ClusterEvent) {
         if case .received(.store(let bytes), from: let peer, _) = event {
-            store?.store.receive(bytes, from: peer.node)
-            return
+            return receive(forStore: bytes, from: peer.node)
         }
         if case .greeted(let peer, let incarnation) = event,
             let place = acquainted.firstIndex(where: { $0.replica == peer })

@@ -4,6 +4,7 @@ package import Node
 package import Primitives
 package import SMTP
 package import Submission
+package import Tracking
 
 /// The node as sessions and the pipeline see it. Streams and submissions are in `NodeHost.swift`, and incoming reports in
 /// `ReportMail.swift`.
@@ -55,6 +56,13 @@ extension NodeHost: NodeGateway {
             [.init("client", ban.address), .init("until", ban.until.rfc3339), .init("reason", ban.reason)])
         // It applies here at once and elsewhere with the next heartbeat, without waiting for a majority.
         feed(.records(takeTicket(), [ban.write], by: "baton"))
+    }
+
+    package var recordsEvents: Bool { eventHost != nil }
+
+    package var trackingKeys: TrackingKeys? {
+        guard let store else { return borrow { $0.isNewCluster } ? TrackingKeys() : nil }
+        return store.trackingKeys.keys ?? TrackingKeys()
     }
 
     package var sendsReports: Bool { self.borrow { $0.sendsReports } }

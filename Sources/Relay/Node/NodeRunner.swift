@@ -86,6 +86,7 @@ package final class NodeRunner: Sendable {
             in: NodeHost.Surroundings(
                 disk: disk, reader: reader, loginWorker: loginWorker, log: log,
                 events: EventRing(node: configuration.node.name), storePath: directory.storePath,
+                eventsPath: directory.eventsPath,
                 drainTimeout: configuration.delivery.drainTimeout, mustEnd: options.mustEnd))
         relay.value = host
         let resolver = try Resolver(on: loop)
@@ -98,6 +99,7 @@ package final class NodeRunner: Sendable {
             resolver: resolver, reader: reader, files: disk.files)
         host.peers = try makePeers(configuration, directory, resolver, host)
         host.mail = mail
+        host.eventSettings.withLock { $0 = EventSettings(configuration) }
         host.hourly = HourlyLimits(host, me: directory.replica)
         handle = RelayHandle(
             host: host,
@@ -229,6 +231,7 @@ package final class NodeRunner: Sendable {
         handle.pipeline.stop()
         handle.feedback.stop()
         mail.stop()
+        handle.host.eventHost?.stop()
         handle.host.store?.store.stop()
         log.stop()
         directory.unlock()

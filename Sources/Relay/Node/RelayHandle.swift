@@ -105,6 +105,7 @@ package final class RelayHandle: @unchecked Sendable {
         var status = await onLoopAsync { host -> NodeStatus in
             var status = await host.status()
             host.store?.describe(in: &status)
+            host.eventHost?.describe(in: &status)
             return status
         }
         if let failure = directory.writeFailure {
@@ -259,6 +260,7 @@ package final class RelayHandle: @unchecked Sendable {
         }.get()
         log.reload(new.log)
         mail?.reload(new.history)
+        host.eventSettings.withLock { $0 = EventSettings(new) }
         await others()
         return reloaded(new, file)
     }

@@ -31,7 +31,8 @@ package struct DataDirectoryError: Error, Hashable, Sendable, CustomStringConver
 ///     journals/ID.journal     frames; `ID.journal.new` while it is being compacted
 ///     journals/spare          zeros that become the next journal
 ///     history/                what finished messages went through, and what became of all mail (`MailHistory`)
-///     store/                  the suppression list, from cluster version 2 on (`Store`)
+///     store/                  suppressions, unsubscribes and tracking keys, from cluster version 2 on (`Store`)
+///     events/                 recent events and webhooks' backlogs, and their index (`EventLog`)
 ///     audit.db                what people did
 ///     admin.sock              the admin API
 package final class DataDirectory: Sendable {
@@ -55,6 +56,7 @@ package final class DataDirectory: Sendable {
     package var journalsPath: String { path + "/journals" }
     package var historyPath: String { path + "/history" }
     var storePath: String { path + "/store" }
+    var eventsPath: String { path + "/events" }
     package var adminSocketPath: String { path + "/admin.sock" }
     var reservePath: String { path + "/reserve" }
 

@@ -1,9 +1,11 @@
 internal import Cluster
 internal import EventLoop
+internal import EventStore
 internal import Logging
 internal import Node
 internal import Primitives
 internal import Store
+internal import Synchronization
 
 /// Connects the store to the node's peers, log and status, once cluster version 2 is active. Confined to the loop.
 final class StoreHost {
@@ -12,6 +14,7 @@ final class StoreHost {
 
     let store: Store
     let suppressions: SuppressionStore
+    let trackingKeys: TrackingKeyStore
     private unowned let host: NodeHost
 
     init(_ host: NodeHost, directory: String) {
@@ -19,28 +22,33 @@ final class StoreHost {
         let (loop, log) = (host.loop, host.log)
         let environment = Store.Environment(
             now: { Clock.now() },
-            send: { [weak host] bytes, name in loop.post { [weak host] _ in host?.store?.send(bytes, to: name) } },
+            send: { [weak host] bytes, name in loop.post { [weak host] _ in host?.send(bytes, on: .store, to: name) } },
             changed: { [weak host] entries in
-                let hashes = entries.filter { $0.collection == SuppressionStore.collection }
-                    .map { KeyFilter.Hash(Suppression.prefix + $0.key) }
-                loop.post { [weak host] _ in host?.feed(.suppressions(.keys(hashes))) }
+                let hashes = entries.compactMap { entry in
+                    SuppressionStore.prefixes[entry.collection].map { KeyFilter.Hash($0 + entry.key) }
+                }
+                let collections = Set(entries.lazy.map(\.collection))
+                loop.post { [weak host] _ in
+                    host?.feed(.suppressions(.keys(hashes)))
+                    if collections.contains(Unsubscriptions.collection) { host?.feed(.suppressions(.unsubscribed)) }
+                    if collections.contains(TrackingKeyStore.collection) { host?.store?.trackingKeys.load() }
+                }
             },
             failed: { log.log("store-failed", .error, [.init("reason", $0)]) })
         store = Store(directory: directory, peers: host.peerNames, environment)
         suppressions = SuppressionStore(store, host)
+        trackingKeys = TrackingKeyStore(store)
     }
 
     func start(isNew: Bool) {
         suppressions.start(isNew: isNew)
-        let (host, store) = (host, store)
+        let (host, store, keys) = (host, store, trackingKeys)
         host.loop.spawnLocal {
-            repeat { await store.tick(peers: host.peerNames) } while await host.pause(StoreHost.tickInterval)
+            repeat {
+                await store.tick(peers: host.peerNames)
+                keys.review(needsKey: host.eventSettings.withLock { $0.isTrackingOn })
+            } while await host.pause(StoreHost.tickInterval)
         }
-    }
-
-    private func send(_ bytes: [UInt8], to name: String) {
-        guard let peer = host.acquainted.last(where: { $0.replica.node == name }) else { return }
-        host.peers?.send(.store(bytes), to: peer.replica)
     }
 
     func describe(in status: inout NodeStatus) {
@@ -68,15 +76,17 @@ final class StoreHost {
                     baton: "accepts and delivers mail as usual, and keeps trying",
                     you: "check the file's permissions and the free space: df -h"))
         }
-        for path in stored.damaged {
-            status.problems.append(
-                Problem(
-                    .storeDamaged, severity: .warning,
-                    summary: "the store's file was damaged, and was moved to \(path)",
-                    effect: "entries in the damaged part are lost unless another node has them",
-                    baton: "fills a new file from the readable entries and from the other nodes",
-                    you: "check the disk: dmesg · once its name ends in .damaged, delete the file"))
-        }
+        status.problems += stored.damaged.map(Problem.storeDamaged)
+    }
+}
+
+extension Problem {
+    static func storeDamaged(_ path: String) -> Problem {
+        Problem(
+            .storeDamaged, severity: .warning, summary: "the store's file was damaged, and was moved to \(path)",
+            effect: "entries in the damaged part are lost unless another node has them",
+            baton: "fills a new file from the readable entries and from the other nodes",
+            you: "check the disk: dmesg · once its name ends in .damaged, delete the file")
     }
 }
 
@@ -86,9 +96,24 @@ extension NodeHost {
         guard store == nil, borrow({ $0.mayWrite(StoreHost.version) }) else { return }
         store = StoreHost(self, directory: storePath)
         store?.start(isNew: isNew)
+        eventHost = mail.map { EventHost(self, directory: eventsPath, erasures: $0.erasures) }
+        eventHost?.start()
     }
 
-    fileprivate var peerNames: Set<String> {
+    /// The first byte of a `Store` message between nodes says which store it is for.
+    enum StoreChannel: UInt8 { case store, events }
+
+    func send(_ bytes: [UInt8], on channel: StoreChannel, to name: String) {
+        guard let peer = acquainted.last(where: { $0.replica.node == name }) else { return }
+        peers?.send(.store([channel.rawValue] + bytes), to: peer.replica)
+    }
+
+    func receive(forStore bytes: [UInt8], from name: String) {
+        let receiver = bytes.first == StoreChannel.events.rawValue ? eventHost?.log.store : store?.store
+        receiver?.receive(Array(bytes.dropFirst()), from: name)
+    }
+
+    var peerNames: Set<String> {
         Set(acquainted.map(\.replica.node)).subtracting([borrow { $0.replica.node }])
     }
 

@@ -10,6 +10,8 @@ internal import Store
 // Sendable: the mutable state is confined to the loop. The `package` methods, which any task may call, reach it through `perform`.
 package final class SuppressionStore: @unchecked Sendable {
     static let collection = "suppressions"
+    /// The collections that the node looks recipients up in, each with the prefix that its keys have there.
+    static let prefixes = [collection: Suppression.prefix, Unsubscriptions.collection: Unsubscription.prefix]
     /// The keys or records that one turn of the loop handles.
     private static let batch = 2000
     /// While the store cannot be written, this many automatic changes wait in memory.
@@ -37,15 +39,20 @@ package final class SuppressionStore: @unchecked Sendable {
         // Otherwise every recipient would wait for the syncs that create the file.
         guard !isNew else { return host.feed(.suppressions(.keysLoaded)) }
         let host = host
-        loop.spawnLocal { await self.loadKeys(for: host) }
+        loop.spawnLocal {
+            for (collection, prefix) in SuppressionStore.prefixes {
+                await self.loadKeys(in: collection, prefix, for: host)
+            }
+            host.feed(.suppressions(.keysLoaded))
+        }
     }
 
-    private func loadKeys(for host: NodeHost) async {
+    private func loadKeys(in collection: String, _ prefix: String, for host: NodeHost) async {
         var next: String? = ""
         while let after = next, !host.isStopped {
             let result = await store.read { file throws(DatabaseError) -> ([KeyFilter.Hash], String?) in
-                let keys = try file.keys(in: SuppressionStore.collection, after: after, limit: SuppressionStore.batch)
-                return (keys.map { KeyFilter.Hash(Suppression.prefix + $0) }, keys.last)
+                let keys = try file.keys(in: collection, after: after, limit: SuppressionStore.batch)
+                return (keys.map { KeyFilter.Hash(prefix + $0) }, keys.last)
             }
             if case .success(let (hashes, last)) = result {
                 host.feed(.suppressions(.keys(hashes)))
@@ -54,7 +61,6 @@ package final class SuppressionStore: @unchecked Sendable {
                 return
             }
         }
-        host.feed(.suppressions(.keysLoaded))
     }
 
     // MARK: The migration
@@ -105,7 +111,12 @@ package final class SuppressionStore: @unchecked Sendable {
     }
 
     private func records(_ keys: [String], in file: StoreFile) throws(DatabaseError) -> [ClusterRecord] {
-        try file.entries(keys.map(StoreEntry.key), in: SuppressionStore.collection).map(record)
+        var records: [ClusterRecord] = []
+        for (collection, prefix) in SuppressionStore.prefixes {
+            let wanted = keys.compactMap { $0.removing(prefix: prefix) }
+            if !wanted.isEmpty { records += try file.entries(wanted, in: collection).map(record) }
+        }
+        return records
     }
 
     func carryOut(_ request: SuppressionRequest) {
@@ -167,7 +178,7 @@ package final class SuppressionStore: @unchecked Sendable {
 
     private func record(_ entry: StoreEntry) -> ClusterRecord {
         ClusterRecord(
-            key: Suppression.prefix + entry.key, value: entry.value,
+            key: (SuppressionStore.prefixes[entry.collection] ?? "") + entry.key, value: entry.value,
             version: RecordVersion(wall: entry.time, node: replica), expiry: entry.expiry)
     }
 

@@ -15,6 +15,18 @@ package struct HeaderSection: Hashable, Sendable {
         isCut = !isWhole && !isEnded
     }
 
+    /// The unfolded values of all fields of this name, which is in lower case.
+    package func values(of name: String) -> [String] {
+        // The pointer does not outlive the closure.
+        bytes.withUnsafeBytes { text in
+            HeaderSection.places(of: Array(name.utf8), inStuffed: bytes).compactMap { place in
+                bytes[place].firstIndex(of: 0x3a).map {
+                    String(decoding: HeaderSection.unfolded(text, from: $0 + 1), as: UTF8.self)
+                }
+            }
+        }
+    }
+
     /// The value of the first field of this name, unfolded, without white space around it; nil when there is none.
     package func field(_ name: StaticString) -> [UInt8]? {
         bytes.withUnsafeBytes { text in

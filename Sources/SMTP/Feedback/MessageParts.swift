@@ -16,10 +16,15 @@ struct MessageParts {
     /// Of the message itself.
     let header: HeaderFields
     let type: ContentType
+    /// The types of the multipart entities.
+    private(set) var containers: Set<String> = []
     private let bytes: [UInt8]
+    private let isTextOnly: Bool
 
-    init(_ bytes: [UInt8]) {
+    /// - Parameter isTextOnly: Leaves the content of other parts empty.
+    init(_ bytes: [UInt8], isTextOnly: Bool = false) {
         self.bytes = bytes
+        self.isTextOnly = isTextOnly
         header = HeaderFields(bytes, in: 0..<bytes.count)
         type = ContentType(header.value("content-type"))
         collect(0..<bytes.count, header, type, depth: 0)
@@ -34,13 +39,15 @@ struct MessageParts {
         let range = header.end..<entity.upperBound
         guard type.type.hasPrefix("multipart/") else {
             let encoding = header.value("content-transfer-encoding")?.lowercased() ?? ""
-            let content = TransferDecoding.decoded(bytes, in: range, encoding)
+            let isWanted = !isTextOnly || type.type.hasPrefix("text/")
+            let content = isWanted ? TransferDecoding.decoded(bytes, in: range, encoding) : []
             parts.append(
                 Part(
                     type: type.type, charset: type.parameter("charset") ?? "", content: content,
                     header: entity.lowerBound..<header.end, body: range))
             return
         }
+        containers.insert(type.type)
         guard depth < MessageParts.maximumDepth, let boundary = type.parameter("boundary"), !boundary.isEmpty else {
             return
         }

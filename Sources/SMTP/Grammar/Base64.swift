@@ -11,6 +11,19 @@ package enum Base64 {
         return Array(text.prefix(Int(count)))
     }
 
+    /// With the alphabet for URLs (§5), and without padding.
+    package static func encodeForURL(_ bytes: [UInt8]) -> String {
+        let text = encode(bytes).filter { $0 != 0x3d }.map { $0 == 0x2b ? 0x2d : $0 == 0x2f ? 0x5f : $0 }
+        return String(decoding: text, as: UTF8.self)
+    }
+
+    /// Nil unless `encodeForURL` gives exactly this text.
+    package static func decode(fromURL text: String) -> [UInt8]? {
+        let standard: [UInt8] = text.utf8.map { $0 == 0x2d ? 0x2b : $0 == 0x5f ? 0x2f : $0 }
+        let bytes = decode(standard + repeatElement(0x3d, count: (4 - standard.count % 4) % 4))
+        return bytes.flatMap { encodeForURL($0) == text ? $0 : nil }
+    }
+
     /// Whole groups, padded; nil for anything else.
     package static func decode(_ text: [UInt8]) -> [UInt8]? {
         guard text.count.isMultiple(of: 4), !text.isEmpty, text.count < limit else { return nil }
@@ -18,6 +31,6 @@ package enum Base64 {
         let count = EVP_DecodeBlock(&bytes, text, Int32(text.count))
         guard count >= 0 else { return nil }
         let padding = text.suffix(2).count { $0 == 0x3d }
-        return Array(bytes.prefix(Int(count) - padding))
+        return Array(bytes.prefix(max(0, Int(count) - padding)))
     }
 }

@@ -20,6 +20,17 @@ static inline CURLcode baton_curl_set_writer(CURL *curl, curl_write_callback wri
     return curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, write);
 }
 
+static inline CURLcode baton_curl_set_opener(CURL *curl, curl_opensocket_callback open) {
+    return curl_easy_setopt(curl, CURLOPT_OPENSOCKETFUNCTION, open);
+}
+
+/// The response's Retry-After in seconds; 0 without one.
+static inline long baton_curl_retry_after(CURL *curl) {
+    curl_off_t seconds = 0;
+    curl_easy_getinfo(curl, CURLINFO_RETRY_AFTER, &seconds);
+    return (long)seconds;
+}
+
 static inline long baton_curl_get_long(CURL *curl, CURLINFO info) {
     long value = 0;
     curl_easy_getinfo(curl, info, &value);

@@ -57,7 +57,8 @@ enum Baton {
         + suppressionCommands + traceCommands + findCommands + reportCommands + auditCommands + upstreamCommands
         + routingCommands
         + classifyCommands + journalCommands + backupCommands
-        + userCommands + keyCommands + dkimCommands + domainCommands + drillCommands + miscellaneousCommands
+        + userCommands + keyCommands + webhookCommands + unsubscribeCommands + dkimCommands + domainCommands
+        + drillCommands + miscellaneousCommands
 
     /// The words after the program's name; the exit code.
     static func run(_ words: [String]) async -> Int32 {

@@ -29,8 +29,9 @@ let findCommands = [
             history.retention determines how far back the history goes. Searching for a full address or domain is fast;
             a partial one takes longer. For all events of one message, run baton trace ID.
             JSON: mail[{id, accepted, sender, recipient, index, user, state, changed, delaySeconds, upstream, code,
-            reply, tries, bytes, messageId, subject, complained}] (one entry per recipient), since (the first day in the
-            history), endedAt (how far back the search got, if it timed out), silent[] (unreachable nodes),
+            reply, tries, bytes, messageId, subject, complained, opens, clicks, unsubscribed}] (one entry per recipient),
+            since (the first day in the history),
+            endedAt (how far back the search got, if it timed out), silent[] (unreachable nodes),
             damaged[] (dates that may be incomplete because of a damaged file; absent if there are none).
             """,
         run: find),
@@ -75,9 +76,14 @@ enum FindText {
             } else if let upstream = mail.upstream {
                 text += " by \(upstream)"
             }
+            let marks = [
+                (mail.complained, "spam"), (mail.opens ?? 0 > 0, "opened"), (mail.clicks ?? 0 > 0, "clicked"),
+                (mail.unsubscribed == true, "unsubscribed"),
+            ]
             table.add([
                 "\(mail.accepted.prefix(10)) \(mail.accepted.dropFirst(11).prefix(8))", mail.id,
-                mail.state + (mail.complained ? ", spam" : ""), mail.state == "waiting" ? "-" : span(mail.delaySeconds),
+                ([mail.state] + marks.filter(\.0).map(\.1)).joined(separator: ", "),
+                mail.state == "waiting" ? "-" : span(mail.delaySeconds),
                 text,
             ])
         }

@@ -7,12 +7,14 @@ let reportCommands = [
         ["report"], "summarizes mail volume and delivery results",
         options: [
             OptionSpec(
-                "by", "provider", "groups by provider, upstream, domain, sender, user, node, day, hour or cause"),
+                "by", "provider", "provider, upstream, domain, sender, user, tag, node, day, hour or cause"),
             OptionSpec("since", "30d", "mail accepted since then: a duration, a date, or 2026-12-01T12:00Z"),
             OptionSpec("until", "1d", "mail accepted before then, in the same formats as --since"),
             OptionSpec("at", "PROVIDER", "only mail to this mailbox provider, such as google or microsoft"),
             OptionSpec("upstream", "NAME", "only results from this upstream"),
             OptionSpec("user", "NAME", "only mail submitted by this user"),
+            OptionSpec("tag", "NAME", "only mail with this tag"),
+            OptionSpec("rates", nil, "shows rates, including opens and clicks, and the top links"),
             OptionSpec("compare", nil, "compares with the preceding period of the same length"),
             OptionSpec("limit", "20", "the maximum number of rows (up to 10000); JSON and CSV have all rows"),
             OptionSpec("csv", nil, "prints CSV"),
@@ -30,7 +32,10 @@ let reportCommands = [
             cancelled, waiting, p50Seconds, p95Seconds, before{}}], total{}, causes[{cause, deferred, bounced,
             example}], remembered, silent[]. The keys p50Seconds and p95Seconds are percentiles of the delivery time,
             before has the preceding period's counts, and remembered is the date from which the history still has
-            individual messages, not only totals.
+            individual messages, not only totals. Rows also have rates{delivery, bounce, complaint, open, click,
+            unsubscribe}, from 0 to 1, and engagement{trackedForOpens, trackedForClicks, listed, opened, opens, clicked,
+            clicks, unsubscribed, openedByMachine, clickedByMachine}; links[{url, clicked, clicks}] has the top links.
+            Tags, opens, clicks and unsubscribes go back as far as the events.retention setting.
             """,
         run: report)
 ]
@@ -42,7 +47,10 @@ private func report(_ arguments: Arguments) async throws -> Int32 {
     let client = try AdminClient(arguments)
     var path = query(
         arguments,
-        [("since", "since"), ("until", "until"), ("at", "provider"), ("upstream", "upstream"), ("user", "user")])
+        [
+            ("since", "since"), ("until", "until"), ("at", "provider"), ("upstream", "upstream"), ("user", "user"),
+            ("tag", "tag"),
+        ])
     path += "\(path.isEmpty ? "?" : "&")by=\(encoded(arguments.text("by") ?? "provider"))"
     if arguments.has("compare") { path += "&compare=1" }
     let bytes = try client.ask("GET", "/api/v1/report" + path)
@@ -54,6 +62,8 @@ private func report(_ arguments: Arguments) async throws -> Int32 {
     }
     if arguments.has("json") {
         Output.write(bytes)
+    } else if arguments.has("rates") {
+        Output.write(arguments.has("csv") ? RatesText.csv(answer) : RatesText.text(answer, limit: limit))
     } else {
         Output.write(arguments.has("csv") ? ReportText.csv(answer) : ReportText.text(answer, limit: limit))
     }
@@ -100,6 +110,7 @@ enum ReportText {
         var text = "\(answer.since.prefix(16))Z to \(answer.until.prefix(16))Z, recipients\n\n"
         text += table.lines.joined(separator: "\n") + "\n"
         if answer.rows.count > limit { text += "and \(grouped(answer.rows.count - limit)) more: raise --limit\n" }
+        if answer.total.engagement != nil { text += "for opens, clicks and unsubscribes: add --rates\n" }
         if !answer.causes.isEmpty { text += "\nWHY\n" }
         for cause in answer.causes.prefix(5) {
             let counts = "\(grouped(cause.bounced)) bounced, \(grouped(cause.deferred)) deferred"

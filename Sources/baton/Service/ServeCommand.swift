@@ -60,6 +60,7 @@ private func serve(_ arguments: Arguments) async throws -> Int32 {
     let admin: AdminServer
     let feedback: FeedbackServer
     let sending: SendingServer
+    let tracking: TrackingServer
     do {
         let services = NodeServices(runner.handle)
         admin = try await AdminServer(configuration, services: services)
@@ -67,6 +68,7 @@ private func serve(_ arguments: Arguments) async throws -> Int32 {
         sending = try SendingServer(
             configuration, pipeline: runner.handle.pipeline, keys: runner.handle.keys,
             idempotencyLog: services.idempotencyLog, cluster: services)
+        tracking = try TrackingServer(configuration, services: services)
     } catch {
         runner.kill()
         throw error
@@ -79,7 +81,8 @@ private func serve(_ arguments: Arguments) async throws -> Int32 {
     // As soon as peers find this node: the first of a cluster has no majority before the next one is started.
     ServiceManager.notify("READY=1")
     ServiceManager.watch(runner.loop)
-    try await waitForTheEnd(path, runner, Servers(admin: admin, feedback: feedback, sending: sending))
+    try await waitForTheEnd(
+        path, runner, Servers(admin: admin, feedback: feedback, sending: sending, tracking: tracking))
     // The admin API answers until here, so that balancers see the node drain; the process's end closes it.
     unlink(admin.localPath)
     return 0
@@ -90,6 +93,7 @@ private struct Servers {
     let admin: AdminServer
     let feedback: FeedbackServer
     let sending: SendingServer
+    let tracking: TrackingServer
 }
 
 /// Reloads on SIGHUP; returns once a TERM or INT has drained the node.
@@ -112,6 +116,7 @@ private func waitForTheEnd(_ path: String, _ runner: NodeRunner, _ servers: Serv
             await handle.drain()
             await servers.feedback.stop()
             await servers.sending.stop()
+            await servers.tracking.stop()
             await runner.stop(within: handle.presentConfiguration.delivery.drainTimeout)
             return
         }
@@ -150,6 +155,7 @@ private func reload(
         changes.append(try await servers.admin.prepareReload(configuration))
         changes.append(try servers.feedback.prepareReload(configuration))
         changes.append(try servers.sending.prepareReload(configuration))
+        changes.append(try servers.tracking.prepareReload(configuration))
         return .success(
             try await handle.reload(configuration) {
                 for change in changes { await change.commit() }

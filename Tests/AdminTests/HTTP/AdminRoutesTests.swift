@@ -18,14 +18,15 @@ struct AdminRoutesTests {
             names { $0.access == .role(.administer) } == [
                 "POST nodes/{name}/forget", "POST salvage", "POST reload", "POST cluster/finalize", "POST queue/import",
                 "POST mail/erase", "POST keys", "POST keys/remove", "POST backup", "GET backup/{part}", "POST restore",
-                "POST restore/parts", "POST restore/finish",
+                "POST restore/parts", "POST restore/finish", "POST webhooks", "POST webhooks/{name}/remove",
+                "POST tracking/rotate",
             ])
         #expect(names { $0.method == "POST" && $0.access == .role(.read) }.isEmpty)
         #expect(names { $0.method == "GET" && $0.access == .role(.operate) } == ["GET queue/{id}/raw"])
         #expect(
             names { $0.dryRun == .supported } == [
                 "POST queue/actions", "POST queue/exact-actions", "POST suppressions", "POST suppressions/remove",
-                "POST restore",
+                "POST restore", "POST unsubscribes", "POST unsubscribes/remove",
             ])
     }
 

@@ -1,0 +1,59 @@
+internal import Cluster
+internal import Primitives
+package import SMTP
+
+/// A recipient who has left one list of one user. Mail that belongs to no list is not affected.
+package struct Unsubscription: Hashable, Sendable {
+    /// Distinguishes its keys from those of suppressions in lookups.
+    package static let prefix = "unsubscribe/"
+    /// As a list's name: all lists of the user.
+    package static let allLists = "*"
+    package static let refusal = Reply(550, 5, 7, 1, "The recipient has unsubscribed from this list")
+
+    package var user: String
+    package var list: String
+    /// In lower case.
+    package var address: String
+
+    package init(user: String, list: String, address: String) {
+        (self.user, self.list) = (user, list)
+        self.address = Address(parsed: Array(address.utf8)).withASCIIDomain.description.lowercased()
+    }
+
+    /// Its key in the store. None of the parts can contain a tab.
+    package var key: String { "\(user)\t\(list)\t\(address)" }
+
+    package init?(key: String) {
+        let parts = key.split(bytes: "\t", maxSplits: 2, omittingEmptySubsequences: false)
+        guard parts.count == 3 else { return nil }
+        (user, list, address) = (parts[0], parts[1], parts[2])
+    }
+}
+
+extension Node {
+    /// The keys to look up before list mail goes to this recipient; nearly always none.
+    mutating func unsubscriptionKeys(of position: Int, _ key: MessageKey) -> [String] {
+        guard let list = queue[key].list, shared.suppressions.index.mayHaveEntries else { return [] }
+        let (user, address) = (queue[key].userName, queue[key].recipients[position].address.description)
+        return [list, Unsubscription.allLists]
+            .map { Unsubscription.prefix + Unsubscription(user: user, list: $0, address: address).key }
+            .filter { shared.suppressions.index.mayContain($0) }
+    }
+
+    mutating func isUnsubscribed(_ position: Int, _ key: MessageKey, _ stored: StoredSuppressions, _ now: Now) -> Bool {
+        !stored.isEmpty
+            && unsubscriptionKeys(of: position, key).contains { stored.records[$0]?.isVisible(at: now.wall) == true }
+    }
+
+    /// Whether a recipient may have unsubscribed while the job waited for a connection.
+    mutating func mayHaveUnsubscribed(_ job: JobKey) -> Bool {
+        let message = queue.jobs[job].message
+        guard queue[message].list != nil, shared.suppressions.index.unsubscribedAt >= queue.jobs[job].queued else {
+            return false
+        }
+        for recipient in queue.jobs[job].recipients where !unsubscriptionKeys(of: Int(recipient), message).isEmpty {
+            return true
+        }
+        return false
+    }
+}

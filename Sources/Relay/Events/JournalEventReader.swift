@@ -1,0 +1,135 @@
+internal import Journal
+internal import MailEvents
+internal import Node
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// Turns the frames of one journal into events, a step at a time. It blocks.
+struct JournalEventReader {
+    struct Policy: Sendable {
+        var webhooks: [Webhook]
+        var reportingUpstreams: Set<String>
+    }
+
+    struct Step: Sendable {
+        var events: [MailEvent] = []
+        var end: UInt64
+        /// A read has failed, and is repeated in the next step.
+        var failure: String?
+        /// Damaged bytes that were skipped.
+        var lostBytes: UInt64 = 0
+    }
+
+    private struct Enough: Error {}
+
+    private static let eventsPerStep = 10_000
+    /// After this many failed reads of one place, the frames up to the step's end are given up.
+    private static let attempts = 6
+
+    let epoch: UInt64
+    private(set) var position: UInt64 = 0
+    private let journal: JournalID
+    /// An earlier owner has stored the events up to here. Those frames are read only to find the messages.
+    private let stored: UInt64
+    /// Where each message that may still have outcomes was accepted.
+    private var accepts: [MessageID: Range<UInt64>] = [:]
+    /// The messages of this step and the previous one. Most outcomes follow that soon.
+    private var recent: [MessageID: AcceptedMessage] = [:]
+    private var older: [MessageID: AcceptedMessage] = [:]
+    private var failures = 0
+
+    init(_ journal: JournalID, epoch: UInt64, stored: UInt64) {
+        (self.journal, self.epoch, self.stored) = (journal, epoch, stored)
+    }
+
+    mutating func read(_ file: OpenJournal, upTo end: UInt64, _ policy: Policy) -> Step {
+        (older, recent) = (recent, [:])
+        var step = Step(end: end)
+        // What compaction has dropped had no events left to collect.
+        if position < file.layout.tail {
+            position = file.layout.stored(position..<file.layout.tail + 1)[0].range.lowerBound
+        }
+        do {
+            let scan = try scanJournal(
+                journal, from: min(position, end), length: end, afterDamage: .stop, window: 1 << 20,
+                read: { try file.read(at: $0, count: $1) },
+                frame: { frame in
+                    step.events += try events(of: frame, in: file, policy)
+                    position = frame.end
+                    if step.events.count >= JournalEventReader.eventsPerStep { throw Enough() }
+                })
+            if scan.end < end {
+                step.failure = "journal \(journal): \(scan.damage?.description ?? "its frames end early")"
+            }
+        } catch {
+            if !(error is Enough) { step.failure = "\(error)" }
+        }
+        failures = step.failure == nil ? 0 : failures + 1
+        if failures >= JournalEventReader.attempts {
+            (step.lostBytes, position, failures) = (end - min(end, position), end, 0)
+        }
+        step.end = min(position, end)
+        return step
+    }
+
+    private mutating func events(of frame: ScannedFrame, in file: OpenJournal, _ policy: Policy) throws -> [MailEvent] {
+        switch frame.record {
+        case .accept(let accept) where accept.concerns == nil:
+            accepts[accept.id] = frame.offset..<frame.end
+            guard frame.offset >= stored, let message = try message(of: frame, in: file, policy) else { return [] }
+            recent[accept.id] = message
+            return message.acceptedEvents
+        case .outcome(let outcome) where frame.offset >= stored:
+            guard let message = try message(outcome.message, in: file, policy) else { return [] }
+            let isFinal = outcome.results.allSatisfy { [.delivered, .failed, .expired].contains($0.status) }
+            if isFinal, outcome.results.count == message.recipients.count { accepts[outcome.message] = nil }
+            return message.events(
+                of: outcome, isReported: policy.reportingUpstreams.contains(outcome.upstream),
+                cause: MailEvent.Cause.init)
+        case .checkpoint(let retained):
+            let retained = Set(retained)
+            accepts = accepts.filter { retained.contains($0.key) }
+            return []
+        default: return []
+        }
+    }
+
+    private func message(_ id: MessageID, in file: OpenJournal, _ policy: Policy) throws -> AcceptedMessage? {
+        if let known = recent[id] ?? older[id] { return known }
+        guard let place = accepts[id] else { return nil }
+        var found: AcceptedMessage?
+        _ = try scanJournal(
+            journal, from: place.lowerBound, length: place.upperBound, afterDamage: .stop,
+            read: { try file.read(at: $0, count: $1) }, frame: { found = try message(of: $0, in: file, policy) })
+        return found
+    }
+
+    /// Nil if nobody wants the message's events.
+    private func message(of frame: ScannedFrame, in file: OpenJournal, _ policy: Policy) throws -> AcceptedMessage? {
+        guard case .accept(let accept) = frame.record else { return nil }
+        let webhooks = policy.webhooks.lazy.filter { [user = accept.user] in $0.covers(user: user) }
+        guard !webhooks.isEmpty || !StoredField.events.values(in: accept.headerFields).isEmpty else { return nil }
+        return AcceptedMessage(
+            accept, start: webhooks.contains(where: \.format.echoesHeaders) ? try file.start(of: frame) : [])
+    }
+}
+
+extension MailEvent.Cause {
+    fileprivate init(_ result: Journal.RecipientResult) {
+        let text = String(decoding: result.reply, as: UTF8.self)
+        if !result.isSuppressed {
+            self.init(bounce: text, code: Int(result.code), enhanced: result.enhanced)
+        } else if result.reply == Unsubscription.refusal.text {
+            self = .unsubscribe
+        } else {
+            self = text.contains(bytes: "(\(Suppression.Cause.complaint.words))") ? .complaint : .suppression
+        }
+    }
+
+    init(bounce text: String, code: Int?, enhanced: String) {
+        let found = ReplyClassifier.standard.classify(
+            code: code, enhanced: enhanced, text: text, provider: nil, stage: nil)
+        self = found.replyClass == .badRecipient || found.replyClass == .badDomain ? .hard : .soft
+    }
+}

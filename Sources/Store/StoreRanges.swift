@@ -1,0 +1,56 @@
+package import Primitives
+package import SQLiteDatabase
+
+/// Ordered reading and local deletion, for a store whose entries are kept only for a while (`events.md`).
+extension StoreFile {
+    /// The entries whose keys lie between two others, which are excluded.
+    package func entries(
+        in collection: String, after: String, before: String, descending: Bool, limit: Int
+    ) throws(DatabaseError) -> [StoreEntry] {
+        try select(
+            "collection = ? AND key > ? AND key < ? ORDER BY key \(descending ? "DESC" : "") LIMIT ?",
+            [.text(collection), .text(after), .text(before), .integer(Int64(limit))])
+    }
+
+    /// The entries that expire after the cursor and before the given time, earliest first. `next` is nil at the end.
+    package func entries(
+        in collection: String, after cursor: ExpiryCursor, expiringBefore end: WallTime, limit: Int
+    ) throws(DatabaseError) -> (entries: [StoreEntry], next: ExpiryCursor?) {
+        let found = try scanExpiring(collection, after: cursor, containing: nil, limit: limit)
+        let entries = found.entries.filter { $0.expiry ?? end < end }
+        return (entries, entries.count == limit ? found.next : nil)
+    }
+
+    /// The bytes in use.
+    package func size() throws(DatabaseError) -> UInt64 {
+        var size: Int64 = 0
+        try database.run(
+            "SELECT (page_count - freelist_count) * page_size FROM pragma_page_count, pragma_freelist_count, pragma_page_size"
+        ) { size = $0.integer(0) }
+        return UInt64(clamping: size)
+    }
+
+    /// Deletes the earliest entries from this node's file, without a removal marker. Returns their number.
+    package func discard(in collection: String, expiringBefore end: WallTime, limit: Int) throws(DatabaseError) -> Int {
+        try database.run(
+            """
+            DELETE FROM entries WHERE position IN (
+                SELECT position FROM entries WHERE collection = ? AND expiry < ? ORDER BY expiry LIMIT ?)
+            """, [.text(collection), .integer(end.milliseconds), .integer(Int64(limit))])
+        return database.changes
+    }
+
+    /// Deletes removal markers from before this time, as far as they precede every later entry in the log. Returns their number.
+    package func discardMarkers(before time: WallTime, limit: Int) throws(DatabaseError) -> Int {
+        try database.run(
+            """
+            DELETE FROM entries WHERE position IN (
+                SELECT position FROM entries WHERE length(value) = 0 AND position < coalesce(
+                    (SELECT position FROM entries WHERE time >= ?1 ORDER BY position LIMIT 1), ?2) LIMIT ?3)
+            """, [.integer(time.milliseconds), .integer(.max), .integer(Int64(limit))])
+        return database.changes
+    }
+
+    /// Empties the write-ahead log, which still holds replaced values.
+    package func truncateLog() throws(DatabaseError) { try database.run("PRAGMA wal_checkpoint(TRUNCATE)") }
+}

@@ -1,0 +1,199 @@
+internal import Admin
+internal import Glibc
+internal import Primitives
+
+private typealias Entry = UnsubscribesAnswer.Entry
+
+private let scopeOptions = [
+    OptionSpec("user", "NAME", "the API key or SMTP user that sends the list; '' for clients without a login"),
+    OptionSpec("list", "NAME", "the list; '*' stands for all lists of the user"),
+]
+private let filterOptions = scopeOptions + [OptionSpec("match", "TEXT", "only addresses that contain this text")]
+private let changeOptions = scopeOptions + [OptionSpec("dry-run", nil, "shows the result without changing anything")]
+private let changeDetails =
+    "JSON: dryRun, changed, unchanged, refused[{line, text}]. Exit 1: some entries were skipped."
+
+let unsubscribeCommands = [
+    CommandSpec(
+        ["unsubscribes", "list"], "lists the recipients who have left a list",
+        options: filterOptions + [OptionSpec("limit", "100", "the maximum number of lines (up to 10000)")]
+            + AdminClient.options,
+        examples: ["baton unsubscribes list --user shop --list news"],
+        details: "JSON: unsubscribes[{address, user, list, at}], next (present if there may be more).", run: list),
+    CommandSpec(
+        ["unsubscribes", "add"], "unsubscribes addresses from a list", arguments: "ADDRESS...",
+        options: changeOptions + AdminClient.options,
+        examples: ["baton unsubscribes add ann@example.net --user shop --list news"],
+        details: "Also stops the list's queued mail. Mail without a list is not affected.\n" + changeDetails
+    ) { try change("unsubscribes", $0) },
+    CommandSpec(
+        ["unsubscribes", "remove"], "undoes unsubscribes", arguments: "ADDRESS...",
+        options: changeOptions + AdminClient.options,
+        examples: ["baton unsubscribes remove ann@example.net --user shop --list news"], details: changeDetails
+    ) { try change("unsubscribes/remove", $0) },
+    CommandSpec(
+        ["unsubscribes", "import"], "adds unsubscribes from a CSV file", arguments: "FILE",
+        options: changeOptions + AdminClient.options,
+        examples: ["baton unsubscribes import sendgrid.csv --user shop --list '*'"],
+        details: """
+            Reads one address per line, or a table with the column address (or email) and optionally user, list and at.
+            The options --user and --list apply to rows without those columns. FILE can be - for standard input.
+            \(changeDetails)
+            """,
+        run: importTable),
+    CommandSpec(
+        ["unsubscribes", "export"], "prints the unsubscribes as CSV",
+        options: filterOptions + AdminClient.options.filter { $0.name != "json" },
+        examples: ["baton unsubscribes export --user shop > unsubscribes.csv"],
+        details: "The columns are address, user, list and at, as import reads them.", run: export),
+]
+
+// MARK: Reading
+
+/// - Parameter visit: Returns the number of further entries that are wanted.
+private func forEachPage(_ arguments: Arguments, first: Int, _ visit: (UnsubscribesAnswer) -> Int) throws {
+    _ = try arguments.plain(0...0, "options such as --user shop")
+    let client = try AdminClient(arguments)
+    let filters = query(arguments, ["user", "list", "match"].map { ($0, $0) }).dropFirst()
+    var (after, wanted) = ("", first)
+    while wanted > 0 {
+        let page: UnsubscribesAnswer = try client.get("/api/v1/unsubscribes?limit=\(wanted)\(after)&\(filters)")
+        wanted = visit(page)
+        guard let next = page.next else { return }
+        after = "&after=" + encoded(next)
+    }
+}
+
+private func list(_ arguments: Arguments) async throws -> Int32 {
+    let limit = try arguments.integer("limit", in: 1...10_000) ?? 100
+    var (entries, last) = ([Entry](), nil as UnsubscribesAnswer?)
+    try forEachPage(arguments, first: limit) { page in
+        entries += page.unsubscribes
+        last = page
+        return limit - entries.count
+    }
+    last?.unsubscribes = entries
+    var table = TextTable([("SINCE", .left), ("USER", .left), ("LIST", .left), ("ADDRESS", .left)])
+    for entry in entries { table.add([String(entry.at?.prefix(10) ?? ""), entry.user, entry.list, entry.address]) }
+    if arguments.has("json") {
+        Output.write(try JSONText.bytes(last))
+    } else {
+        Output.line(entries.isEmpty ? "no unsubscribe matches" : table.lines.joined(separator: "\n"))
+        if last?.next != nil { Output.line("there may be more: raise --limit, or run baton unsubscribes export") }
+    }
+    return 0
+}
+
+private func export(_ arguments: Arguments) async throws -> Int32 {
+    var lines = ["address,user,list,at"]
+    try forEachPage(arguments, first: 10_000) { page in
+        lines += page.unsubscribes.map {
+            [$0.address, $0.user, $0.list, $0.at ?? ""].map(CSV.field).joined(separator: ",")
+        }
+        Output.export(Array(lines.map { $0 + "\n" }.joined().utf8))
+        lines = []
+        return 10_000
+    }
+    return 0
+}
+
+// MARK: Changing
+
+private struct Summary: Encodable {
+    struct Refused: Encodable {
+        var line: Int
+        var text: String
+    }
+
+    var dryRun: Bool
+    var changed = 0
+    var unchanged = 0
+    var refused: [Refused] = []
+
+    mutating func send(_ rows: [(line: Int, entry: Entry)], to path: String, _ client: AdminClient) throws {
+        guard !rows.isEmpty else { return }
+        let change: UnsubscribesChange = try client.post(
+            "/api/v1/" + path, UnsubscribesRequest(rows.map(\.entry), dryRun: dryRun, by: invoker))
+        changed += change.changed
+        unchanged += change.unchanged
+        refused += change.refused.map { Refused(line: rows[$0.index].line, text: $0.text) }
+    }
+
+    func report(_ verb: String, withLines: Bool, _ arguments: Arguments) throws -> Int32 {
+        if arguments.has("json") {
+            Output.write(try JSONText.bytes(self))
+        } else {
+            for entry in refused.sorted(by: { $0.line < $1.line }) {
+                Output.error((withLines ? "line \(entry.line): " : "") + entry.text)
+            }
+            let counts =
+                "\(grouped(changed)) \(verb) · \(grouped(unchanged)) unchanged · \(grouped(refused.count)) skipped"
+            Output.line(dryRun ? "dry run, nothing was changed; the result would be: \(counts)" : counts)
+        }
+        return refused.isEmpty ? 0 : 1
+    }
+}
+
+private func change(_ path: String, _ arguments: Arguments) throws -> Int32 {
+    let addresses = try arguments.plain(1...UnsubscribesRequest.maximumCount, "addresses")
+    guard let user = arguments.text("user"), let list = arguments.text("list") else {
+        throw UsageError("expected --user and --list; --list '*' stands for all lists of the user")
+    }
+    var summary = Summary(dryRun: arguments.has("dry-run"))
+    let rows = addresses.enumerated().map { ($0 + 1, Entry(address: $1, user: user, list: list)) }
+    try summary.send(rows, to: path, AdminClient(arguments))
+    return try summary.report(path.hasSuffix("remove") ? "removed" : "added", withLines: false, arguments)
+}
+
+private func importTable(_ arguments: Arguments) async throws -> Int32 {
+    let file = try arguments.plain(1...1, "one file, or - for standard input")[0]
+    guard let bytes = FileContent.read(file) else {
+        throw CommandFailure("\(file): \(String(cString: strerror(errno)))")
+    }
+    let client = try AdminClient(arguments)
+    let addressNames = ["address", "email", "emailaddress", "recipient"]
+    var summary = Summary(dryRun: arguments.has("dry-run"))
+    func forEachBatch(_ visit: (SeparatedTable) throws -> Void) throws {
+        do {
+            var table = try SeparatedTable(bytes, batch: UnsubscribesRequest.maximumCount) {
+                $0.contains(where: addressNames.contains)
+            }
+            try visit(table)
+            while !table.isAtEnd {
+                try table.readNext()
+                try visit(table)
+            }
+        } catch let error as SeparatedTable.Malformed {
+            throw CommandFailure("\(file): line \(error.line): \(error.text)")
+        }
+    }
+    // The first pass finds a malformed file before anything is changed.
+    try forEachBatch { table in
+        for name in ["user", "list"] where !arguments.has(name) && table.header?.fields.contains(name) != true {
+            throw UsageError("\(file) has no column named \(name): add --\(name)")
+        }
+    }
+    try forEachBatch { table in
+        let names = table.header?.fields ?? ["address"]
+        var rows: [(line: Int, entry: Entry)] = []
+        for row in table.rows {
+            func field(_ wanted: [String]) -> String? {
+                zip(names, row.fields).first { wanted.contains($0.0) && !$0.1.isEmpty }?.1
+            }
+            var entry = Entry(
+                address: field(addressNames) ?? "", user: field(["user"]) ?? arguments.text("user") ?? "",
+                list: field(["list"]) ?? arguments.text("list") ?? "")
+            // An unclear date is no reason to keep mailing someone.
+            entry.at = field(["at", "created", "createdat"]).flatMap { try? WrittenDate.standard($0) }
+            if entry.time == nil { entry.at = nil }
+            if row.fields.count == names.count {
+                rows.append((row.line, entry))
+            } else {
+                summary.refused.append(
+                    .init(line: row.line, text: "expected \(names.count) columns, got \(row.fields.count)"))
+            }
+        }
+        try summary.send(rows, to: "unsubscribes", client)
+    }
+    return try summary.report("added", withLines: true, arguments)
+}

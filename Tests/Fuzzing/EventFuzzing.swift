@@ -1,0 +1,45 @@
+internal import MailEvents
+internal import Primitives
+internal import SMTP
+internal import Tracking
+
+/// Tracking must replace the targets of links and nothing else: the document keeps its tags.
+func fuzzTrackedBody(_ bytes: [UInt8]) throws(Broken) {
+    func apply(_ plan: TrackingPlan, type: String) -> [UInt8] {
+        let header = "Content-Type: text/\(type); charset=utf-8\r\nContent-Transfer-Encoding: base64\r\n\r\n"
+        let message = Array(header.utf8) + Base64.encode(bytes) + [0x0d, 0x0a]
+        let tracked = plan.apply(to: message, messageID: nil, origin: "https://t.example") { kind, _ in
+            "https://t.example/\(kind.rawValue)/x"
+        }
+        return EditableMessage(tracked).bodies.first?.content ?? []
+    }
+    var plan = TrackingPlan()
+    (plan.clicksInHTML, plan.clicksInText) = (true, true)
+    let (before, after) = (Array(HTMLScanner(bytes)), Array(HTMLScanner(apply(plan, type: "html"))))
+    try expect(before.map(\.name) == after.map(\.name), "the tags changed")
+    try expect(
+        before.map { $0.attributes.map(\.name) } == after.map { $0.attributes.map(\.name) }, "the attributes changed")
+    for link in before.compactMap({ Link(of: $0, in: bytes, isUTF8: true) }) + Link.all(inText: bytes, isUTF8: true) {
+        try expect(link.target.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7f }, "a target cannot be a Location")
+        try expect(link.target.lowercased().hasPrefix("http"), "a target is no HTTP URL")
+    }
+    plan.opens = true
+    plan.unsubscribe = UnsubscribeLinks(list: "news", placeholders: ["pm:unsubscribe", "%asm_x%"], footer: .init())
+    for type in ["html", "plain"] { try expect(!apply(plan, type: type).isEmpty, "the body is gone") }
+}
+
+func fuzzEventBatch(_ bytes: [UInt8]) throws(Broken) {
+    if let pending = try? PendingEvents(bytes) {
+        try expect((try? PendingEvents(pending.bytes)) == pending, "a backlog entry changes when it is stored again")
+    }
+    guard let events = try? EventBatch.decode(bytes) else { return }
+    try expect((try? EventBatch.decode(EventBatch(events).bytes)) == events, "a batch changes when it is stored again")
+    var webhook = Webhook(name: "app", id: "1", by: "", at: WallTime(milliseconds: 0))
+    for format in Webhook.Format.allCases {
+        webhook.format = format
+        for event in events.prefix(3) where webhook.wants(event) {
+            let body = WebhookRequest([event], for: webhook, at: event.time).body
+            try expect(!body.isEmpty && body.allSatisfy { $0 >= 0x20 }, "a payload has a control character")
+        }
+    }
+}

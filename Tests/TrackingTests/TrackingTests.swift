@@ -1,0 +1,98 @@
+import Primitives
+import SMTP
+import Testing
+import Tracking
+
+@Suite("Tracking")
+struct TrackingTests {
+    private func targets(_ html: String) -> [String] {
+        let bytes = Array(html.utf8)
+        return HTMLScanner(bytes).compactMap { Link(of: $0, in: bytes, isUTF8: true)?.target }
+    }
+
+    private func tracked(_ body: String, type: String = "text/html", _ change: (inout TrackingPlan) -> Void) -> String {
+        var plan = TrackingPlan()
+        change(&plan)
+        let message = Array("Content-Type: \(type); charset=utf-8\r\n\r\n\(body)\r\n".utf8)
+        let result = plan.apply(to: message, messageID: nil, origin: "https://t") { "https://t/\($0.rawValue)/\($1)" }
+        return String(decoding: EditableMessage(result).bodies[0].content.dropLast(2), as: UTF8.self)
+    }
+
+    @Test("character references are decoded once, and a link with an unknown one is left alone")
+    func references() {
+        #expect(targets("<a href='http://a/?x=1&amp;amp;y=&#50;&copy=3'>") == ["http://a/?x=1&amp;y=2&copy=3"])
+        #expect(
+            targets("<a href='http://a/?b&utm_source=c&flag&ids[]=1'>") == ["http://a/?b&utm_source=c&flag&ids[]=1"])
+        #expect(targets("<a href='http://a/&eacute;&yuml/'>") == ["http://a/%C3%A9%C3%BF/"])
+        #expect(targets("<a href='http://a/&hearts;'><a href='javascript:http://a'><a href='//a'>").isEmpty)
+    }
+
+    @Test("a target cannot add a header field to the redirect")
+    func lineEnds() {
+        #expect(targets("<a href='http://a/&#13;&#10;Set-Cookie: x'>") == ["http://a/Set-Cookie:%20x"])
+    }
+
+    @Test("Outlook's buttons are tracked, and comments are not")
+    func conditionalComments() {
+        let html = "<!--[if mso]><v:roundrect href='http://a/'><![endif]--><!-- <a href='http://b/'> -->"
+        #expect(targets(html) == ["http://a/"])
+    }
+
+    @Test("links in plain text end before punctuation and unmatched brackets")
+    func plainText() {
+        let text = tracked("(see http://a/b_(c)), or <https://d/e>.", type: "text/plain") { $0.clicksInText = true }
+        #expect(text == "(see https://t/c/http://a/b_(c)), or <https://t/c/https://d/e>.")
+    }
+
+    @Test("the pixel goes last, but first in mail that Gmail would clip")
+    func pixel() {
+        #expect(tracked("<body>x</body>") { $0.opens = true }.hasPrefix("<body>x<img"))
+        let long = String(repeating: "<p>filler</p>\r\n", count: 10_000)
+        #expect(tracked("<body>\(long)</body>") { $0.opens = true }.hasPrefix("<body><img"))
+        #expect(tracked("<!DOCTYPE html>\(long)") { $0.opens = true }.hasPrefix("<!DOCTYPE html><img"))
+    }
+
+    @Test("Postmark's placeholder is a URL inside a tag and a link outside, and is never tracked")
+    func placeholders() {
+        let html = tracked("<a href=\"{{{ pm:unsubscribe }}}\">x</a>{{{pm:unsubscribe}}}") {
+            $0.clicksInHTML = true
+            $0.unsubscribe = UnsubscribeLinks(list: "l", placeholders: ["pm:unsubscribe"], footer: .init())
+        }
+        #expect(html == "<a href=\"https://t/u/l\">x</a><a href=\"https://t/u/l\">Unsubscribe</a>")
+    }
+
+    /// Quadratic work on these would take hours.
+    @Test(
+        "hostile documents take linear time", .timeLimit(.minutes(5)),
+        arguments: [
+            "<", "<a ", "<a href='", "<!--", "<!-- -", "<script></scrip", "http://", "&#", "pm:unsubscribe", "<a x=y",
+        ])
+    func linearTime(_ piece: String) {
+        let body = String(repeating: piece + "\r\n", count: 100_000)
+        for type in ["text/html", "text/plain"] {
+            let result = tracked(body, type: type) {
+                ($0.opens, $0.clicksInHTML, $0.clicksInText) = (true, true, true)
+                $0.unsubscribe = UnsubscribeLinks(list: "l", placeholders: ["pm:unsubscribe"], footer: .init())
+            }
+            #expect(result.utf8.count < body.utf8.count + 100_000)
+        }
+    }
+
+    @Test("a link opens with any of the keys, and with no changed character")
+    func tokens() {
+        let (old, new) = (
+            [UInt8](repeating: 1, count: TrackingKeys.keySize), [UInt8](repeating: 2, count: TrackingKeys.keySize)
+        )
+        let token = TrackingToken(
+            .click, message: MessageID(ULID(high: 1, low: 2)), user: "shop", recipient: "a@b", detail: "http://c/")
+        let path = TrackingKeys([old]).path(for: token)
+        #expect(TrackingKeys([old, new]).token(at: "/prefix" + path) == token)
+        #expect(TrackingKeys([new]).token(at: path) == nil)
+        // The last character may have unused bits.
+        for index in 1..<path.utf8.count - 1 {
+            var bytes = Array(path.utf8)
+            bytes[index] = bytes[index] == 0x41 ? 0x42 : 0x41
+            #expect(TrackingKeys([old]).token(at: String(decoding: bytes, as: UTF8.self)) == nil)
+        }
+    }
+}

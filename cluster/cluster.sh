@@ -141,6 +141,7 @@ port_of() { printf '%d' $((base_port + 1 + $(index_of "$1"))); }
 cluster_port() { printf '%d' $((base_port + 10 + $(index_of "$1"))); }
 admin_port() { printf '%d' $((base_port + 20 + $(index_of "$1"))); }
 health_port() { printf '%d' $((base_port + 50 + $(index_of "$1"))); }
+tracking_port() { printf '%d' $((base_port + 61 + $(index_of "$1"))); }
 api_port() { printf '%d' $((base_port + 41 + $(index_of "$1"))); }
 
 # The addresses of nodes, of the clients' side, and the one from which the balancer connects to the nodes.

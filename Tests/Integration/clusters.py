@@ -10,8 +10,8 @@ import subprocess
 
 from stage import BATON, ROOT, Failed, check, until
 
-# What a cluster of three takes: balancer, SMTP, cluster, admin, upstreams, HTTP, health.
-OFFSETS = (0, 1, 2, 3, 10, 11, 12, 20, 21, 22, 30, 31, 40, 41, 42, 43, 50, 51, 52)
+# What a cluster of three takes: balancer, SMTP, cluster, admin, upstreams, HTTP, health, tracking.
+OFFSETS = (0, 1, 2, 3, 10, 11, 12, 20, 21, 22, 30, 31, 40, 41, 42, 43, 50, 51, 52, 60, 61, 62, 63)
 
 
 def is_free(port):

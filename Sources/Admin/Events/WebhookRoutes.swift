@@ -70,6 +70,9 @@ extension AdminAPI {
         try await confirm(
             services.records.write([write], by: request.person(asked.by)),
             as: .init("\(webhook.name): \(webhook.displayedURL)"), request)
+        // Every node has noticed it by then, so no later event is missed. Cancellation only ends the wait.
+        try? await Task.sleep(for: .seconds(1))
+        _ = await services.eventServices()
         return WebhookAnswer(name: webhook.name, secret: webhook.secret.isEmpty ? nil : webhook.verificationKey)
     }
 

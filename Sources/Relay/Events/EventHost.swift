@@ -59,6 +59,7 @@ package final class EventHost: @unchecked Sendable {
         host.loop.spawnLocal {
             repeat {
                 await store.tick(peers: host.peerNames)
+                self.followWebhooks()
                 self.review()
             } while await host.pause(StoreHost.tickInterval)
         }

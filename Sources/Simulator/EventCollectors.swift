@@ -25,6 +25,12 @@ extension Simulation {
         }
     }
 
+    /// Finished journals are retired only then.
+    var areEventsCollected: Bool {
+        !plan.collectsEvents
+            || machines.allSatisfy { $0.node?.journalsToCollect().allSatisfy(\.range.isEmpty) != false }
+    }
+
     /// Called when a frame is committed.
     func checkEvents(_ record: Record, end: UInt64, of chronicle: Chronicle) {
         guard plan.collectsEvents, !chronicle.isDamaged else { return }

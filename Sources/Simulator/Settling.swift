@@ -92,7 +92,7 @@ extension Simulation {
     private var isQuiet: Bool {
         machines.allSatisfy { $0.isLive && $0.disk.isIdle && $0.submissions.isEmpty && $0.inbox.isEmpty }
             && isFinalized && machines.allSatisfy { knowsAll($0) } && books.order.allSatisfy { !isMoving($0) }
-            && chronicles.keys.allSatisfy { whyUnsettled($0) == nil }
+            && chronicles.keys.allSatisfy { whyUnsettled($0) == nil } && areEventsCollected
     }
 
     /// What belongs to a node that it has not met since it came back, a node may still list as its own.

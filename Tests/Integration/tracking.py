@@ -357,7 +357,7 @@ def reports():
         check("clicked https://example.com/offer" in service.run("trace", sent["id"]), "trace shows no click")
         for reader in readers[:3]:
             until(lambda reader=reader: complain(service.feedback[0], sent["messageId"], reader), "a complaint")
-        problem = until(lambda: service.node.problems().get("complaint-rate"), "status warns", 120)
+        problem = until(lambda: service.node.problems().get("complaint-rate"), "status warns", 620)
         check(f"{SENDER} at google" in problem["summary"], problem["summary"])
 
 

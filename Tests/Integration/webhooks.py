@@ -210,7 +210,8 @@ def failover():
         status[0] = 200
         sender.wait(600)
         nodes[0].await_empty(180)
-        recipients = {f"reader{row['number']}@example.net" for row in sink.rows() if row["number"]}
+        # A number has the form RUN-N.
+        recipients = {f"reader{row['number'].split('-')[1]}@example.net" for row in sink.rows() if row["number"]}
         # The sender does not repeat a message whose final dot got no reply.
         check(len(recipients) > count - 100, f"only {len(recipients)} messages were delivered")
 

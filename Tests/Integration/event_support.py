@@ -3,6 +3,7 @@
 import http.client
 import json
 import re
+import ssl
 import threading
 from contextlib import closing
 from dataclasses import dataclass
@@ -10,7 +11,7 @@ from html import unescape
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from history_storage import enable_feedback
-from support import Upstream, check, command, equal, free_port, until
+from support import Upstream, certificate, check, command, equal, free_port, until
 
 KEY = "a-key-for-the-sending-api"
 ANN, BOB, GONE, BUSY = "ann@example.net", "bob@example.net", "gone@example.net", "busy@example.org"
@@ -147,10 +148,14 @@ class Endpoint(ThreadingHTTPServer):
     daemon_threads = True
     request_queue_size = 128
 
-    def __init__(self, stage, respond=lambda _: 200):
+    def __init__(self, stage, respond=lambda _: 200, tls=False):
         self.respond, self.posts, port = respond, [], free_port()
         self.url = f"http://127.0.0.1:{port}"
         super().__init__(("127.0.0.1", port), EndpointHandler)
+        if tls:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(*certificate(stage))
+            self.socket, self.url = context.wrap_socket(self.socket, server_side=True), f"https://localhost:{port}"
         threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
         stage.cleanups += [self.server_close, self.shutdown]
 

@@ -13,6 +13,7 @@ from urllib.parse import urlencode, urlsplit
 import small_disks
 from erasure import occurrences
 from event_support import ANN, BOB, BUSY, GONE, KEY, Endpoint, Service, links
+from health import preloading
 from history_storage import complain
 from stage import send
 from store import finalize, released_programs, start_released
@@ -305,6 +306,45 @@ def size_limit():
         service.await_events("delivered")
 
 
+def ageing():
+    """a backlog is dropped after 3 days and events after 30, while links still work a year later"""
+    with Stage() as stage:
+        service = Service(stage).start()
+        service.add_webhook("app", Endpoint(stage, lambda _: 503).url)
+        service.send("news", trackClicks=True, tags=["spring"])
+        path = links(service.copies("news")[ANN])["c"]
+        service.await_events("delivered")
+
+        def restart(days):
+            service.node.stop()
+            with preloading(stage, "clock", CLOCK_START=str(int(time.time()) + days * 86400)):
+                service.node.start()
+            service.await_links(service.node)
+            until(lambda: service.call("GET", "/api/v1/events").status == 200, "the key is known")
+
+        restart(days=4)
+        until(lambda: service.json("webhook", "list")["webhooks"][0]["dropped"] == 2, "the backlog is dropped", 60)
+        equal(len(service.feed()), 2, "events after 4 days")
+        restart(days=365)
+        until(lambda: not service.feed(), "the events are deleted", 60)
+        equal(service.visit(path).status, 302, "the status of a click")
+        equal([event["recipient"] for event in service.await_events("clicked")], [ANN], "who clicked")
+
+
+def busy_endpoints():
+    """429 pauses a webhook until it accepts again, and an untrusted certificate gets no event"""
+    with Stage() as stage:
+        service, statuses = Service(stage, tracking=False).start(), [429, 429]
+        busy, untrusted = Endpoint(stage, lambda _: statuses.pop() if statuses else 200), Endpoint(stage, tls=True)
+        service.add_webhook("busy", busy.url, "--events", "accepted")
+        service.add_webhook("untrusted", untrusted.url)
+        service.send("news")
+        until(busy.events, "the event arrives", 60)
+        equal([post.status for post in busy.posts], [429, 429, 200], "the responses")
+        done = command(service.node, "webhook", "test", "untrusted")
+        check(done.returncode == 1 and "certificate" in done.stdout and not untrusted.posts, done.stdout)
+
+
 def upgrade():
     """in an upgraded cluster, webhooks and unsubscribe links wait for cluster finalize"""
     with Stage() as stage:
@@ -332,4 +372,4 @@ def upgrade():
 if __name__ == "__main__":
     small_disks.isolate()
     main(formats, feeds, bad_endpoints, address_rule, failover, replacement_and_erasure, full_disk,
-         dead_endpoint_pins_nothing, size_limit, upgrade)
+         dead_endpoint_pins_nothing, size_limit, ageing, busy_endpoints, upgrade)

@@ -92,4 +92,10 @@ package enum Mutation: String, Hashable, Sendable, CaseIterable {
     case checkpointUnfinalized = "checkpoint-unfinalized"
     /// Frames are dropped before their events are collected.
     case eventsUncollected = "events-uncollected"
+
+    // Producers.
+    /// A checkpoint does not repeat the cursor.
+    case cursorForgotten = "cursor-forgotten"
+    /// A batch is appended although the cursor has moved since it was read.
+    case cursorUnchecked = "cursor-unchecked"
 }

@@ -41,6 +41,8 @@ package struct CompactionPlan: Sendable {
             }
             switch frame.record {
             case .open, .takeover, .replicas, .seal, .retire: isKept = true
+            // The owner repeats the cursor directly before each checkpoint.
+            case .cursor: isKept = frame.end == checkpoint.lowerBound
             case .checkpoint: isKept = frame.end == checkpoint.upperBound
             case .body: if let content = frame.content { bodies[content.lowerBound] = places.count }
             case .accept(let accept):

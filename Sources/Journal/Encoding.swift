@@ -47,7 +47,7 @@ package enum Frame {
         to bytes: inout [UInt8]
     ) {
         let total = prefix.count + content.count
-        let place = Place(kind: FrameKind.accept.rawValue, epoch: epoch, journal: journal, offset: offset)
+        let place = Place(kind: accept.kind.rawValue, epoch: epoch, journal: journal, offset: offset)
         append(at: place, bodyLength(of: accept, contentCount: total), to: &bytes) { sink in
             accept.writeHead(to: &sink, contentCount: total)
             prefix.withUnsafeBytes { sink.copy($0) }

@@ -13,11 +13,13 @@ package enum FrameKind: UInt8, Hashable, Sendable, CaseIterable {
     case checkpoint = 6
     case gap = 7
     case position = 8
+    case cursor = 9
     case body = 16
     case abort = 17
     case accept = 32
     case attempt = 33
     case outcome = 34
+    case acceptWithCursor = 35
     case hold = 48
     case release = 49
     case cancel = 50
@@ -38,9 +40,10 @@ extension Record {
             case .checkpoint: .checkpoint
             case .gap: .gap
             case .position: .position
+            case .cursor: .cursor
             case .body: .body
             case .abort: .abort
-            case .accept: .accept
+            case .accept(let accept): accept.kind
             case .attempt: .attempt
             case .outcome: .outcome
             case .hold: .hold
@@ -62,6 +65,11 @@ extension Record {
         default: []
         }
     }
+}
+
+extension AcceptRecord {
+    /// A reader that ignored the cursor would retire the journal while its producer has more to add.
+    var kind: FrameKind { cursor.isEmpty ? .accept : .acceptWithCursor }
 }
 
 /// Tags of an `accept` frame's fields. Below 128 each costs one byte; readers keep the tags that they do not know.

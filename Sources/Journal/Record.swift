@@ -15,6 +15,8 @@ package enum Record: Hashable, Sendable {
     case gap
     /// Only in history files: the offset that the next frame had in its journal.
     case position(UInt64)
+    /// The state of the journal's producer (`queue.md`, 'Producers').
+    indirect case cursor(CursorRecord)
     // Long messages while they arrive.
     case body(StreamID, [UInt8])
     case abort(StreamID)
@@ -62,6 +64,15 @@ package struct TakeoverRecord: Hashable, Sendable {
     }
 }
 
+package struct CursorRecord: Hashable, Sendable {
+    /// Opaque to the queue. Empty if the journal has no producer, or it has finished.
+    package var value: [UInt8]
+    /// The journal's messages are not delivered.
+    package var isPaused: Bool
+
+    package init(_ value: [UInt8] = [], isPaused: Bool = false) { (self.value, self.isPaused) = (value, isPaused) }
+}
+
 /// A message that is answered `250` once this frame is committed.
 package struct AcceptRecord: Hashable, Sendable {
     /// Where the content is. It is always in dot-stuffed wire form, without the final dot line.
@@ -106,6 +117,8 @@ package struct AcceptRecord: Hashable, Sendable {
     package var author: UInt32 = 0
     /// What the client asked for with its envelope.
     package var options: EnvelopeOptions
+    /// The cursor of the journal's producer after this message; empty for other mail.
+    package var cursor: [UInt8] = []
     /// Fields of newer versions, kept as they came.
     package var unknownFields: [UnknownField] = []
 

@@ -93,6 +93,10 @@ private struct RecordReader {
             let offset = try fields.readVariable()
             try skipFields()
             return .position(offset)
+        case .cursor:
+            let cursor = CursorRecord(try fields.readBytes(), isPaused: try fields.read(UInt8.self) != 0)
+            try skipFields()
+            return .cursor(cursor)
         case .body:
             let stream = StreamID(try fields.readVariable())
             return .body(stream, content == .kept ? Array(fields.bytes[fields.position..<fields.end]) : [])
@@ -101,6 +105,12 @@ private struct RecordReader {
             try skipFields()
             return .abort(stream)
         case .accept: return .accept(try accept(until: fields.end))
+        case .acceptWithCursor:
+            let cursor = try fields.readBytes()
+            guard !cursor.isEmpty else { throw MalformedBytes("the cursor of an accept record is empty") }
+            var accept = try accept(until: fields.end)
+            accept.cursor = cursor
+            return .accept(accept)
         case .attempt: return .attempt(try attempt())
         case .outcome: return .outcome(try outcome())
         case .hold: return .hold(try command())

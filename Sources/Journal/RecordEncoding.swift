@@ -20,6 +20,9 @@ extension Record {
             sink.variable(UInt64(retained.count))
             for id in retained { sink.id(id.ulid) }
         case .position(let offset): sink.variable(offset)
+        case .cursor(let cursor):
+            sink.string(cursor.value)
+            sink.byte(cursor.isPaused ? 1 : 0)
         case .body(let stream, let bytes):
             // The content is all the rest, so that it ends where the frame ends.
             sink.variable(stream.number)
@@ -63,6 +66,7 @@ extension AcceptRecord {
     }
 
     private func writeEnvelope<Sink: FieldSink>(to sink: inout Sink) {
+        if !cursor.isEmpty { sink.string(cursor) }
         sink.id(id.ulid)
         sink.time(time)
         if let reversePath { sink.field(AcceptTag.reversePath, reversePath) }

@@ -106,7 +106,7 @@ package struct Salvage: Sendable {
             finished.formUnion(Set(messages.keys).union(orphans.keys).subtracting(retained))
             messages = messages.filter { retained.contains($0.key) }
             orphans = orphans.filter { retained.contains($0.key) }
-        case .open, .takeover, .replicas, .seal, .retire, .abort, .gap, .position: break
+        case .open, .takeover, .replicas, .seal, .retire, .abort, .gap, .position, .cursor: break
         }
     }
 

@@ -32,7 +32,7 @@ package final class HistoryWriter {
         package mutating func advance(to frame: ScannedFrame) -> Bool {
             let byOffset = Position.firstOffsetNumber + frame.offset
             switch frame.record {
-            case .body, .abort, .gap, .position, .unknown: return false
+            case .body, .abort, .gap, .position, .cursor, .unknown: return false
             case .checkpoint:
                 frames = byOffset
                 return false
@@ -289,7 +289,7 @@ package final class HistoryWriter {
                 row.state = state == .waiting && row.wasDeferred ? .deferred : state
                 row.changed = max(command.time, row.accepted)
                 if state != .waiting {
-                    row.reply = command.reason.isEmpty ? "by \(command.by)" : "by \(command.by): \(command.reason)"
+                    row.setOperatorNote(by: command.by, reason: command.reason)
                 }
                 row.reply = erasures.redacted(row.reply, at: row.accepted)
                 if state == .cancelled { count(row, isFirstDeferral: false, in: day) }

@@ -123,3 +123,13 @@ extension ULID {
         self.init(high: half(bytes.prefix(8)), low: half(bytes.dropFirst(8).prefix(8)))
     }
 }
+
+extension MailRow {
+    /// Replaces the reply of the last attempt. The attempt's code stays in the row.
+    mutating func setOperatorNote(by name: String, reason: String) {
+        reply = "by " + name + (reason.isEmpty ? "" : ": " + reason)
+    }
+
+    /// Released versions store the same text and have no column for a flag, so the text is what identifies a note.
+    package var hasOperatorNote: Bool { (state == .cancelled || state == .held) && reply.hasPrefix(bytes: "by ") }
+}

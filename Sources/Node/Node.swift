@@ -125,6 +125,7 @@ package struct Node: ~Copyable, Sendable {
         case .streamed(let stream, let bytes): streamed(stream, bytes, now, &effects)
         case .streamAborted(let stream): streamAborted(stream, now, &effects)
         case .submitterGone(let id): submitterGone(id, now, &effects)
+        case .producer(let ticket, let request): handle(request, ticket, now, &effects)
         case .connected(let connection, let capabilities, let remote, let tls, let facts):
             connected(connection, capabilities, remote: remote, tls: tls, facts, now, &effects)
         case .connectionFailed(let connection, let failure): connectionFailed(connection, failure, now, &effects)

@@ -36,7 +36,7 @@ package enum NodeEffect: Sendable {
 
     // People.
     case commandAnswer(Ticket, CommandAnswer)
-    /// A record is on the disks of a majority of the known nodes; or why it was not written.
+    /// A record or a producer's request is on the disks of a majority; or why it failed.
     case recorded(Ticket, refused: String?)
     /// A person gave this disk up: it is nobody that this node knows any more.
     case forgotten(ReplicaID)

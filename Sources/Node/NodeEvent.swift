@@ -73,6 +73,7 @@ package enum NodeEvent: Sendable {
     /// The client of this submission hung up before it was answered: it may send the message again, to any node. What is
     /// committed stays accepted.
     case submitterGone(MessageID)
+    indirect case producer(Ticket, ProducerRequest)
 
     // Upstreams.
     /// `.connect` succeeded: greeting, EHLO and STARTTLS are done. `remote` is `host[address]:port`.

@@ -270,6 +270,7 @@ extension Record {
         case .checkpoint(let retained): "checkpoint, retaining \(retained.map(\.short))"
         case .gap: "gap"
         case .position: "position"
+        case .cursor(let cursor): "cursor \(cursor.value)" + (cursor.isPaused ? ", paused" : "")
         case .body(let stream, _): "body of stream \(stream.number)"
         case .abort(let stream): "abort stream \(stream.number)"
         case .accept(let accept):

@@ -47,6 +47,9 @@ final class Chronicle {
     var collected: UInt64 = 0
     var marked: Set<MessageID> = []
     var uncollected: [(end: UInt64, id: MessageID)] = []
+    /// The number of its producer's committed messages; nil without a producer.
+    var produced: UInt8?
+    var isProducing = false
     /// Where the last committed checkpoint is.
     var checkpoint: UInt64 = 0
     /// The only copy was damaged: nothing is promised of its frames any more.
@@ -219,6 +222,7 @@ extension Simulation {
             books.apply(frame.record, key, end: placed.end)
             checkAgainstCheckpoints(frame.record, at: placed.offset, of: chronicle)
             checkEvents(frame.record, end: placed.end, of: chronicle)
+            checkProducer(frame.record, of: chronicle)
         }
         if !fresh.isEmpty { dirty.insert(id) }
     }

@@ -162,7 +162,7 @@ extension Simulation {
         return id
     }
 
-    private static func content(token: Int, size: Int, isEightBit: Bool) -> [UInt8] {
+    static func content(token: Int, size: Int, isEightBit: Bool) -> [UInt8] {
         var content = Array("Subject: \(token)\r\nX-Token: \(token)\r\n\r\n".utf8)
         if isEightBit { content += Array("Grüße\r\n".utf8) }
         var line = 0

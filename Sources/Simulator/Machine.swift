@@ -69,6 +69,7 @@ final class Machine {
     var submissions: [Ticket: Client.Attempt] = [:]
     var commands: [Ticket: Command] = [:]
     var recordTickets: [Ticket: String] = [:]
+    var producerTickets: Set<Ticket> = []
     var streamDurable: [StreamID: UInt64] = [:]
     /// Late outcomes that reached this process.
     var lateOutcomes: [LatePlace: LateOutcome] = [:]
@@ -140,6 +141,7 @@ final class Machine {
         submissions.removeAll()
         commands.removeAll()
         recordTickets.removeAll()
+        producerTickets.removeAll()
         streamDurable.removeAll()
         lateOutcomes.removeAll()
         begun.removeAll()

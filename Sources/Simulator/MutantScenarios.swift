@@ -19,6 +19,8 @@ extension Simulation {
         case .checkpointIgnored: gapInPlaceOfOutcome([.checkpointIgnored])
         case .eventsUncollected:
             (1...20).lazy.map { collectingEvents(seed: $0, nodes: 3, mutant: mutant) }.first { $0.violation != nil }
+        case .cursorForgotten, .cursorUnchecked:
+            (1...40).lazy.map { producing(seed: $0, nodes: 3, mutant: mutant) }.first { $0.violation != nil }
         case .versionUnready:
             (1...40).lazy.map { finalizing([.versionUnready], seed: $0) }.first { $0.violation != nil }
         default: nil

@@ -75,6 +75,8 @@ extension Simulation {
     }
 
     func recorded(_ ticket: Ticket, _ refused: String?, _ machine: Machine) {
+        // A producer reads its cursor again, whatever the result.
+        if machine.producerTickets.remove(ticket) != nil { return }
         guard let key = machine.recordTickets.removeValue(forKey: ticket) else {
             return fail("\(machine.name): a record is answered that nobody wrote")
         }

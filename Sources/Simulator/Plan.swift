@@ -49,6 +49,8 @@ package struct Plan: Sendable {
     package var promptCompactionEvery: Duration?
     /// Every message has events, which a collector on each node stores.
     package var collectsEvents = false
+    /// Producers add messages to journals of their own.
+    package var hasProducers = false
     /// The negative test: clocks beyond the bound that leases allow for.
     package var clocksBeyondBound = false
     /// For scenarios: how fast each node's clock runs, by its index; by chance when empty.

@@ -75,6 +75,7 @@ extension Simulation {
         if let machine = machines.first(where: { !knowsAll($0) }) {
             return "I10: \(machine.name) has not met all others \(when)"
         }
+        if !areProducersFinished { return "I14: a producer has not finished \(when)" }
         if !isFinalized { return "the version that was finalized is not active everywhere \(when)" }
         return "I10: a disk is busy \(when)"
     }
@@ -92,7 +93,7 @@ extension Simulation {
     private var isQuiet: Bool {
         machines.allSatisfy { $0.isLive && $0.disk.isIdle && $0.submissions.isEmpty && $0.inbox.isEmpty }
             && isFinalized && machines.allSatisfy { knowsAll($0) } && books.order.allSatisfy { !isMoving($0) }
-            && chronicles.keys.allSatisfy { whyUnsettled($0) == nil } && areEventsCollected
+            && chronicles.keys.allSatisfy { whyUnsettled($0) == nil } && areEventsCollected && areProducersFinished
     }
 
     /// What belongs to a node that it has not met since it came back, a node may still list as its own.

@@ -116,6 +116,7 @@ package final class Simulation {
         scheduleUpgrades()
         schedulePromptCompactions()
         scheduleEventCollection()
+        scheduleProducers()
         for machine in machines {
             if machine.index == 0 { boot(machine) } else { bootSoon(machine, within: .milliseconds(50)) }
         }

@@ -15,6 +15,9 @@ extension NodeEvent {
         case .diskMarked(let version): "disk marked with version \(version)"
         case .eventsCollected(let journal, let end): "events of \(journal.short) collected up to \(end)"
         case .compacted(let journal, let end, let failure): "\(journal.short) compacted up to \(end) \(failure ?? "")"
+        case .producer(let ticket, .open(let journal, _)): "producer opens \(journal.short) (ticket \(ticket.number))"
+        case .producer(let ticket, .append(let journal, let old, let messages, _)):
+            "producer adds \(messages.count) to \(journal.short) after \(old.value) (ticket \(ticket.number))"
         case .compactJournals: "compact journals"
         case .compactOwnedJournals: "compact owned journals"
         case .diskFull: "disk full"

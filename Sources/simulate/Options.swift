@@ -20,6 +20,7 @@ struct Options: Sendable {
     /// Whole clusters of this kind instead of those by chance.
     var refusals: [Refusal] = []
     var collectsEvents = false
+    var hasProducers = false
     var traces = false
     var goesOn = false
     var lists = false
@@ -38,7 +39,7 @@ struct Options: Sendable {
         print(
             """
             usage: ops/simulate [--seeds N] [--nodes 1|3|5|mix] [--from S] [--minutes M] [--jobs J]
-                                [--shortest S] [--go-on] [--events]
+                                [--shortest S] [--go-on] [--events] [--producers]
                    ops/simulate --seed S [--nodes N] [--shortest S] [--trace] [--mutant NAME]
 
             Runs nodes under simulated faults, one seed after another, until an invariant is violated.
@@ -53,6 +54,7 @@ struct Options: Sendable {
               --shortest S  the minimum length of a run, in simulated seconds
               --go-on       continues after a seed fails
               --events      all mail has events, which must be collected before its frames are dropped
+              --producers   producers add messages to journals of their own, as broadcasts do
               --refusals F  upstreams reject some senders with the replies in table F; other mail must not be delayed
               --mutant NAME disables this safety check and runs until a seed detects it ('--mutants' lists them)
             """)
@@ -87,6 +89,7 @@ struct Options: Sendable {
             case "--mutants": options.lists = true
             case "--trace": options.traces = true
             case "--events": options.collectsEvents = true
+            case "--producers": options.hasProducers = true
             case "--go-on": options.goesOn = true
             case "--help", "-h": usage()
             default: usage("unknown option \(word)")

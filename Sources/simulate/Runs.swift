@@ -63,7 +63,7 @@ enum Runs {
             return Simulation.refusals(seed: seed, options.refusals, trace: options.traces ? { say($0) } : nil)
         }
         var plan = Plan(seed: seed, nodes: nodes, mutant: mutant)
-        plan.collectsEvents = options.collectsEvents
+        (plan.collectsEvents, plan.hasProducers) = (options.collectsEvents, options.hasProducers)
         plan.duration = max(plan.duration, options.shortest)
         let simulation = Simulation(plan)
         if options.traces { simulation.trace = { say($0) } }

@@ -79,7 +79,7 @@ struct FrameTests {
     @Test("fields of a newer version are kept in an accept and skipped elsewhere")
     func newerFields() throws {
         var random = RandomRecords(seed: 1)
-        for kind in FrameKind.allCases where kind != .body && kind != .accept {
+        for kind in FrameKind.allCases where ![.body, .accept, .acceptWithCursor].contains(kind) {
             let record = random.record(kind)
             var body = Array(Frame.encode(record, epoch: 1, journal: testJournal, offset: 0).dropFirst(32))
             body += [0xff, 0x7f, 3, 1, 2, 3]

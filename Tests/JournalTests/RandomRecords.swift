@@ -23,7 +23,12 @@ struct RandomRecords {
         case .position: return .position(random.next())
         case .body: return .body(stream(), bytes(600))
         case .abort: return .abort(stream())
+        case .cursor: return .cursor(CursorRecord(bytes(40), isPaused: random.chance(0.5)))
         case .accept: return .accept(accept())
+        case .acceptWithCursor:
+            var accept = accept()
+            accept.cursor = [1] + bytes(40)
+            return .accept(accept)
         case .attempt:
             return .attempt(
                 AttemptRecord(

@@ -89,17 +89,7 @@ extension Node {
             effects.append(.answer(ticket, .refused(refusal)))
             return
         }
-        var record = AcceptRecord(
-            id: submission.id, time: now.wall, reversePath: submission.envelope.reversePath?.bytes,
-            recipients: submission.envelope.recipients.map(\.bytes), content: .inline([]),
-            size: submission.size, isEightBit: submission.hasEightBit,
-            isInternationalized: submission.envelope.smtputf8,
-            prefixCount: UInt64(submission.prefix.count), fingerprint: submission.fingerprint,
-            messageIDField: submission.messageIDField,
-            headerFields: submission.headerFields, clientAddress: submission.clientAddress, helo: submission.helo,
-            user: submission.user, tls: submission.tls, options: submission.envelope.options)
-        record.author = submission.author
-        record.isUncertain = submission.hold?.isUncertain == true
+        var record = AcceptRecord(submission, at: now.wall)
         let key: MessageKey
         switch submission.content {
         case .inline(let content):
@@ -142,7 +132,23 @@ extension Node {
         return key
     }
 
-    mutating func acceptStream(
+    /// Appends a message of any size, in `body` frames if it needs them.
+    mutating func accept(
+        _ record: inout AcceptRecord, prefix: [UInt8], whole content: [UInt8], in id: JournalID, _ now: Now,
+        _ effects: inout [NodeEffect]
+    ) -> MessageKey {
+        guard content.count > Node.inlineLimit else {
+            return accept(&record, prefix: prefix, content: content, in: id, now)
+        }
+        let stream = inbound.arrivals.begin(in: id)
+        for start in stride(from: 0, to: content.count, by: Node.inlineLimit) {
+            streamed(stream, Array(content[start...].prefix(Node.inlineLimit)), now, &effects)
+        }
+        guard let arriving = inbound.arrivals.end(stream) else { preconditionFailure("the stream has just begun") }
+        return acceptStream(&record, arriving, stream, prefix: prefix, now, &effects)
+    }
+
+    private mutating func acceptStream(
         _ record: inout AcceptRecord, _ arriving: Arrivals.Stream, _ stream: StreamID, prefix: [UInt8], _ now: Now,
         _ effects: inout [NodeEffect]
     ) -> MessageKey {
@@ -212,6 +218,24 @@ extension Node {
         let segment = queue.segments.segment(message.segment)
         return ContentReference(
             journal: message.journal, frame: segment?.bytes, frameOffset: segment?.start ?? 0, runs: message.runs)
+    }
+}
+
+extension AcceptRecord {
+    /// Without the content.
+    @inline(__always)
+    init(_ submission: Submission, at time: WallTime) {
+        self.init(
+            id: submission.id, time: time, reversePath: submission.envelope.reversePath?.bytes,
+            recipients: submission.envelope.recipients.map(\.bytes), content: .inline([]),
+            size: submission.size, isEightBit: submission.hasEightBit,
+            isInternationalized: submission.envelope.smtputf8,
+            prefixCount: UInt64(submission.prefix.count), fingerprint: submission.fingerprint,
+            messageIDField: submission.messageIDField,
+            headerFields: submission.headerFields, clientAddress: submission.clientAddress, helo: submission.helo,
+            user: submission.user, tls: submission.tls, options: submission.envelope.options)
+        author = submission.author
+        isUncertain = submission.hold?.isUncertain == true
     }
 }
 

@@ -14,6 +14,7 @@ enum Pending: Sendable {
     case attempt(ConnectionID, transaction: UInt64)
     case outcome(MessageKey, OutcomeRecord, DeliveryFacts, notice: MessageKey?, Asker?)
     indirect case command(MessageKey, Command.Verb, CommandRecord, Asker?)
+    case cursor(Ticket)
     case nothing
 }
 
@@ -85,8 +86,9 @@ struct HeldJournal: Sendable {
     var unfinished = 0
     var usage = JournalUsage()
     var events = EventCollection()
+    var producer = Producer()
     var openStreams = 0
-    /// No accept goes here any more.
+    /// It takes no more mail from clients.
     var isSealed = false
     /// Its messages in the order of their accepts. Some are finished.
     var messages: [MessageKey] = []

@@ -22,6 +22,8 @@ struct JournalTable: Sendable {
     private(set) var unwritten: [JournalID] = []
     var hasWritten = false
     private var lastScan: UInt64 = 0
+    /// The journals whose producers are paused. Every try checks this, and it is nearly always empty.
+    private var paused: Set<JournalID> = []
 
     var values: [HeldJournal] { keys.map { held[$0] } }
 
@@ -50,6 +52,7 @@ struct JournalTable: Sendable {
     }
 
     private mutating func remove(at index: Int) {
+        paused.remove(ids[index])
         indices[ids.remove(at: index)] = nil
         keys.remove(at: index)
         for later in index..<ids.count { indices[ids[later]] = later }
@@ -94,6 +97,27 @@ struct JournalTable: Sendable {
         let scan = HeldJournal.Scan(number: lastScan, end: end)
         self[id]?.scan = scan
         return lastScan
+    }
+
+    // MARK: Producers
+
+    func hasProducer(_ id: JournalID) -> Bool {
+        index(id).map { !held[keys[$0]].producer.cursor.value.isEmpty } ?? false
+    }
+
+    func isPaused(_ id: JournalID) -> Bool { !paused.isEmpty && paused.contains(id) }
+
+    mutating func setCursor(_ cursor: CursorRecord, of id: JournalID) {
+        let key = key(id)
+        (held[key].producer.cursor, held[key].producer.isUsed) = (cursor, true)
+        if cursor.isPaused { paused.insert(id) } else { paused.remove(id) }
+    }
+
+    /// The journal's frames are about to be read again.
+    mutating func forgetCursor(of id: JournalID) {
+        let key = key(id)
+        held[key].producer = Producer(first: held[key].producer.first)
+        paused.remove(id)
     }
 
     // MARK: What every message asks, of journals that are held
@@ -196,8 +220,8 @@ struct JournalTable: Sendable {
         guard let index = index(id) else { return false }
         let key = keys[index]
         guard held[key].isSealed, held[key].unfinished == 0, held[key].openStreams == 0 else { return false }
-        // While the index is being made anew, nothing known to be unfinished means nothing.
-        return held[key].pending.isEmpty && held[key].scan == nil
+        // While the index is being rebuilt, its counts are incomplete.
+        return held[key].pending.isEmpty && held[key].scan == nil && held[key].producer.cursor.value.isEmpty
     }
 
     func isOwned(_ id: JournalID) -> Bool { index(id).map { held[keys[$0]].isOwned } ?? false }

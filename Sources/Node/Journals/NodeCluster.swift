@@ -134,6 +134,7 @@ extension Node {
             if let asker { effects.append(.commandAnswer(asker.ticket, .undecided)) }
         case .command(_, _, _, let asker):
             if let asker { effects.append(.commandAnswer(asker.ticket, .undecided)) }
+        case .cursor(let ticket): effects.append(.recorded(ticket, refused: "The journal has changed its owner"))
         case .opened, .tookOver, .piece, .attempt, .nothing: break
         }
     }

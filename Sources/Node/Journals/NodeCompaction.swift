@@ -165,6 +165,7 @@ extension Node {
                 in: id, after: usage.checkpoint?.upperBound ?? 0, at: now.instant)
             retained.formUnion(recent.prefix(configuration.compaction.capacity - retained.count))
         }
+        repeatCursor(of: id, now, &effects)
         let start = journals.end(of: id)
         let end = append(.checkpoint(retained: retained.sorted()), to: id, then: .nothing, now, &effects)
         journals[id]?.usage.noteCheckpoint(start..<end, listsFinished: retained.count > unfinished)

@@ -9,6 +9,7 @@ extension Node {
         switch frame.record {
         case .accept(let accept):
             fold(accept, in: id)
+            if !accept.cursor.isEmpty { journals.setCursor(CursorRecord(accept.cursor), of: id) }
             // Of a former owner, who may not have lived to say so.
             let isFormer = frame.header.epoch < cluster.promisedEpoch(of: id)
             noteAccept(accept, endingAt: frame.end, in: id, isDoubted: isFormer)
@@ -54,6 +55,7 @@ extension Node {
         case .redirect(let command, let upstream): fold(command, .redirect, in: id, upstream: upstream)
         case .retire: journals[id]?.hasRetire = true
         case .checkpoint(let retained): fold(checkpoint: frame, retained: retained, of: id)
+        case .cursor(let cursor): journals.setCursor(cursor, of: id)
         case .gap: journals[id]?.usage.hasGaps = true
         case .body: journals[id]?.usage.looseBodies += 1
         case .abort: journals[id]?.usage.discardStream()

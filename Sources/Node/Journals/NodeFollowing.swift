@@ -43,6 +43,7 @@ extension Node {
         journals[id]?.hasRetire = false
         journals[id]?.isTakenOver = false
         journals[id]?.usage.restart()
+        journals.forgetCursor(of: id)
         effects.append(.cluster(.disk(.scan(id, scan: journals.beginScan(of: id, upTo: end), upTo: end))))
     }
 

@@ -147,6 +147,9 @@ extension Node {
             outcomeCommitted(key, record, facts, notice: notice, ticket, now, &effects)
         case .command(let key, let verb, let record, let ticket):
             commandCommitted(key, verb, record, ticket, now, &effects)
+        case .cursor(let ticket):
+            journals[id]?.producer.uncommitted -= 1
+            effects.append(.recorded(ticket, refused: nil))
         case .nothing: break
         }
     }
@@ -155,7 +158,8 @@ extension Node {
         effects.append(.note(.opened(id)))
         moveOn(now, &effects)
         if let current = journals.current, current != id { rollIfFull(now, &effects) }
-        // Opened too late, or found at start-up without a frame: only to be retired.
+        appendFirstCursor(to: id, now, &effects)
+        // A journal that is not for clients' mail: a producer's, or one that was opened too late or found empty at start-up.
         sealIfUnused(id, now, &effects)
     }
 

@@ -123,6 +123,7 @@ extension Node {
         journals[id]?.refused = []
         journals[id]?.usage.discardLooseBodies()
         let keys = unfinished(in: id)
+        if journals.hasProducer(id) { journals[id]?.producer.window = keys }
         let uncertain = keys.filter { queue.hasOpenAttempt($0) }
         takenOver(id, keys.count, uncertain: uncertain.count, now, &effects)
         tellTaken(in: id, now, &effects)

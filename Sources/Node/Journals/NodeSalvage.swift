@@ -81,11 +81,8 @@ extension Node {
             record.author = old.author
             record.options = old.envelopeOptions.choosing(
                 old.recipients.indices.filter { !old.recipients[$0].isFinished })
-            let new =
-                bytes.count <= Node.inlineLimit
-                ? accept(&record, prefix: [], content: bytes, in: current, now)
-                : reacceptLong(&record, bytes, in: current, now, &effects)
-            if let new { carryOver(from: old, to: new, now, &effects) }
+            let new = accept(&record, prefix: [], whole: bytes, in: current, now, &effects)
+            carryOver(from: old, to: new, now, &effects)
         } else {
             storage.damage.reports.append(
                 "message \(old.id): its content could not be read; it remains in the damaged file")
@@ -94,23 +91,6 @@ extension Node {
         journals[old.journal]?.role = .setAside(moved: target)
         setAsideIfMoved(old.journal, &effects)
         rollIfFull(now, &effects)
-    }
-
-    private mutating func reacceptLong(
-        _ record: inout AcceptRecord, _ bytes: [UInt8], in id: JournalID, _ now: Now, _ effects: inout [NodeEffect]
-    ) -> MessageKey? {
-        let stream = inbound.arrivals.begin(in: id)
-        journals[id]?.openStreams += 1
-        var rest = bytes[...]
-        while !rest.isEmpty {
-            let piece = rest.prefix(Node.inlineLimit)
-            rest = rest.dropFirst(piece.count)
-            streamed(stream, Array(piece), now, &effects)
-        }
-        guard let arriving = inbound.arrivals.end(stream) else { return nil }
-        let key = acceptStream(&record, arriving, stream, prefix: [], now, &effects)
-        endStream(in: id, now, &effects)
-        return key
     }
 
     /// What the damaged journal knew of the recipients beyond their being unfinished: tries, due times, holds.

@@ -26,7 +26,7 @@ extension Node {
         _ effects: inout [NodeEffect]
     ) {
         guard queue[key].isCommitted, queue[key].pendingCommand == nil,
-            isActive(queue[key].journal), !egress.isPaused(queue[key].journal)
+            isActive(queue[key].journal), !isPaused(queue[key].journal)
         else { return }
         if queue[key].hasRemovals {
             removeUnrestored(of: key, now, &effects)

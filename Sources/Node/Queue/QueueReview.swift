@@ -47,10 +47,10 @@ extension Node {
     }
 
     /// Ends a job that was just taken from its lane, if a new rule or an unsubscription may apply to it, or its journal is
-    /// paused for a handover. False if the job may proceed.
+    /// paused. False if the job may proceed.
     mutating func takeBackForRule(_ key: JobKey, _ lane: Int, _ now: Now) -> Bool {
         let message = queue.jobs[key].message
-        guard hasOtherRule(key) || egress.isPaused(queue[message].journal) || mayHaveUnsubscribed(key),
+        guard hasOtherRule(key) || isPaused(queue[message].journal) || mayHaveUnsubscribed(key),
             queue[message].pendingCommand == nil
         else { return false }
         leaveLine(key, lane)

@@ -22,14 +22,14 @@ struct TraceFilter {
             if let subject = try source?.subject(of: frame), !subject.isEmpty {
                 accept.headerFields.append(AcceptRecord.subjectField + subject.utf8)
             }
-            accept.content = .inline([])
+            (accept.content, accept.cursor) = (.inline([]), [])
             record = .accept(accept)
         case .outcome(var outcome):
             outcome.notice?.content = .inline([])
             record = .outcome(outcome)
         // Its place decides how later frames are numbered (`HistoryWriter.Position.advance`).
         case .checkpoint: return .checkpoint(retained: [])
-        case .body, .abort, .gap, .position, .unknown: return nil
+        case .body, .abort, .gap, .position, .cursor, .unknown: return nil
         default: break
         }
         return redaction?.redacted(record) ?? record

@@ -1,0 +1,12 @@
+import Simulator
+import Testing
+
+@Suite("a producer's messages are enqueued exactly once")
+struct ProducerTests {
+    @Test("under faults", arguments: [1, 3, 5])
+    func faults(nodes: Int) {
+        let runs = (1...8).map { Simulation.producing(seed: $0, nodes: nodes) }
+        #expect(runs.compactMap(\.violation) == [])
+        #expect(runs.reduce(0) { $0 + $1.producedMessages } >= 48)
+    }
+}

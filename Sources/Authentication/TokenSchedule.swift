@@ -22,7 +22,7 @@ package struct TokenSchedule: Sendable {
 
     package func token(at now: Instant) -> Token? { token.flatMap { now < $0.expiry ? $0 : nil } }
 
-    /// Renewal starts at half the lifetime, so mail flows through an outage of the endpoint that is shorter than that.
+    /// The next token is requested after half of this one's lifetime. That leaves time for retries if the endpoint is down.
     ///
     /// - Parameter start: When the request was sent.
     package mutating func received(_ grant: TokenRequest.Grant, start: Instant) {

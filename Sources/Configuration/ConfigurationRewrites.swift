@@ -35,7 +35,7 @@ extension Configuration {
         /// Whether later entries apply too.
         package var continues = false
 
-        /// For `baton upstreams explain`.
+        /// What the entry changes, in the words that `baton upstreams explain` prints.
         package var description: String {
             var words = envelopeSender.map { ["envelope sender \($0)"] } ?? []
             words += authors.map { "From address \($0.address)" }

@@ -66,6 +66,11 @@ def find():
         equal({key: row[key] for key in expected}, expected, "the bounced recipient")
         (line,) = [line for line in run(c, "find").splitlines() if GONE in line]
         check(row["id"] in line and "550" in line, f"the table lacks the ID or the reply: {line}")
+        (row,) = query(a, "find", "--to", BUSY)["mail"]
+        equal(row["code"], 450, "the code of the deferral")
+        run(a, "queue", "hold", row["id"], "--reason", "wait")
+        (row,) = until(lambda: query(a, "find", "--state", "held")["mail"], "the hold is in the history")
+        equal((row.get("code"), row["reply"].endswith(": wait")), (None, True), "an operator's note, without a code")
         c.kill()
         found = query(a, "find")
         equal(([row["recipient"] for row in found["mail"]], found["silent"]), (everyone, ["c"]), "without node c")

@@ -86,6 +86,8 @@ def providers():
         ):
             setup(stage, words, 2)
             equal(Path(stage.directory, "baton.json5").read_text(), text, f"the file after {words}")
+        said = setup(stage, f"--provider sendgrid --user ann --password-file {secret}", 2)
+        check("always apikey" in said, f"another user name for SendGrid: {said}")
         setup(stage, f"--upstream a.example:587 {password}")
         check("google" not in Path(stage.directory, "baton.json5").read_text(), "another upstream keeps Google's login")
 

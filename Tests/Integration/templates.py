@@ -209,7 +209,7 @@ def versions_and_owners():
             (["--id", "42"], {"text": "x"}, "already names the template hello"),
             (["--key", "none"], {"text": "x"}, "no key is named none"),
             (["--layout", "hello"], {"text": "x"}, "lacks {{{@content}}}"),
-            ([], {"text": "x", "defaults": "[1]"}, "defaults: expected an object"),
+            ([], {"text": "x", "defaults": "[1]"}, f"{stage.directory}/defaults: expected an object"),
             ([], {"html": "\n  {{#each}}"}, "html, line 2, column 3"),
         ]:
             check(expected in add(node, "bad", *options, **files).stderr, f"no error with {expected!r}")

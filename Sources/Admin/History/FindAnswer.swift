@@ -43,9 +43,7 @@ package struct FindAnswer: Codable, Hashable, Sendable {
             changed = row.changed.rfc3339
             delaySeconds = row.delay.inSeconds
             upstream = row.upstream.isEmpty ? nil : row.upstream
-            // An operator's note replaces the reply of the last attempt, but not its code.
-            let isNote = (row.state == .cancelled || row.state == .held) && row.reply.hasPrefix(bytes: "by ")
-            code = row.code == 0 || isNote ? nil : row.code
+            code = row.code == 0 || row.hasOperatorNote ? nil : row.code
             reply = row.reply.isEmpty ? nil : row.reply
             queueId = row.queueID
             tries = row.tries

@@ -33,7 +33,7 @@ package struct TemplateAnswer: Codable, Sendable {
 package struct TemplateRequest: Codable, Sendable {
     package var name: String?
     package var key: String?
-    /// Nil keeps those of the previous version.
+    /// Other names of the template. If nil, the new version has the same ones as the previous version.
     package var ids: [String]?
     package var tag: String?
     package var content: TemplateContent?

@@ -78,6 +78,7 @@ let package = Package(
         part("MailEvents", ["Primitives", "SMTP", "Journal", "CCrypto"], settings: lesser),
         part("Tracking", ["Primitives", "SMTP", "CCrypto"], settings: lesser),
         part("Templates", ["Primitives"], settings: lesser),
+        part("Contacts", ["Primitives", "SMTP"], settings: lesser),
         part("Simulator", ["Primitives", "SMTP", "Journal", "Cluster", "Routing", "Node"]),
         .executableTarget(
             name: "simulate", dependencies: ["Simulator", "Cluster", "Primitives"], swiftSettings: strict),
@@ -131,7 +132,7 @@ let package = Package(
             "SendingAPI",
             [
                 "Primitives", "SMTP", "Node", "MailAPI", "MailHistory", "Platform", "EventLoop", "HTTP",
-                "Configuration", "Logging", "Submission", "Journal", "Tracking", "Templates",
+                "Configuration", "Logging", "Submission", "Journal", "Tracking", "Templates", "MailEvents",
             ], settings: lesser),
 
         // The running node, its admin API, and the program.
@@ -148,8 +149,7 @@ let package = Package(
                 "Primitives", "SMTP", "Cluster", "Routing", "Node", "Feedback", "MailHistory", "Platform",
                 "EventLoop", "HTTP", "Configuration", "Logging", "Submission", "SMTPServer", "SendingAPI", "Relay",
                 "MailAPI", "MailEvents", "EventStore", "Tracking", "SQLiteDatabase", "Authentication", "DNS", "Store",
-                "Templates",
-                "CEmbeddedFiles",
+                "Templates", "Contacts", "Journal", "CEmbeddedFiles",
             ],
             exclude: ["Dashboard/Web"],
             swiftSettings: lesser),
@@ -159,7 +159,7 @@ let package = Package(
                 "Primitives", "SMTP", "Journal", "Cluster", "Node", "Routing", "Authentication", "Platform",
                 "EventLoop", "DNS", "HTTP", "Configuration", "Logging", "SendingAPI", "Relay", "Admin",
                 "CEmbeddedFiles", "MailHistory", "SQLiteDatabase", "EventStore", "Submission", "Templates",
-                "PostfixImport", "MailAPI",
+                "PostfixImport", "MailAPI", "MailEvents", "Contacts",
                 "CJemalloc", "CLinux",
             ],
             swiftSettings: lesser),
@@ -170,6 +170,7 @@ let package = Package(
             dependencies: [
                 "MailAPI", "Configuration", "Relay", "Store", "Node", "Cluster", "Journal", "SMTP", "Primitives",
                 "MailHistory", "Routing", "MailEvents", "Tracking", "Authentication", "Templates", "PostfixImport",
+                "Contacts",
             ],
             path: "Tests/Fuzzing", exclude: ["Corpora", "words.txt"], swiftSettings: strict),
         tests("FuzzingTests", ["Fuzzing", "Primitives"]),
@@ -193,6 +194,7 @@ let package = Package(
             name: "MailAPITests", dependencies: ["MailAPI", "Primitives"], exclude: ["Samples"],
             swiftSettings: unoptimised),
         tests("PostfixImportTests", ["PostfixImport", "Routing", "Primitives"]),
+        tests("ContactsTests", ["Contacts", "Primitives"]),
         tests("TrackingTests", ["Tracking", "SMTP", "Primitives"]),
         tests("MailEventsTests", ["MailEvents", "Primitives"]),
         tests("MailHistoryTests", ["MailHistory", "Journal", "Routing", "Primitives"]),

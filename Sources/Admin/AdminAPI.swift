@@ -23,6 +23,8 @@ package struct AdminAPI: HTTPService {
 
     let services: NodeServices
     let scope: Scope
+    /// Set for a request from the sending API, which reaches only the lists and broadcasts of this key.
+    var apiKey: String?
 
     package init(_ services: NodeServices, scope: Scope) {
         self.services = services

@@ -7,7 +7,8 @@ extension AdminAPI {
 
     static let routes = RouteTable(
         prefix: "/api/v1/",
-        cluster + upstreams + queue + history + policy + credentials + templates + events + backup + replication
+        cluster + upstreams + queue + history + policy + credentials + templates + lists + broadcasts + events
+            + backup + replication
     )
 
     private static let cluster: Routes = [
@@ -105,6 +106,38 @@ extension AdminAPI {
         .post("templates", .operate, audit: "template add") { try await $0.addTemplate($1) },
         .post("templates/preview", .operate, audit: "template preview") { try await $0.previewTemplate($1) },
         .post("templates/{name}/remove", .operate, audit: "template remove") { try await $0.removeTemplate($1) },
+    ]
+
+    private static let lists: Routes = [
+        .get("lists", .read) { try await $0.lists($1) },
+        .get("lists/{name}", .read) { try await $0.contactList($1) },
+        // The role `read` gives no access to the attributes of contacts.
+        .get("lists/{name}/contacts", .operate) { try await $0.contacts($1) },
+        .get("lists/{name}/preview", .operate) { try await $0.previewSegment($1) },
+        .post("lists/{name}/remove", .operate, audit: "list delete") { try await $0.removeList($1) },
+        .post("lists/{name}/contacts", .operate, audit: "list add", dryRun: .checkedByHandler) {
+            try await $0.addContacts($1)
+        },
+        .post("lists/{name}/contacts/remove", .operate, audit: "list remove", dryRun: .checkedByHandler) {
+            try await $0.removeContacts($1)
+        },
+        .post("lists/{name}/segments", .operate, audit: "segment add") { try await $0.addSegment($1) },
+        .post("lists/{name}/segments/remove", .operate, audit: "segment remove") { try await $0.removeSegment($1) },
+    ]
+
+    private static let broadcasts: Routes = [
+        .get("broadcasts", .read) { try await $0.broadcasts($1) },
+        .get("broadcasts/{id}", .read) { try await $0.broadcast($1) },
+        .get("broadcasts/{id}/report", .read) { try await $0.broadcastReport($1) },
+        .post("broadcasts", .operate, audit: "broadcast send", dryRun: .supported) { try await $0.startBroadcast($1) },
+        .post("broadcasts/test", .operate, audit: "broadcast test") { try await $0.testBroadcast($1) },
+        .post("broadcasts/{id}/pause", .operate, audit: "broadcast pause") {
+            try await $0.pauseBroadcast($1, isPaused: true)
+        },
+        .post("broadcasts/{id}/resume", .operate, audit: "broadcast resume") {
+            try await $0.pauseBroadcast($1, isPaused: false)
+        },
+        .post("broadcasts/{id}/cancel", .operate, audit: "broadcast cancel") { try await $0.cancelBroadcast($1) },
     ]
 
     private static let events: Routes = [

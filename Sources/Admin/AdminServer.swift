@@ -48,6 +48,8 @@ package struct AdminServer: Sendable {
             Task(executorPreference: TaskPool.shared) { await services.complaints.run(services) },
             Task(executorPreference: TaskPool.shared) { await services.domains.run(services) },
             Task(executorPreference: TaskPool.shared) { await services.sweeper?.run(services) },
+            Task(executorPreference: TaskPool.shared) { await services.broadcasts?.run() },
+            Task(executorPreference: TaskPool.shared) { await services.broadcasts?.keepUp(services) },
             Task(executorPreference: TaskPool.shared) { await AdminServer.catchUp(services) },
         ]
     }

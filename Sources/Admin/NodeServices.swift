@@ -24,6 +24,7 @@ package struct NodeServices: Sendable {
     var follower: HistoryFollower?
     var replicator: HistoryReplicator?
     var sweeper: ErasureSweeper?
+    var broadcasts: BroadcastHost?
     /// Nil while the suppression list is in the cluster's records.
     var suppressionStore: @Sendable () async -> SuppressionStore? = { nil }
     /// Nil until the cluster is finalized.
@@ -33,6 +34,7 @@ package struct NodeServices: Sendable {
     var configuration: @Sendable () -> Configuration? = { nil }
     /// Nil until the cluster is finalized.
     var store: @Sendable () async -> Store? = { nil }
+    var isStoreCurrent: @Sendable () async -> Bool = { true }
     var managedKeys: @Sendable () async -> [ManagedKey] = { [] }
     /// How late the event loop is. Never blocks.
     var loopDelay: @Sendable () -> Duration = { .zero }

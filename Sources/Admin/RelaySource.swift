@@ -22,6 +22,8 @@ extension NodeServices {
         backup = BackupAccess(relay)
         configuration = { relay.presentConfiguration }
         store = { await relay.store() }
+        isStoreCurrent = { await relay.isStoreCurrent() }
+        broadcasts = BroadcastHost(relay)
         managedKeys = { await relay.managedKeys() }
     }
 }

@@ -107,7 +107,7 @@ package final class EventIndex: @unchecked Sendable {
     private static func apply(_ event: MailEvent, in batch: String, to database: Database) throws(DatabaseError) {
         let facts = event.message
         let isReported = !facts.flags.isEmpty || !facts.tags.isEmpty || !facts.list.isEmpty
-        guard isReported || event.kind == .accepted else { return }
+        guard isReported || event.kind == .accepted, !facts.flags.contains(.test) else { return }
         let message = Database.Value.blob(facts.id.ulid.bytes)
         if event.kind == .accepted {
             try database.run("INSERT OR IGNORE INTO messages VALUES (?, ?)", [message, .text(batch)])
@@ -154,7 +154,6 @@ package final class EventIndex: @unchecked Sendable {
     }
 
     private static func flags(of event: MailEvent) -> [Flag] {
-        let isPerson = event.machine.isEmpty || event.machine == "proxy"
         switch event.kind {
         case .accepted:
             let facts = event.message
@@ -165,8 +164,8 @@ package final class EventIndex: @unchecked Sendable {
         case .bounced: return [.bounced]
         case .suppressed: return [.suppressed]
         case .complained: return [.complained]
-        case .opened: return isPerson ? [.opened, .openedByPerson] : [.opened]
-        case .clicked: return isPerson ? [.clicked, .clickedByPerson] : [.clicked]
+        case .opened: return event.isByPerson ? [.opened, .openedByPerson] : [.opened]
+        case .clicked: return event.isByPerson ? [.clicked, .clickedByPerson] : [.clicked]
         case .unsubscribed: return [.unsubscribed]
         case .resubscribed, .cancelled, .restored: return []
         }

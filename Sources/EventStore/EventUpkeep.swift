@@ -49,13 +49,9 @@ extension EventLog {
                 (entry.value, entry.time) = (EventBatch(redacted).bytes, entry.time + .milliseconds(1))
                 rewritten.append(entry)
             }
-            guard !rewritten.isEmpty else { return }
-            let failure = await withCheckedContinuation { [rewritten] continuation in
-                store.merge({ rewritten }, done: { continuation.resume(returning: $0) })
-            }
-            if let failure { throw failure }
+            if !rewritten.isEmpty { try await store.merge(rewritten) }
         }
-        try await store.read { file throws(DatabaseError) in try file.truncateLog() }.get()
+        try await store.truncateLog()
         // Even if another node has rewritten the batches, the index still reflects their old versions.
         try await index.rebuild()
     }

@@ -3,11 +3,11 @@ internal import FoundationEssentials
 extension HTTPRequest {
     /// Whether the body has `"dryRun": true`. Anything that looks like a failed attempt to say so is an error,
     /// because ignoring it would carry the request out.
-    func isDryRun() throws(BadRequest) -> Bool {
+    func isDryRun(readingBody: Bool) throws(BadRequest) -> Bool {
         if let item = query.first(where: { DryRunField.resembles($0.name) && $0.value != "false" }) {
             throw DryRunField.misplaced(item.name)
         }
-        guard body.contains(where: { $0 > UInt8(ascii: " ") }) else { return false }
+        guard readingBody, body.contains(where: { $0 > UInt8(ascii: " ") }) else { return false }
         do {
             return try JSONDecoder().decode(DryRunField.self, from: Data(body)).isSet
         } catch {

@@ -12,6 +12,8 @@ package struct HTTPRoute<Context: Sendable>: Sendable {
     package enum DryRun: Hashable, Sendable {
         /// The handler honours `"dryRun": true`.
         case supported
+        /// The handler rejects every field that it does not know, so the body need not be searched for a misplaced `dryRun`.
+        case checkedByHandler
         /// A request for a dry run is rejected before it reaches the handler.
         case rejected
     }
@@ -96,7 +98,9 @@ package struct RouteTable<Context: Sendable>: Sendable {
     package func respond(to request: HTTPRequest, from caller: Caller, in context: Context) async -> HTTPResponse {
         do {
             let (route, parameter) = try route(for: request, from: caller)
-            if let dryRun = route.dryRun, try request.isDryRun(), dryRun == .rejected {
+            if let dryRun = route.dryRun, try request.isDryRun(readingBody: dryRun != .checkedByHandler),
+                dryRun == .rejected
+            {
                 throw BadRequest(
                     "dryRun: \(request.path) has no dry run, so nothing was done; omit it to make the change")
             }

@@ -108,7 +108,9 @@ extension MailEvent {
             "event": .text(mailgunName), "id": .text(id),
             "timestamp": .literal("\(time.milliseconds / 1000).\(fraction)"),
             "recipient": .text(recipient), "tags": .texts(message.tags), "user-variables": .pairs(message.metadata),
-            "message": .object(["headers": .object(["message-id": .text(mailgunMessageID), "to": .text(recipient)])]),
+            "message": message.flags.contains(.test)
+                ? message.mailgunTest(id: mailgunMessageID)
+                : .object(["headers": .object(["message-id": .text(mailgunMessageID), "to": .text(recipient)])]),
             "severity": .optional(mailgunSeverity ?? ""), "reason": .optional(reason),
             "delivery-status": isFailure || kind == .delivered ? status : .absent, "url": link, "ip": .optional(client),
             "client-info": isVisit ? .object(["user-agent": .text(userAgent), "bot": .text(bot)]) : .absent,

@@ -26,12 +26,14 @@ package struct FeedQuery: Sendable {
     /// Both limits are inclusive.
     package var since: WallTime?
     package var until: WallTime?
+    package var includesTests = false
     package var filter: @Sendable (MailEvent) -> Bool = { _ in true }
 
     package init() {}
 
     package func matches(_ event: MailEvent) -> Bool {
-        event.time >= since ?? event.time && event.time <= until ?? event.time && filter(event)
+        event.time >= since ?? event.time && event.time <= until ?? event.time
+            && (includesTests || !event.message.flags.contains(.test)) && filter(event)
     }
 }
 

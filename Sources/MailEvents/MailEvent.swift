@@ -18,6 +18,8 @@ package struct MessageFacts: Hashable, Sendable {
         package static let partial = Flags(rawValue: 1)
         package static let tracksOpens = Flags(rawValue: 2)
         package static let tracksClicks = Flags(rawValue: 4)
+        /// The message was sent in Mailgun's test mode. Only Mailgun's feed shows its events.
+        package static let test = Flags(rawValue: 8)
     }
 
     package var id: MessageID
@@ -34,7 +36,7 @@ package struct MessageFacts: Hashable, Sendable {
     package var list = ""
     package var tags: [String] = []
     package var metadata: [Pair] = []
-    /// Those of `echoedFields`, if a webhook's format needs them.
+    /// Those of `echoedFields`, if a webhook's format needs them. For a test message, what `describeTest` stores.
     package var headers: [Pair] = []
 
     /// Receivers of Resend's and SES's formats read these from the event.
@@ -95,6 +97,9 @@ package struct MailEvent: Hashable, Sendable {
     package init(_ kind: Kind, of message: MessageFacts, to recipient: String, at time: WallTime, serial: UInt64 = 0) {
         (self.kind, self.message, self.recipient, self.time, self.serial) = (kind, message, recipient, time, serial)
     }
+
+    /// A mailbox provider's image proxy fetches the pixel when a person opens the message.
+    package var isByPerson: Bool { machine.isEmpty || machine == "proxy" }
 
     /// 32 hexadecimal digits, the same on every node and in every attempt to deliver the event.
     package var id: String { hexadecimal(Array(digest.prefix(16))) }

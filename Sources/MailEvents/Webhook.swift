@@ -41,7 +41,9 @@ package struct Webhook: Codable, Hashable, Sendable {
     package func covers(user: String) -> Bool { users.isEmpty || users.contains(user) }
 
     package func wants(_ event: MailEvent) -> Bool {
-        guard covers(user: event.message.user), events.contains(event.kind) else { return false }
+        guard covers(user: event.message.user), events.contains(event.kind), !event.message.flags.contains(.test) else {
+            return false
+        }
         return switch format {
         case .standard, .sendgrid, .ses: true
         case .mailgun: event.kind != .resubscribed

@@ -187,7 +187,7 @@ package final class Erasures: Sendable {
         return Entry(hash: Erasures.hash(asciiSpelling(of: address), key: key), time: time.milliseconds, key: key)
     }
 
-    private static func hash(_ address: String, key: String) -> String {
+    package static func hash(_ address: String, key: String) -> String {
         hexadecimal(Array(hmacSHA256(key: Array(key.utf8), Array(address.utf8)).prefix(16)))
     }
 

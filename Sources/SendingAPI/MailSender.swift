@@ -1,5 +1,6 @@
 internal import Configuration
-internal import MailAPI
+package import MailAPI
+internal import MailEvents
 internal import MailHistory
 internal import Node
 internal import Platform
@@ -229,7 +230,14 @@ struct MailSender: Sendable {
                 let preview = await pipeline.preview(mail)
                 let suppressed = preview.suppressed.map(\.address)
                 if let refusal = preview.refusal { throw await error(refusal, order.key, suppressed: suppressed) }
-                return .success(AcceptedMail(testOf: copy.request, suppressed: suppressed.map(\.description)))
+                var accepted = AcceptedMail(testOf: copy.request, suppressed: suppressed.map(\.description))
+                // SMTP mail gets no response in which the events' `Message-ID` could be returned.
+                if copy.request.hasTestEvents, order.envelope == nil {
+                    let events = copy.request.testEvents(id: await pipeline.allotMessageID(), user: order.key.name)
+                    accepted.messageID = events.first?.message.messageID ?? accepted.messageID
+                    await cluster.record(events)
+                }
+                return .success(accepted)
             }
             if copy.request.plan != nil, let context = order.tracking {
                 let id = await pipeline.allotMessageID()
@@ -274,14 +282,14 @@ extension Result where Failure == RequestError {
 
 extension RequestError {
     /// Whether the same request may succeed later.
-    fileprivate var isTransient: Bool {
+    package var isTransient: Bool {
         switch kind {
         case .notNow, .tooFast: true
         default: false
         }
     }
 
-    fileprivate init(_ reply: Reply) {
+    init(_ reply: Reply) {
         let enhanced = reply.enhanced.map { ($0.subject, $0.detail) } ?? (0, 0)
         let kind: Kind =
             switch (reply.code, enhanced.0, enhanced.1) {

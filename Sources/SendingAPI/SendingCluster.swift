@@ -1,4 +1,5 @@
 package import MailAPI
+package import MailEvents
 package import MailHistory
 package import Primitives
 package import Submission
@@ -7,6 +8,8 @@ package import Submission
 package protocol SendingCluster: Sendable {
     /// Sends the entry to the other nodes, so that any of them answers a retry the same way.
     func replicate(_ entry: RequestLog.Entry) async
+    /// Adds events that come from no journal to the event log, if the cluster has one.
+    func record(_ events: [MailEvent]) async
     /// Nil if no node knows the message, or it belongs to another user. Throws if the history cannot be read.
     func deliveryStatus(of id: MessageID, user: String) async throws -> DeliveryStatus?
     /// - Parameter client: The address that the audit log records.

@@ -56,6 +56,7 @@ package final class Store: @unchecked Sendable {
     private let overwrites: Bool
     private let environment: Environment
     private let thread = WorkThread("store")
+    private let snapshotThread = WorkThread("store-snapshot")
     private let published = Mutex(Status())
     /// Nil until the first use, and while the file cannot be opened.
     private var replica: StoreReplica?
@@ -83,6 +84,7 @@ package final class Store: @unchecked Sendable {
             (replica, salvage) = (nil, nil)
         }
         thread.stop()
+        snapshotThread.abandon()
     }
 
     // MARK: Reading and writing
@@ -91,6 +93,37 @@ package final class Store: @unchecked Sendable {
         _ body: @escaping @Sendable (StoreFile) throws(DatabaseError) -> Value
     ) async -> Result<Value, DatabaseError> {
         await thread.run { [self] in attempt { replica throws(DatabaseError) in try body(replica.file) } }
+    }
+
+    /// Reads one consistent state of the store. Snapshots run one after another, on a second thread.
+    package func snapshot<Value: Sendable>(
+        _ body: @escaping @Sendable (StoreSnapshot) throws(DatabaseError) -> Value
+    ) async throws(DatabaseError) -> Value {
+        let path = try await read { file throws(DatabaseError) in file.path }.get()
+        return try await snapshotThread.run {
+            Result { () throws(DatabaseError) in
+                let database = try Database(path, .read)
+                return try database.transaction(writing: false) { () throws(DatabaseError) in
+                    try body(StoreSnapshot(database: database))
+                }
+            }
+        }.get()
+    }
+
+    /// Empties the write-ahead log, which still holds replaced values. It waits for snapshots, which would prevent that.
+    package func truncateLog() async throws(DatabaseError) {
+        try await snapshotThread.run { [self] () -> Result<Void, DatabaseError> in
+            let results = Mailbox<Result<Void, DatabaseError>>()
+            thread.begin { [self] in
+                results.put(
+                    attempt { replica throws(DatabaseError) in
+                        try replica.file.database.run("PRAGMA wal_checkpoint(TRUNCATE)")
+                    })
+            }
+            var received: [Result<Void, DatabaseError>] = []
+            _ = results.receive(into: &received, within: 60)
+            return received.first ?? .failure(.invalid("\(directory) does not respond"))
+        }.get()
     }
 
     /// Writes the entries that `decide` returns, all or none; nothing changes between its reads and the write. An empty value
@@ -140,6 +173,13 @@ package final class Store: @unchecked Sendable {
             }
             if case .failure(let error) = result { done(error) } else { done(nil) }
         }
+    }
+
+    package func merge(_ entries: [StoreEntry]) async throws(DatabaseError) {
+        let failure = await withCheckedContinuation { continuation in
+            merge({ entries }, done: { continuation.resume(returning: $0) })
+        }
+        if let failure { throw failure }
     }
 
     // MARK: Replication

@@ -231,10 +231,10 @@ package final class StoreFile {
             guard !changed.isEmpty else { return }
             new.sessions[session] = new.head.position
             try database.run("REPLACE INTO sessions VALUES (?, ?)", [.integer(session), .integer(new.head.position)])
-            for (collection, count) in counts {
+            for collection in Set(changed.lazy.map(\.collection)) {
                 try database.run(
                     "REPLACE INTO counts VALUES (?, ?, ?)",
-                    [.text(collection), .integer(Int64(count)), .integer(now.milliseconds)])
+                    [.text(collection), .integer(Int64(counts[collection] ?? 0)), .integer(now.milliseconds)])
             }
         }
         (log, countsAtLastChange) = (new, counts)

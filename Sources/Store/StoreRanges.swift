@@ -1,7 +1,7 @@
 package import Primitives
 package import SQLiteDatabase
 
-/// Ordered reading and local deletion, for a store whose entries are kept only for a while (`events.md`).
+/// Ordered reading and local deletion (`store.md`).
 extension StoreFile {
     /// The entries whose keys lie between two others, which are excluded.
     package func entries(
@@ -51,6 +51,26 @@ extension StoreFile {
         return database.changes
     }
 
-    /// Empties the write-ahead log, which still holds replaced values.
-    package func truncateLog() throws(DatabaseError) { try database.run("PRAGMA wal_checkpoint(TRUNCATE)") }
+    /// Deletes entries from this node's file, without removal markers, unless they have changed since they were read.
+    package func discard(_ entries: [StoreEntry], at now: WallTime) throws(DatabaseError) {
+        try database.transaction { () throws(DatabaseError) in
+            for entry in entries where try self.entry(entry.key, in: entry.collection) == entry {
+                let collection = Database.Value.text(entry.collection)
+                try database.run(
+                    "DELETE FROM entries WHERE collection = ? AND key = ?", [collection, .text(entry.key)])
+                guard entry.isVisible(at: now) else { continue }
+                try database.run("UPDATE counts SET count = count - 1 WHERE collection = ?", [collection])
+            }
+        }
+    }
+
+    /// Deletes some entries of a collection that will never be used again from this node's file. Returns whether there are more.
+    package func discard(collection: String, limit: Int) throws(DatabaseError) -> Bool {
+        try database.run(
+            "DELETE FROM entries WHERE position IN (SELECT position FROM entries WHERE collection = ? LIMIT ?)",
+            [.text(collection), .integer(Int64(limit))])
+        guard database.changes < limit else { return true }
+        try database.run("DELETE FROM counts WHERE collection = ?", [.text(collection)])
+        return false
+    }
 }

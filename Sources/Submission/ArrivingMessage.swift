@@ -31,6 +31,8 @@ package final class ArrivingMessage {
     private let purpose: Purpose
     /// As in `RequestedMail`.
     var followsSMTPAuthorRule = false
+    /// The content is returned inline whatever its size, because a producer writes it to its own journal.
+    var staysInMemory = false
     private let rewrite: Configuration.Rewrite?
     private var collector: ContentCollector
     private var framing: ContentFraming
@@ -105,7 +107,7 @@ package final class ArrivingMessage {
         hold(content.tail.capacity)
         if purpose == .report {
             content.tail.removeLast(max(0, content.tail.count - ArrivingMessage.reportLimit))
-        } else if content.tail.count > pipeline.contentShare {
+        } else if content.tail.count > pipeline.contentShare, !staysInMemory {
             // The remaining disk space is for the journals.
             if let reply = pipeline.node.admission(), reply.code == 452 { return loss = reply }
             content = await pipeline.spool.thread.run { [content, spool = pipeline.spool] in
@@ -153,7 +155,7 @@ package final class ArrivingMessage {
         if purpose != .imported { fingerprint = recognition.finish(&piece, envelope, &summary, user: user) }
         if hasHeader { try processHeader(in: &piece, isWhole: true, user: user, senders) }
         finish(&piece)
-        guard stream != nil || piece.count > Node.inlineLimit else { return .inline(piece) }
+        guard stream != nil || piece.count > Node.inlineLimit && !staysInMemory else { return .inline(piece) }
         return .streamed(try await send(piece))
     }
 

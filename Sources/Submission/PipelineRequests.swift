@@ -16,6 +16,8 @@ package struct RequestedMailAnswer: Sendable {
     package var messageID = ""
     /// The recipients on the suppression list, in order.
     package var suppressed: [Address] = []
+    /// A producer's message that passed all checks. It is not queued yet.
+    package var produced: Submission?
 }
 
 /// The result of the checks that an SMTP session makes at MAIL and RCPT.
@@ -49,6 +51,22 @@ extension Pipeline {
     package func submit(_ mail: RequestedMail) async -> RequestedMailAnswer {
         let first = mail.next() ?? []
         return await loop.perform { await self.receive(mail, startingWith: first) }
+    }
+
+    /// Runs a producer's messages through every step but the last, and stops after the first temporary rejection.
+    package func prepare(_ mails: [RequestedMail]) async -> [RequestedMailAnswer] {
+        await loop.perform {
+            var answers: [RequestedMailAnswer] = []
+            for mail in mails {
+                answers.append(await self.receive(mail, startingWith: mail.next() ?? []))
+                if case .refused(let reply) = answers.last?.answer, reply.isTransient { break }
+            }
+            return answers
+        }
+    }
+
+    package func allotMessageIDs(_ count: Int) async -> [MessageID] {
+        await loop.perform { (0..<count).map { _ in self.node.allotMessageID() } }
     }
 
     package func allotMessageID() async -> MessageID { await loop.perform { self.node.allotMessageID() } }
@@ -125,10 +143,10 @@ extension Pipeline {
 
     /// Marks a retry, which must not be counted twice. Without a quota the node recognises it later.
     private func markingRetry(_ mail: RequestedMail) async -> RequestedMail {
-        guard mail.pendingQuota != nil else { return mail }
+        guard mail.pendingQuota != nil, let fingerprint = mail.fingerprint else { return mail }
         var mail = mail
         mail.original = await node.original(
-            of: mail.fingerprint, mail.envelope, user: mail.key.name, client: mail.client)
+            of: fingerprint, mail.envelope, user: mail.key.name, client: mail.client)
         mail.isCounted = mail.original != nil
         return mail
     }
@@ -175,7 +193,7 @@ extension Pipeline {
         let message = ArrivingMessage(
             .request, collector, envelope, in: self, rewrite: rewrite,
             removing: mail.removedFields.map { Array($0.utf8) })
-        message.followsSMTPAuthorRule = mail.followsSMTPAuthorRule
+        (message.followsSMTPAuthorRule, message.staysInMemory) = (mail.followsSMTPAuthorRule, mail.isProduced)
         defer { message.release() }
         var piece = first
         while !piece.isEmpty {
@@ -232,12 +250,21 @@ extension Pipeline {
             answer = .queued(original)
         } else {
             client?.watch(on: loop) { [node] in node.submitterGone(id) }
-            answer = await IncomingMessage(
+            let incoming = IncomingMessage(
                 id: id, envelope: envelope, content: content, prefix: prefix, summary: summary, digest: message.digest,
                 fingerprint: mail.fingerprint, client: mail.client, helo: mail.trace?.hello ?? [],
                 tls: mail.trace?.tls.map { String(decoding: $0.version, as: UTF8.self) } ?? "", user: mail.key.name,
                 suppressedRecipients: suppressed
-            ).submit(to: self, at: trace.time)
+            )
+            if mail.isProduced {
+                do {
+                    return RequestedMailAnswer(
+                        answer: .queued(id), produced: try await incoming.prepared(in: self, at: trace.time))
+                } catch {
+                    return RequestedMailAnswer(answer: .refused(error.reply))
+                }
+            }
+            answer = await incoming.submit(to: self, at: trace.time)
         }
         // A retry reports the original's generated Message-ID.
         if !message.summary.hasMessageID, case .queued(let accepted) = answer {

@@ -11,6 +11,8 @@ package struct RequestedMail: Sendable {
         case idempotencyKey([UInt8], digest: [UInt8])
         /// The digest of the request. It matches only if the first response may have been lost.
         case digest([UInt8])
+        /// A producer's message, which its cursor keeps from being repeated. The pipeline returns it instead of queuing it.
+        case produced
     }
 
     package var envelope: Envelope
@@ -57,10 +59,13 @@ package struct RequestedMail: Sendable {
     /// The quota that it still has to be counted against.
     var pendingQuota: Quota? { isCounted ? nil : key.quota }
 
-    var fingerprint: Fingerprint {
+    var isProduced: Bool { if case .produced = identity { true } else { false } }
+
+    var fingerprint: Fingerprint? {
         switch identity {
         case .idempotencyKey(let name, let digest): Fingerprint(envelope, key: name + digest, user: key.name)
         case .digest(let digest): Fingerprint(envelope, messageID: digest, size: 0, checksum: 0)
+        case .produced: nil
         }
     }
 }

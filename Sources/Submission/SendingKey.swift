@@ -56,7 +56,7 @@ package final class SendingKeys: Sendable {
         /// Keyed by hash, so the time of a lookup reveals nothing about a key.
         var byHash: [String: SendingKey] = [:]
         var byID: [String: SendingKey] = [:]
-        var names: Set<String> = []
+        var byName: [String: SendingKey] = [:]
         var hasLimits = false
     }
 
@@ -71,7 +71,9 @@ package final class SendingKeys: Sendable {
 
     package func key(id: String) -> SendingKey? { table.withLock { $0.byID[id] } }
 
-    package func has(name: String) -> Bool { table.withLock { $0.names.contains(name) } }
+    package func key(named name: String) -> SendingKey? { table.withLock { $0.byName[name] } }
+
+    package func has(name: String) -> Bool { table.withLock { $0.byName[name] != nil } }
 
     package var hasLimits: Bool { table.withLock { $0.hasLimits } }
 
@@ -79,7 +81,7 @@ package final class SendingKeys: Sendable {
         var new = Table()
         for key in keys {
             new.byHash[key.hash] = key
-            new.names.insert(key.name)
+            new.byName[key.name] = key
             if let id = key.accessKeyID { new.byID[id] = key }
             if key.quota != nil { new.hasLimits = true }
         }

@@ -39,6 +39,8 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
     case postfix
     /// A stored template, in every dialect.
     case template
+    /// A segment's filter, and a stored contact.
+    case filter
 
     /// A trap, an endless loop and too much memory show themselves; the rest is thrown.
     package func run(_ bytes: [UInt8]) throws(Broken) {
@@ -64,6 +66,7 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
         case .token: try fuzzTokenResponse(bytes)
         case .postfix: try fuzzPostfixTable(bytes)
         case .template: try fuzzTemplate(bytes)
+        case .filter: try fuzzFilter(bytes)
         }
     }
 }

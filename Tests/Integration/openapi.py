@@ -95,7 +95,7 @@ class Client:
             errors = self.violations(body, operation["requestBody"]["content"]["application/json"]["schema"])
             equal(not errors, valid, f"{what} matches the request schema {errors!r:.200}")
         headers = {"Authorization": f"Bearer {key or self.api.key}", **(headers or {})}
-        target = path.format(id=message_id, address=message_id) + query
+        target = path.format(id=message_id, address=message_id, name="news") + query
         response, value = self.request(method.upper(), target, body, headers)
         equal(response.status, status, f"{what} {value}")
         described = operation["responses"].get(str(status))
@@ -188,6 +188,29 @@ def events(client):
     client.call(EVENTS, 401, key="wrong")
 
 
+def broadcasts(client):
+    news, one = "/api/v1/lists/{name}", "/api/v1/broadcasts/{id}"
+    contacts = [{"email": "ann@example.net", "attributes": {"orders": 3}}, {"email": "x"},
+                {"email": "bob@example.net", "unsubscribed": True}]
+    client.call(f"{news}/contacts", 200, {"contacts": contacts}, method="post")
+    client.call(f"{news}/segments", 200, {"name": "buyers", "filter": "orders > 0"})
+    for path in "/api/v1/lists", news, f"{news}/contacts", f"{news}/preview":
+        client.call(path, 200)
+    text = write_file(client.node.stage, "issue.txt", "Hello {{name}}")
+    command(client.node, "template", "add", "issue", "--subject", "Issue", "--text", text).check_returncode()
+    send = {"list": "news", "segment": "buyers", "template": "issue", "templateVersion": 1, "from": "shop@example.com",
+            "replyTo": "help@example.com", "tags": ["issue"], "trackOpens": True, "trackClicks": False}
+    client.call("/api/v1/broadcasts/test", 200, send | {"to": "eve@example.net"})
+    send |= {"sendAt": in_days(1), "expectedContacts": 1, "again": False}
+    client.call("/api/v1/broadcasts", 200, send | {"dryRun": True}, method="post")
+    identifier = client.call("/api/v1/broadcasts", 200, send, method="post")["id"]
+    for path in "/api/v1/broadcasts", one, *(f"{one}/{word}" for word in ("report", "pause", "resume", "cancel")):
+        client.call(path, 200, message_id=identifier)
+    client.call(f"{news}/segments/remove", 200, {"name": "buyers"})
+    client.call(f"{news}/contacts/remove", 200, {"emails": ["ann@example.net"]})
+    client.call(f"{news}/remove", 200)
+
+
 def rejections(client):
     client.send(400, MESSAGE, headers={"Content-Encoding": "br"})
     client.send(401, MESSAGE, key="wrong")
@@ -221,6 +244,7 @@ def responses():
         states(client)
         suppressions(client)
         events(client)
+        broadcasts(client)
         rejections(client)
         command(client.node, "drain", "--yes", "--no-wait").check_returncode()
         client.send(503, MESSAGE)

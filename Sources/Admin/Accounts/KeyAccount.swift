@@ -166,6 +166,13 @@ struct KeyAccount: Account {
 
     // MARK: The admin API
 
+    func forward(_ request: MailAPIRequest) async -> (status: Int, json: [UInt8]) {
+        let path = "/" + request.path.split(bytes: "/").joined(separator: "/")
+        let body = request.body.withBytes(request.body.all) { Array($0) }
+        let response = await admin(HTTPRequest(method: request.method, path: path, query: request.query, body: body))
+        return (response.status, response.body)
+    }
+
     func post(_ path: String, _ body: some Encodable) async throws -> HTTPResponse {
         await admin(HTTPRequest(method: "POST", path: "/api/v1/" + path, body: Array(try JSONEncoder().encode(body))))
     }
@@ -173,9 +180,9 @@ struct KeyAccount: Account {
     private func admin(_ request: HTTPRequest) async -> HTTPResponse {
         var request = request
         (request.user, request.client) = (key.name, client)
-        return await AdminAPI.routes.respond(
-            to: request, from: .user(name: key.name, role: .operate),
-            in: AdminAPI(services, scope: .remote(users: AdminUsers([]))))
+        var api = AdminAPI(services, scope: .remote(users: AdminUsers([])))
+        api.apiKey = key.name
+        return await AdminAPI.routes.respond(to: request, from: .user(name: key.name, role: .operate), in: api)
     }
 
     /// Reports a failure of the history, the store or other nodes as temporary.

@@ -1,5 +1,8 @@
+internal import EventStore
 internal import MailAPI
+package import MailEvents
 package import Primitives
+internal import Relay
 package import SendingAPI
 
 /// Typed queries about messages, which merge the results of all nodes. The admin API and the sending API share them. The
@@ -12,6 +15,12 @@ struct ClusterQueries: Sendable {
 }
 
 extension NodeServices: SendingCluster {
+    package func record(_ events: [MailEvent]) async {
+        guard let log = await eventServices()?.log else { return }
+        // The store logs a failure, and `status` shows it.
+        _ = await log.append(events, within: .zero)
+    }
+
     package func deliveryStatus(of id: MessageID, user: String) async throws -> DeliveryStatus? {
         guard let message = try await ClusterQueries(services: self, reach: .cluster).sentMessage(id, user: user) else {
             return nil

@@ -55,7 +55,7 @@ extension ReportAnswer {
 }
 
 extension ReportAnswer.Row {
-    fileprivate mutating func complete(with found: Engagement?) {
+    mutating func complete(with found: Engagement?) {
         func share(_ count: Int?, of base: Int?) -> Double? {
             guard let count, let base, base > 0 else { return nil }
             return min(1, Double(count) / Double(base))

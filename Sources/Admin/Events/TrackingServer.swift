@@ -150,5 +150,8 @@ private final class TrackingService: HTTPService {
             event.client = (forwarded ?? IPAddress(client: request.client))?.description ?? ""
         }
         log.record(event)
+        if event.isByPerson, let activity = ContactActivity(rawValue: kind.rawValue) {
+            services.broadcasts?.activity.add(activity, by: token.recipient, key: token.user, at: now)
+        }
     }
 }

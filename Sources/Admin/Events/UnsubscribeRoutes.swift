@@ -106,7 +106,7 @@ extension AdminAPI {
         let present = try await services.withEvents { [all = Array(entries.keys)] events throws(DatabaseError) in
             try await events.unsubscriptions.find(all)
         }
-        let changed = entries.filter { present.contains($0.key) != isAdding }.map { (subject: $0.key, at: $0.value) }
+        let changed = entries.filter { (present[$0.key] != nil) != isAdding }.map { (subject: $0.key, at: $0.value) }
         (change.changed, change.unchanged) = (
             changed.count, asked.unsubscribes.count - change.refused.count - changed.count
         )

@@ -71,6 +71,11 @@ extension AdminAPI {
         } catch {
             answer.remains.append("possibly requests.db on \(node), which cannot be updated: \(error)")
         }
+        do throws(BadRequest) {
+            try await services.store().map(ListStore.init)?.erase(address)
+        } catch {
+            answer.remains.append("possibly lists on \(node), which cannot be updated: \(error.text)")
+        }
         do throws(DatabaseError) {
             let names = try await services.sweeper?.relay.damagedFiles() ?? []
             answer.remains += names.map { "possibly \($0) on \(node), until you delete it" }
@@ -151,14 +156,6 @@ extension AdminAPI {
         remains += await look(in: "store/store.db") { () throws(BadRequest) in
             try await SuppressionSource(services).hasEnded(Suppression.key(address), at: services.state.time())
                 ? "the address of a removed or expired suppression in store/store.db, which keeps it from returning"
-                : nil
-        }
-        remains += await look(in: "the unsubscribes") { () throws(BadRequest) in
-            guard await services.eventServices() != nil else { return nil }
-            return try await services.withEvents { events throws(DatabaseError) in
-                try await events.unsubscriptions.mentions(address)
-            }
-                ? "unsubscribes, which keep list mail away from this address: baton unsubscribes list --match \(quoted)"
                 : nil
         }
         if await services.state.status().rules.contains(where: {

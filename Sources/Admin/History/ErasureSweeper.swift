@@ -9,6 +9,7 @@ internal import Platform
 internal import Primitives
 internal import Relay
 internal import SendingAPI
+internal import Store
 internal import Synchronization
 
 /// Applies erasures to this node's files other than the history databases (`architecture.md`, 'Erasure').
@@ -34,10 +35,15 @@ final class ErasureSweeper: Sendable {
     /// Returns when its task is cancelled.
     func run(_ services: NodeServices) async {
         guard let history = services.follower else { return }
+        var nextStoreSweep = Clock.instant() + .hours(1)
         while !Task.isCancelled {
             var pause = 1.0
             do throws(DatabaseError) {
                 try await sweep(history, services)
+                // A restored backup, or a node that was away, can bring the unsubscribes of an erased address back.
+                if Clock.instant() >= nextStoreSweep, try await sweepStore(history.erasures, { false }) {
+                    nextStoreSweep = Clock.instant() + .days(1)
+                }
                 activity.withLock { $0 = "starting" }
             } catch {
                 relay.log.log("erasure-failed", .warning, [.init("reason", error.description)])
@@ -68,9 +74,22 @@ final class ErasureSweeper: Sendable {
             else { return }
             activity.withLock { $0 = "rewriting the event log" }
             try await services.eventServices()?.log.applyErasures()
+            guard try await sweepStore(history.erasures, goesOn) else { return }
         }
         try await history.markSwept(due).get()
         relay.log.log("erasure-applied", .info, [.init("count", "\(due.count)")])
+    }
+
+    /// Waits for the removals of contacts that other nodes have written, and then clears what is left of the addresses.
+    private func sweepStore(_ erasures: Erasures, _ goesOn: () async -> Bool) async throws(DatabaseError) -> Bool {
+        guard let store = await relay.store() else { return true }
+        activity.withLock { $0 = "rewriting the store" }
+        while await !relay.isStoreCurrent() {
+            guard await goesOn() else { return false }
+        }
+        try await Unsubscriptions(store: store).apply(erasures)
+        try await store.truncateLog()
+        return true
     }
 
     /// Waits for the frames that peers have committed so far. A copy that lags may take a finished message for a queued one.

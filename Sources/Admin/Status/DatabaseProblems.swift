@@ -12,7 +12,7 @@ extension NodeServices {
             (history?.failure, "this node's message history is incomplete"),
         ]
         var status = await state.status()
-        status.problems += complaints.problems + domains.problems
+        status.problems += complaints.problems + domains.problems + (broadcasts?.problems ?? [])
         for case (let error?, let effect) in databases {
             status.problems.append(
                 Problem(

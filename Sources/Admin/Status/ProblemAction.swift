@@ -21,7 +21,8 @@ extension ProblemAnswer.Action {
             self.init(
                 label: "Mark as fixed and use \(upstream) again", path: "upstreams/\(upstream)/reset\(provider)",
                 body: [:])
-        case .storeBehind, .storeDamaged, .webhookFailing, .eventsLost, .complaintRate, .oauthFailed, .dkimUnpublished:
+        case .storeBehind, .storeDamaged, .webhookFailing, .eventsLost, .complaintRate, .oauthFailed, .dkimUnpublished,
+            .broadcastStalled:
             return nil
         case .diskSlow, .diskStalled, .deliveryStalled, .noneMayFail, .databaseFailed, .descriptorsExhausted,
             .logBlocked, .historyTrimmed, .historyDamaged:

@@ -147,10 +147,7 @@ extension AdminAPI {
     }
 
     private func templateStore() async throws(BadRequest) -> TemplateStore {
-        guard let store = await services.store() else {
-            throw BadRequest("templates need cluster version 2: baton cluster finalize 2", status: 409)
-        }
-        return TemplateStore(store: store)
+        TemplateStore(store: try await services.requireStore(for: "templates"))
     }
 
     private func templateRequest(_ request: HTTPRequest) throws(BadRequest) -> TemplateRequest {

@@ -1,5 +1,3 @@
-internal import EventLoop
-internal import FoundationEssentials
 internal import HTTP
 internal import Primitives
 internal import Relay
@@ -39,7 +37,8 @@ struct TemplateStore: Sendable {
     func versions(of name: String, owner: String?, limit: Int = .max) async throws(BadRequest) -> [Entry] {
         guard TemplateStore.isName(name) else { return [] }
         let named = try await entries(prefix: TemplateStore.prefix(owner, name), limit: limit)
-        guard named.isEmpty, let target = try await value(TemplateStore.prefix(owner, name), in: TemplateStore.ids)
+        guard named.isEmpty,
+            let target = try await store.bytes(TemplateStore.prefix(owner, name), in: TemplateStore.ids)
         else {
             return named
         }
@@ -69,16 +68,16 @@ struct TemplateStore: Sendable {
     }
 
     func content(of entry: Entry) async throws(BadRequest) -> TemplateContent {
-        guard let value = try await value(entry.key, in: TemplateStore.contents) else {
+        guard let content: TemplateContent = try await store.value(entry.key, in: TemplateStore.contents) else {
             throw BadRequest("the template \(entry.version.name) has not reached this node yet; try again", status: 503)
         }
-        return try TemplateStore.decode(value, entry.key)
+        return content
     }
 
     /// Counts removed versions too, so a number is not used again.
     func nextVersion(of name: String, owner: String?) async throws(BadRequest) -> Int {
         let prefix = TemplateStore.prefix(owner, name)
-        let first = try await read { file throws(DatabaseError) in
+        let first = try await store.query { file throws(DatabaseError) in
             try file.keys(in: TemplateStore.versions, after: prefix, limit: 1)
         }
         let position = first.first?.removing(prefix: prefix)?.split(atFirst: " ").flatMap { Int($0.before) }
@@ -98,15 +97,18 @@ struct TemplateStore: Sendable {
                 value: Array(version.name.utf8))
         }
         // The content comes first in the log, so other nodes have it when they see the version.
-        let entries = [
-            StoreEntry(collection: TemplateStore.contents, key: key, value: try TemplateStore.encode(content)),
-            StoreEntry(collection: TemplateStore.versions, key: key, value: try TemplateStore.encode(version)),
+        let entries = try [
+            StoreEntry(key, in: TemplateStore.contents, json: content),
+            StoreEntry(key, in: TemplateStore.versions, json: version),
         ]
-        return try await write(entries + ids + TemplateStore.removals(old))
+        guard entries[0].value.count <= StoreEntry.maximumValue else {
+            throw BadRequest("the template takes more than \(StoreEntry.maximumValue) bytes as JSON; shorten it")
+        }
+        return try await store.save(entries + ids + TemplateStore.removals(old))
     }
 
     func remove(_ entries: [Entry]) async throws(BadRequest) -> RecordOutcome {
-        try await write(TemplateStore.removals(entries))
+        try await store.save(TemplateStore.removals(entries))
     }
 
     static func isName(_ text: String) -> Bool {
@@ -114,52 +116,13 @@ struct TemplateStore: Sendable {
     }
 
     private static func removals(_ entries: [Entry]) -> [StoreEntry] {
-        entries.flatMap { entry in [versions, contents].map { StoreEntry(collection: $0, key: entry.key, value: []) } }
+        entries.flatMap { entry in [versions, contents].map { StoreEntry(removing: entry.key, in: $0) } }
     }
 
     private func entries(prefix: String, limit: Int = .max) async throws(BadRequest) -> [Entry] {
-        var (entries, next) = ([Entry](), prefix as String?)
-        while let after = next, after.hasPrefix(bytes: prefix), entries.count < limit {
-            let page = try await read { file throws(DatabaseError) in
-                try file.scan(TemplateStore.versions, after: after, limit: min(limit, 200), at: Clock.wall())
-            }
-            for entry in page.entries where entry.key.hasPrefix(bytes: prefix) {
-                entries.append(Entry(key: entry.key, version: try TemplateStore.decode(entry.value, entry.key)))
-            }
-            next = page.next
-        }
-        return entries
-    }
-
-    private func value(_ key: String, in collection: String) async throws(BadRequest) -> [UInt8]? {
-        let entry = try await read { file throws(DatabaseError) in try file.entry(key, in: collection) }
-        return entry.flatMap { $0.value.isEmpty ? nil : $0.value }
-    }
-
-    private func read<Value: Sendable>(_ body: @escaping @Sendable (StoreFile) throws(DatabaseError) -> Value)
-        async throws(BadRequest) -> Value
-    {
-        do { return try await store.read(body).get() } catch { throw BadRequest(error.description, status: 500) }
-    }
-
-    private func write(_ entries: [StoreEntry]) async throws(BadRequest) -> RecordOutcome {
-        guard entries.allSatisfy({ $0.value.count <= StoreEntry.maximumValue }) else {
-            throw BadRequest("the template takes more than \(StoreEntry.maximumValue) bytes as JSON; shorten it")
-        }
-        do { return try await store.write(entries, within: .seconds(10)).get() ? .done : .unanswered } catch {
-            throw BadRequest(error.description, status: 500)
-        }
-    }
-
-    private static func encode(_ value: some Encodable) throws(BadRequest) -> [UInt8] {
-        let encoder = JSONEncoder()
-        encoder.outputFormatting = .withoutEscapingSlashes
-        do { return Array(try encoder.encode(value)) } catch { throw BadRequest("\(error)", status: 500) }
-    }
-
-    private static func decode<Value: Decodable>(_ bytes: [UInt8], _ key: String) throws(BadRequest) -> Value {
-        do { return try JSONDecoder().decode(Value.self, from: Data(bytes)) } catch {
-            throw BadRequest("this version of Baton cannot read the template \(key): \(error)", status: 500)
+        try await store.entries(in: TemplateStore.versions, prefix: prefix, limit: limit).map {
+            entry throws(BadRequest) in
+            Entry(key: entry.key, version: try entry.decoded())
         }
     }
 }

@@ -1,5 +1,7 @@
+internal import Primitives
+
 /// Reads the fields of a JSON object by name. `end` rejects those that nobody read, because ignoring one could change the mail.
-struct ObjectReader {
+package struct ObjectReader {
     /// The object's place in the body, such as `to[0]`; empty for the body itself.
     let path: String
     private let ignoresCase: Bool
@@ -21,7 +23,12 @@ struct ObjectReader {
         unread = Set(members.keys)
     }
 
-    func path(_ name: String) -> String { path.isEmpty ? name : "\(path).\(name)" }
+    /// An empty body counts as an empty object.
+    package init(json: [UInt8]) throws(RequestError) {
+        try self.init(json.isEmpty ? .object([]) : JSONReader.read(RequestBody(json)))
+    }
+
+    package func path(_ name: String) -> String { path.isEmpty ? name : "\(path).\(name)" }
 
     private func key(_ name: String) -> String { ignoresCase ? name.lowercased() : name }
 
@@ -36,7 +43,7 @@ struct ObjectReader {
     }
 
     /// For fields that change nothing that a recipient would notice.
-    mutating func ignore(_ names: String...) { unread.subtract(names.map(key)) }
+    package mutating func ignore(_ names: String...) { unread.subtract(names.map(key)) }
 
     /// Rejects a field unless it is empty or 0, which clients in typed languages send for an unset id.
     mutating func reject(_ name: String, _ reason: String, as kind: RequestError.Kind = .malformed) throws(RequestError)
@@ -46,7 +53,7 @@ struct ObjectReader {
         throw RequestError(kind, path(name), reason)
     }
 
-    func end() throws(RequestError) {
+    package func end() throws(RequestError) {
         guard let name = unread.compactMap({ members[$0] }).filter({ !$0.value.isEmpty }).map(\.name).min() else {
             return
         }
@@ -63,9 +70,24 @@ struct ObjectReader {
         return nil
     }
 
-    mutating func text(_ name: String) throws(RequestError) -> String? {
+    package mutating func text(_ name: String) throws(RequestError) -> String? {
         guard let source = try source(name), !source.isEmpty else { return nil }
         return try source.string(path(name))
+    }
+
+    /// For a field whose absence widens the request, so that an unset variable must not pass for it.
+    package mutating func nonEmptyText(_ name: String) throws(RequestError) -> String? {
+        guard try source(name)?.isEmpty != true else {
+            throw RequestError(.malformed, path(name), "is empty; omit it or give a value")
+        }
+        return try text(name)
+    }
+
+    /// A string, number or Boolean as text.
+    package mutating func scalar(_ name: String) throws(RequestError) -> String? {
+        guard let node = value(name) else { return nil }
+        guard let text = try node.scalar(path(name)) else { throw error(name, "a single value", node) }
+        return text
     }
 
     /// A field that has several names.
@@ -87,7 +109,7 @@ struct ObjectReader {
         return try MessagePart(BodyFile(text: source, isBase64: true), path(name))
     }
 
-    mutating func boolean(_ name: String) throws(RequestError) -> Bool? {
+    package mutating func boolean(_ name: String) throws(RequestError) -> Bool? {
         guard let node = value(name) else { return nil }
         guard case .boolean(let flag) = node else { throw error(name, "true or false", node) }
         return flag
@@ -99,7 +121,7 @@ struct ObjectReader {
     }
 
     /// Also accepts digits in a string.
-    mutating func integer(_ name: String) throws(RequestError) -> Int? {
+    package mutating func integer(_ name: String) throws(RequestError) -> Int? {
         guard let node = value(name) else { return nil }
         guard let number = try node.scalar(path(name)).flatMap({ Int($0) }) else {
             throw error(name, "a whole number", node)
@@ -110,7 +132,7 @@ struct ObjectReader {
     // MARK: Lists and objects
 
     /// A list of strings, without its empty items. A single string counts as a list of one.
-    mutating func texts(_ name: String) throws(RequestError) -> [String] {
+    package mutating func texts(_ name: String) throws(RequestError) -> [String] {
         guard let node = value(name) else { return [] }
         if case .text(let text) = node { return [try text.string(path(name))] }
         guard case .list(let items) = node else { throw error(name, "a list of strings", node) }
@@ -136,7 +158,7 @@ struct ObjectReader {
         return try ObjectReader(node, at: path(name), ignoresCase: ignoresCase)
     }
 
-    mutating func objects(_ name: String) throws(RequestError) -> [ObjectReader] {
+    package mutating func objects(_ name: String) throws(RequestError) -> [ObjectReader] {
         guard let node = value(name) else { return [] }
         guard case .list(let items) = node else { throw error(name, "a list of objects", node) }
         return try ObjectReader.objects(items, at: path(name), ignoresCase: ignoresCase)
@@ -174,7 +196,7 @@ struct ObjectReader {
     }
 
     /// An object whose keys the application chooses.
-    mutating func pairs(_ name: String, nullAsEmpty: Bool = false) throws(RequestError) -> [NamedValue] {
+    package mutating func pairs(_ name: String, nullAsEmpty: Bool = false) throws(RequestError) -> [NamedValue] {
         guard let node = value(name) else { return [] }
         return try ObjectReader.pairs(node, at: path(name), nullAsEmpty: nullAsEmpty)
     }

@@ -38,6 +38,9 @@ package protocol Account: Sendable {
     /// Adds a version to one of the key's own templates, which must not exist if `isNew`, and must exist otherwise.
     func saveTemplate(_ name: String, _ content: TemplateContent, isNew: Bool) async throws
     func removeTemplate(_ name: String) async throws
+
+    /// Answers a request about the key's lists or broadcasts, as the admin API's route with the same path does.
+    func forward(_ request: MailAPIRequest) async -> (status: Int, json: [UInt8])
 }
 
 package struct UnsubscribedAddress: Sendable {

@@ -23,7 +23,31 @@ enum BatonCalls {
                 try call.body().end()
                 return .object(describe(try await call.removeSuppression()))
             },
+        ] + forwarded.map { AccountCall.Route($0, "/api/v1/" + $1, forward) }
+    }
+
+    private static let maximumForwardedBody = 4 << 20
+    private static let forwarded =
+        [
+            "lists", "lists/*", "lists/*/contacts", "lists/*/preview", "broadcasts", "broadcasts/*",
+            "broadcasts/*/report",
         ]
+        .map { ("GET", $0) }
+        + [
+            "lists/*/remove", "lists/*/contacts", "lists/*/contacts/remove", "lists/*/segments",
+            "lists/*/segments/remove",
+            "broadcasts", "broadcasts/test", "broadcasts/*/pause", "broadcasts/*/resume", "broadcasts/*/cancel",
+        ].map { ("POST", $0) }
+
+    private static func forward(_ call: CallContext) async throws -> MailAPIAnswer {
+        guard call.request.body.count <= maximumForwardedBody else {
+            throw RequestError(
+                .tooLarge, "the request is larger than \(maximumForwardedBody) bytes; send fewer contacts")
+        }
+        let (status, json) = await call.account.forward(call.request)
+        var answer = MailAPIAnswer(status: status)
+        answer.body = json
+        return answer
     }
 
     private static func events(_ call: CallContext) async throws -> MailAPIAnswer {

@@ -36,6 +36,7 @@ enum MailgunEvents {
 
     private static func query(_ parameters: [String: String]) throws(RequestError) -> FeedQuery {
         var query = FeedQuery()
+        query.includesTests = true
         query.cursor = parameters["cursor"].flatMap { FeedCursor($0) }
         query.limit = try CallContext.number(parameters["limit"], "limit", in: 1...300) ?? 100
         let (begin, end) = try (time(parameters["begin"], "begin"), time(parameters["end"], "end"))

@@ -62,6 +62,8 @@ package struct MailRequest: Sendable {
     package var priority: Int8?
     /// It is checked, but not sent.
     package var isTest = false
+    /// Mailgun's test mode records `accepted` events.
+    package var hasTestEvents = false
     package var bypass = Bypass()
     /// Whether it is an error if all recipients are suppressed. Most providers accept such a message, and drop it.
     package var needsUnsuppressedRecipient = false

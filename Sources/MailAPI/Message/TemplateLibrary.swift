@@ -17,10 +17,14 @@ package final class TemplateLibrary: Sendable {
     private static let requestLimit = RenderingCost(steps: 50_000_000, bytes: 128 << 20)
 
     private let source: Source
+    private let limitsTotal: Bool
     private let loaded = Mutex<[[String?]: Result<Loaded, RequestError>]>([:])
     private let spent = Mutex(RenderingCost(steps: 0, bytes: 0))
 
-    package init(_ source: @escaping Source) { self.source = source }
+    /// - Parameter limitsTotal: False if the caller bounds the number of messages in memory.
+    package init(limitsTotal: Bool = true, _ source: @escaping Source) {
+        (self.limitsTotal, self.source) = (limitsTotal, source)
+    }
 
     /// Whether a message has asked for a template.
     package var isUsed: Bool { loaded.withLock { !$0.isEmpty } }
@@ -65,6 +69,7 @@ package final class TemplateLibrary: Sendable {
     }
 
     func spend(_ cost: RenderingCost) throws(RequestError) {
+        guard limitsTotal else { return }
         let limit = TemplateLibrary.requestLimit
         let isWithin = spent.withLock {
             ($0.steps, $0.bytes) = ($0.steps + cost.steps, $0.bytes + cost.bytes)

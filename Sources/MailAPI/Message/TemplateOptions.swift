@@ -10,6 +10,8 @@ struct TemplateOptions: Sendable {
     var version: String?
     /// Objects; a later one's members replace an earlier one's.
     private(set) var data: [(node: JSONNode, field: String)] = []
+    /// Data that does not come from JSON.
+    var values: [(name: String, value: TemplateValue)] = []
     /// SendGrid's rule: the template's subject and bodies replace the request's, which `<%subject%>` and `<%body%>` insert.
     var wrapsRequest = false
 
@@ -55,7 +57,7 @@ extension MailRequest {
 
     private func templateData(_ library: TemplateLibrary) throws(RequestError) -> [(name: String, value: TemplateValue)]
     {
-        var members: [(name: String, value: TemplateValue)] = []
+        var members = template.values
         for (node, field) in template.data {
             members += try TemplateValue(object: node, field) { text throws(RequestError) in
                 // The entries of a request may share large data, which each of them converts again.

@@ -62,7 +62,7 @@ enum MailgunOptions {
                     .malformed, field, "expected a date such as Fri, 25 Dec 2026 08:00:00 +0000, got \"\(value)\"")
             }
             mail.sendAt = time
-        case .testMode: if try isYes(value, field) { mail.isTest = true }
+        case .testMode: if try isYes(value, field) { (mail.isTest, mail.hasTestEvents) = (true, true) }
         case .requireTLS: if try isYes(value, field) { mail.requiresTLS = true }
         case .suppressHeaders:
             let names = value.lowercased().split(bytes: ",").map(\.trimmingBlanks).filter { $0.hasPrefix("x-") }

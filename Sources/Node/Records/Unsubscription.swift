@@ -19,7 +19,10 @@ package struct Unsubscription: Hashable, Sendable {
     }
 
     /// Its key in the store. None of the parts can contain a tab.
-    package var key: String { "\(user)\t\(list)\t\(address)" }
+    package var key: String { listKey + address }
+
+    /// The beginning of the keys of this list. The Bloom filter has it if an address that left the list was erased.
+    package var listKey: String { "\(user)\t\(list)\t" }
 
     package init?(key: String) {
         let parts = key.split(bytes: "\t", maxSplits: 2, omittingEmptySubsequences: false)
@@ -30,7 +33,7 @@ package struct Unsubscription: Hashable, Sendable {
 
 extension Node {
     /// The keys to look up before list mail goes to this recipient; nearly always none.
-    mutating func unsubscriptionKeys(of position: Int, _ key: MessageKey) -> [String] {
+    mutating func unsubscriptionKeys(of position: Int, _ key: MessageKey, includingErased: Bool = true) -> [String] {
         guard let list = queue[key].list, shared.suppressions.index.mayHaveEntries else { return [] }
         // Unsubscribe links name the recipient as it was submitted, which an alias may have replaced.
         let original = queue[key].options.recipient(position).originalAddress
@@ -38,8 +41,11 @@ extension Node {
         let user = queue[key].userName
         return [list, MailingList.all]
             .flatMap { list in addresses.map { Unsubscription(user: user, list: list, address: $0) } }
+            .filter {
+                shared.suppressions.index.mayContain(Unsubscription.prefix + $0.key)
+                    || includingErased && shared.suppressions.index.mayContain(Unsubscription.prefix + $0.listKey)
+            }
             .map { Unsubscription.prefix + $0.key }
-            .filter { shared.suppressions.index.mayContain($0) }
     }
 
     mutating func isUnsubscribed(_ position: Int, _ key: MessageKey, _ stored: StoredSuppressions, _ now: Now) -> Bool {
@@ -53,9 +59,8 @@ extension Node {
         guard queue[message].list != nil, shared.suppressions.index.unsubscribedAt >= queue.jobs[job].queued else {
             return false
         }
-        for recipient in queue.jobs[job].recipients where !unsubscriptionKeys(of: Int(recipient), message).isEmpty {
-            return true
+        return queue.jobs[job].recipients.contains {
+            !unsubscriptionKeys(of: Int($0), message, includingErased: false).isEmpty
         }
-        return false
     }
 }

@@ -61,6 +61,7 @@ package struct Problem: Hashable, Sendable {
         case webhookFailing = "webhook-failing"
         case eventsLost = "events-lost"
         case complaintRate = "complaint-rate"
+        case broadcastStalled = "broadcast-stalled"
     }
 
     package var kind: Kind

@@ -94,9 +94,7 @@ package struct BackupStore: Sendable {
     }
 
     private func merge(_ entries: [StoreEntry]) async -> Result<Void, DatabaseError> {
-        await withCheckedContinuation { continuation in
-            store.merge({ entries }, done: { continuation.resume(returning: $0.map { .failure($0) } ?? .success(())) })
-        }
+        do { return .success(try await store.merge(entries)) } catch { return .failure(error) }
     }
 
     /// The notes under these keys.

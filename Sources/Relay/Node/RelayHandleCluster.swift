@@ -1,6 +1,6 @@
 package import Cluster
 internal import EventLoop
-internal import Node
+package import Node
 package import Primitives
 package import Store
 
@@ -63,6 +63,13 @@ extension RelayHandle {
 
     /// Nil before cluster version 2.
     package func store() async -> Store? { await onLoop { [host] in host.store?.store } }
+
+    package func isStoreCurrent() async -> Bool { await onLoop { [host] in host.store?.isCurrent ?? false } }
+
+    /// Returns once the request is committed or refused.
+    package func produce(_ request: ProducerRequest) async -> RecordOutcome {
+        await onLoopAsync { host in await host.record(within: RelayHandle.timeout) { .producer($0, request) } }
+    }
 
     /// This node is gone for good.
     package func forget(_ node: String) async -> RecordOutcome {

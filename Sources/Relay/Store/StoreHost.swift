@@ -24,9 +24,7 @@ final class StoreHost {
             now: { Clock.now() },
             send: { [weak host] bytes, name in loop.post { [weak host] _ in host?.send(bytes, on: .store, to: name) } },
             changed: { [weak host] entries in
-                let hashes = entries.compactMap { entry in
-                    SuppressionStore.prefixes[entry.collection].map { KeyFilter.Hash($0 + entry.key) }
-                }
+                let hashes = entries.compactMap { SuppressionStore.filterHash(of: $0.key, in: $0.collection) }
                 let collections = Set(entries.lazy.map(\.collection))
                 loop.post { [weak host] _ in
                     host?.feed(.suppressions(.keys(hashes)))
@@ -35,7 +33,7 @@ final class StoreHost {
                 }
             },
             failed: { log.log("store-failed", .error, [.init("reason", $0)]) })
-        store = Store(directory: directory, peers: host.peerNames, environment)
+        store = Store(directory: directory, peers: host.peerNames, overwrites: true, environment)
         suppressions = SuppressionStore(store, host)
         trackingKeys = TrackingKeyStore(store)
     }
@@ -49,6 +47,12 @@ final class StoreHost {
                 keys.review(needsKey: host.eventSettings.withLock { $0.isTrackingOn })
             } while await host.pause(StoreHost.tickInterval)
         }
+    }
+
+    /// Whether this node has all changes of its live peers, and these are a majority.
+    var isCurrent: Bool {
+        let live = Set(host.borrow { $0.live(at: Clock.now()) }.map(\.node)).intersection(host.peerNames)
+        return live.isSubset(of: store.status.caughtUp) && 2 * (live.count + 1) > host.peerNames.count + 1
     }
 
     func describe(in status: inout NodeStatus) {

@@ -11,7 +11,7 @@ internal import Store
 package final class SuppressionStore: @unchecked Sendable {
     static let collection = "suppressions"
     /// The collections that the node looks recipients up in, each with the prefix that its keys have there.
-    static let prefixes = [collection: Suppression.prefix, Unsubscriptions.collection: Unsubscription.prefix]
+    private static let prefixes = [collection: Suppression.prefix, Unsubscriptions.collection: Unsubscription.prefix]
     /// The keys or records that one turn of the loop handles.
     private static let batch = 2000
     /// While the store cannot be written, this many automatic changes wait in memory.
@@ -40,19 +40,27 @@ package final class SuppressionStore: @unchecked Sendable {
         guard !isNew else { return host.feed(.suppressions(.keysLoaded)) }
         let host = host
         loop.spawnLocal {
-            for (collection, prefix) in SuppressionStore.prefixes {
-                await self.loadKeys(in: collection, prefix, for: host)
+            for collection in SuppressionStore.prefixes.keys + [ErasedUnsubscriptions.collection] {
+                await self.loadKeys(in: collection, for: host)
             }
             host.feed(.suppressions(.keysLoaded))
         }
     }
 
-    private func loadKeys(in collection: String, _ prefix: String, for host: NodeHost) async {
+    /// What the node's Bloom filter holds for an entry; nil for other collections.
+    static func filterHash(of key: String, in collection: String) -> KeyFilter.Hash? {
+        guard collection == ErasedUnsubscriptions.collection else {
+            return prefixes[collection].map { KeyFilter.Hash($0 + key) }
+        }
+        return Unsubscription(key: key).map { KeyFilter.Hash(Unsubscription.prefix + $0.listKey) }
+    }
+
+    private func loadKeys(in collection: String, for host: NodeHost) async {
         var next: String? = ""
         while let after = next, !host.isStopped {
             let result = await store.read { file throws(DatabaseError) -> ([KeyFilter.Hash], String?) in
                 let keys = try file.keys(in: collection, after: after, limit: SuppressionStore.batch)
-                return (keys.map { KeyFilter.Hash(prefix + $0) }, keys.last)
+                return (keys.compactMap { SuppressionStore.filterHash(of: $0, in: collection) }, keys.last)
             }
             if case .success(let (hashes, last)) = result {
                 host.feed(.suppressions(.keys(hashes)))
@@ -111,12 +119,13 @@ package final class SuppressionStore: @unchecked Sendable {
     }
 
     private func records(_ keys: [String], in file: StoreFile) throws(DatabaseError) -> [ClusterRecord] {
-        var records: [ClusterRecord] = []
-        for (collection, prefix) in SuppressionStore.prefixes {
-            let wanted = keys.compactMap { $0.removing(prefix: prefix) }
-            if !wanted.isEmpty { records += try file.entries(wanted, in: collection).map(record) }
-        }
-        return records
+        let suppressed = keys.compactMap { $0.removing(prefix: Suppression.prefix) }
+        let unsubscribed = keys.compactMap { $0.removing(prefix: Unsubscription.prefix) }.compactMap(
+            Unsubscription.init)
+        let entries =
+            try (suppressed.isEmpty ? [] : file.entries(suppressed, in: SuppressionStore.collection))
+            + (unsubscribed.isEmpty ? [] : Unsubscriptions.entries(of: unsubscribed, in: file))
+        return entries.map(record)
     }
 
     func carryOut(_ request: SuppressionRequest) {

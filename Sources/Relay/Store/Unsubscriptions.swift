@@ -2,7 +2,7 @@ internal import EventLoop
 package import Node
 package import Primitives
 package import SQLiteDatabase
-internal import Store
+package import Store
 
 /// The unsubscriptions in the store. An entry's value is the time when the recipient unsubscribed.
 package struct Unsubscriptions: Sendable {
@@ -12,12 +12,14 @@ package struct Unsubscriptions: Sendable {
 
     let store: Store
 
-    /// Those of these that are in force.
-    package func find(_ all: [Unsubscription]) async throws(DatabaseError) -> Set<Unsubscription> {
+    package init(store: Store) { self.store = store }
+
+    /// Those of these that are in force, each with its time.
+    package func find(_ all: [Unsubscription]) async throws(DatabaseError) -> [Unsubscription: WallTime] {
         let entries = try await store.read { file throws(DatabaseError) in
-            try file.entries(all.map(\.key), in: Unsubscriptions.collection)
+            try Unsubscriptions.entries(of: all, in: file)
         }.get()
-        return Set(entries.compactMap(Unsubscriptions.entry).map(\.subject))
+        return Dictionary(entries.compactMap(Unsubscriptions.entry).map { ($0, $1) }) { $1 }
     }
 
     /// The next entries by user, list and address, from the key `after` on. There may be few or none, even if `next` is not nil.
@@ -30,18 +32,23 @@ package struct Unsubscriptions: Sendable {
         return (found.entries.compactMap(Unsubscriptions.entry), found.next)
     }
 
-    /// Whether any entry, even a removed one, has this address.
-    package func mentions(_ address: String) async throws(DatabaseError) -> Bool {
-        let ending = "\t" + Unsubscription(user: "", list: "", address: address).address
-        var next: String? = ""
-        while let after = next {
-            let keys = try await store.read { file throws(DatabaseError) in
-                try file.keys(in: Unsubscriptions.collection, after: after, limit: 10_000)
-            }.get()
-            if keys.contains(where: { $0.removing(suffix: ending) != nil }) { return true }
-            next = keys.last
+    /// The latest entry of each of these that has one, under its plain key even if the address was erased.
+    static func entries(of subjects: [Unsubscription], in file: StoreFile) throws(DatabaseError) -> [StoreEntry] {
+        var (entries, hashKeys) = ([StoreEntry](), [String: [String]]())
+        for subject in subjects {
+            let list = subject.listKey
+            if hashKeys[list] == nil { hashKeys[list] = try ErasedUnsubscriptions.hashKeys(ofList: list, in: file) }
+            var latest = try file.entry(subject.key, in: collection)
+            for hashKey in hashKeys[list] ?? [] {
+                let key = ErasedUnsubscriptions.key(of: subject, hashKey: hashKey)
+                guard let erased = try file.entry(key, in: ErasedUnsubscriptions.collection),
+                    erased.time >= latest?.time ?? erased.time
+                else { continue }
+                latest = StoreEntry(collection: collection, key: subject.key, value: erased.value, time: erased.time)
+            }
+            if let latest { entries.append(latest) }
         }
-        return false
+        return entries
     }
 
     /// Even without changes, `done` means that a majority has everything that this node had.

@@ -57,7 +57,8 @@ enum Baton {
         + suppressionCommands + traceCommands + findCommands + reportCommands + auditCommands + upstreamCommands
         + routingCommands
         + classifyCommands + journalCommands + backupCommands
-        + userCommands + banCommands + keyCommands + templateCommands + webhookCommands + unsubscribeCommands
+        + userCommands + banCommands + keyCommands + templateCommands + listCommands + segmentCommands
+        + broadcastCommands + webhookCommands + unsubscribeCommands
         + dkimCommands
         + domainCommands + domainCheckCommands
         + drillCommands + miscellaneousCommands

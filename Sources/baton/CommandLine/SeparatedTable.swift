@@ -32,6 +32,8 @@ struct SeparatedTable {
 
     /// The columns' names with small letters and without blanks and signs; nil when no row is a header.
     private(set) var header: Row?
+    /// The same names as they are written.
+    private(set) var headings: [String] = []
     /// The current batch of data rows, without blank rows.
     private(set) var rows: [Row] = []
     private let text: [UInt8]
@@ -74,6 +76,7 @@ struct SeparatedTable {
             if let line = top.unfinished { throw SeparatedTable.unclosedQuote(line) }
             while best.names.count > 1, best.names.last == "" { best.names.removeLast() }
             header = Row(line: top.rows[best.index].line, fields: best.names)
+            headings = Array(top.rows[best.index].fields.prefix(best.names.count))
         }
         try readNext()
     }
@@ -100,7 +103,7 @@ struct SeparatedTable {
         Malformed(line: line, text: "a quoted field has no closing quote")
     }
 
-    private static func name(_ text: String) -> String { text.lowercased().filter { $0.isLetter || $0.isNumber } }
+    static func name(_ text: String) -> String { text.lowercased().filter { $0.isLetter || $0.isNumber } }
 
     /// Those that are not blank, and the line of a quotation that does not end.
     private static func rows(

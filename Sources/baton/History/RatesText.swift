@@ -11,7 +11,7 @@ enum RatesText {
     }
 
     /// A complaint rate matters to a hundredth of a percent.
-    private static func percent(_ share: Double?) -> String {
+    static func percent(_ share: Double?) -> String {
         guard let share, share > 0, share < 0.00995 else { return percentage(share) }
         return "0.\(String(100 + Int((share * 10_000).rounded())).dropFirst()) %"
     }

@@ -23,11 +23,18 @@ struct AdminRoutesTests {
                 "POST domains/{name}/activate", "POST domains/{name}/remove",
             ])
         #expect(names { $0.method == "POST" && $0.access == .role(.read) }.isEmpty)
-        #expect(names { $0.method == "GET" && $0.access == .role(.operate) } == ["GET queue/{id}/raw"])
+        #expect(
+            names { $0.method == "GET" && $0.access == .role(.operate) } == [
+                "GET queue/{id}/raw", "GET lists/{name}/contacts", "GET lists/{name}/preview",
+            ])
         #expect(
             names { $0.dryRun == .supported } == [
                 "POST queue/actions", "POST queue/exact-actions", "POST suppressions", "POST suppressions/remove",
-                "POST restore", "POST unsubscribes", "POST unsubscribes/remove",
+                "POST restore", "POST unsubscribes", "POST unsubscribes/remove", "POST broadcasts",
+            ])
+        #expect(
+            names { $0.dryRun == .checkedByHandler } == [
+                "POST lists/{name}/contacts", "POST lists/{name}/contacts/remove",
             ])
     }
 

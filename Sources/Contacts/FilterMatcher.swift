@@ -1,0 +1,88 @@
+package import Primitives
+
+/// Applies a filter to stored contacts. It reads their bytes in place, because a list can have millions.
+package struct FilterMatcher {
+    private let filter: Filter
+    private let names: [[UInt8]]
+    private let now: WallTime
+    private var isSeen: [Bool]
+
+    // Of the current contact.
+    private var bytes: [UInt8] = []
+    private var address = 0..<0
+    private var values: [Range<Int>]
+    private var times: (added: WallTime?, opened: WallTime?, clicked: WallTime?)
+    /// The value under test, in lower case.
+    private var text: [UInt8] = []
+
+    package init(_ filter: Filter, at now: WallTime) {
+        (self.filter, self.now) = (filter, now)
+        names = filter.attributes.map { Array($0.utf8) }
+        isSeen = names.map { _ in false }
+        values = names.map { _ in 0..<0 }
+    }
+
+    /// The attributes in the filter that no contact has had so far. They are probably misspelt.
+    package var unknownAttributes: [String] { zip(filter.attributes, isSeen).filter { !$1 }.map(\.0) }
+
+    /// - Parameter encoded: `Contact.encoded`.
+    package mutating func matches(_ encoded: [UInt8], opened: WallTime? = nil, clicked: WallTime? = nil)
+        throws(MalformedBytes) -> Bool
+    {
+        var reader = ByteReader(encoded)
+        (bytes, address) = (encoded, try reader.readStringRange())
+        times = (WallTime(milliseconds: Int64(bitPattern: try reader.readVariable())), opened, clicked)
+        for index in values.indices { values[index] = 0..<0 }
+        while !reader.isAtEnd {
+            let (name, value) = (try reader.readStringRange(), try reader.readStringRange())
+            for index in names.indices
+            where names[index].count == name.count && names[index].equalsIgnoringCase(encoded[name]) {
+                (values[index], isSeen[index]) = (value, true)
+            }
+        }
+        return holds(filter.expression)
+    }
+
+    private mutating func holds(_ expression: Filter.Expression) -> Bool {
+        switch expression {
+        case .not(let inner): !holds(inner)
+        case .all(let terms): terms.allSatisfy { holds($0) }
+        case .any(let terms): terms.contains { holds($0) }
+        case .test(.email, let test): holds(test, forTextIn: address)
+        case .test(.attribute(let index), let test): holds(test, forTextIn: values[index])
+        case .test(.added, let test): holds(test, for: times.added)
+        case .test(.opened, let test): holds(test, for: times.opened)
+        case .test(.clicked, let test): holds(test, for: times.clicked)
+        }
+    }
+
+    private func holds(_ test: Filter.Test, for time: WallTime?) -> Bool {
+        guard let time else { return false }
+        switch test {
+        case .time(let order, let other): return order.holds(time, other)
+        // Another node's clock may be a little ahead.
+        case .within(let duration): return time >= now + (.zero - duration) && time <= now + .minutes(5)
+        default: return true
+        }
+    }
+
+    /// A missing value equals `""`, and passes no other test.
+    private mutating func holds(_ test: Filter.Test, forTextIn range: Range<Int>) -> Bool {
+        if range.isEmpty { if case .text(.equal, []) = test { return true } else { return false } }
+        text.removeAll(keepingCapacity: true)
+        for index in range { text.append(bytes[index].lowercased) }
+        if text.contains(where: { $0 >= 0x80 }) {
+            text = Array(String(decoding: text, as: UTF8.self).lowercased().utf8)
+        }
+        switch test {
+        case .exists: return true
+        case .text(let order, let other):
+            return order.holds(text == other ? 0 : order == .equal || text.lexicographicallyPrecedes(other) ? -1 : 1, 0)
+        case .number(let order, let other): return Double(decimal: text).map { order.holds($0, other) } ?? false
+        case .time, .within: return holds(test, for: WallTime(date: text))
+        case .contains(let part): return text.indices.contains { text[$0...].starts(with: part) }
+        case .startsWith(let part): return text.starts(with: part)
+        case .endsWith(let part): return text.suffix(part.count).elementsEqual(part)
+        }
+    }
+}

@@ -1,0 +1,50 @@
+internal import Primitives
+internal import SMTP
+package import Templates
+internal import Tracking
+
+/// What the messages of a broadcast have in common, apart from their template.
+package struct BulkMail: Sendable {
+    package var from: String
+    package var replyTo: [String] = []
+    /// The list from which the recipients can unsubscribe.
+    package var list: String
+    package var tags: [String] = []
+    /// Nil leaves it to the configuration.
+    package var trackOpens, trackClicks: Bool?
+
+    private let name: String
+    private let dialect: Dialect
+    private let library: TemplateLibrary
+
+    /// - Parameter name: The template's name, for errors.
+    package init(
+        from: String, list: String, template name: String, _ content: TemplateContent, layout: TemplateContent?
+    ) {
+        (self.from, self.list, self.name, dialect) = (from, list, name, content.dialect)
+        library = TemplateLibrary(limitsTotal: false) { wanted, _ in wanted == name ? content : layout }
+    }
+
+    /// The message for one recipient. Without a placeholder for it, the unsubscribe link becomes a footer.
+    package func call(to address: String, _ values: [(name: String, value: TemplateValue)], maximumSize: Int)
+        throws(RequestError) -> MailCall
+    {
+        var mail = MailRequest()
+        (mail.from, mail.replyTo) = try (Mailbox.one(from, "from"), Mailbox.list(replyTo, "replyTo"))
+        mail.to = [try Mailbox(address: address, "to")]
+        (mail.template.library, mail.template.values) = (library, values)
+        mail.template.setName(name, "template")
+        mail.addTags(tags)
+        (mail.priority, mail.needsUnsuppressedRecipient) = (-4, true)
+        (mail.tracking.opens, mail.tracking.clicks) = (trackOpens, trackClicks.map { $0 ? .html : .none })
+        try mail.tracking.setList(list, "list")
+        mail.tracking.footer = .init()
+        if dialect == .mailgun { mail.unsubscribePlaceholders = MailgunOptions.unsubscribePlaceholders }
+        return try MailCall(mail, maximumMessageSize: maximumSize)
+    }
+
+    /// The names that the template prints, and that these values lack.
+    package func missingNames(in values: [(name: String, value: TemplateValue)]) throws(RequestError) -> [String] {
+        try library.render(name, version: nil, values, field: "template").output.missing
+    }
+}

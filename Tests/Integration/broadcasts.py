@@ -1,0 +1,260 @@
+#!/usr/bin/env python3
+"""Broadcasts: the guide, personal messages, pacing, the commands, and failures of nodes."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+from collections import Counter
+from pathlib import Path
+
+import small_disks
+from event_support import ANN, BOB, GONE, Service, links
+from lists import fails, load, matched, restore
+from support import BATON, ROOT, Stage, Upstream, check, command, equal, main, until, write_file
+from templates import save
+
+SEND = ("broadcast", "send", "--list", "news", "--template", "issue", "--from", "News <news@example.com>")
+
+
+def prepare(service, count):
+    load(service, "email,number\n" + "".join(f"c{number}@d{number % 9}.example,{number}\n" for number in range(count)))
+    save(service.node, "issue", "--subject", "Issue", text="Number {{number}}")
+
+
+def start(service, *options):
+    return service.json(*SEND, "--yes", *options)["id"]
+
+
+def await_broadcast(service, identifier, condition, what, patience=60, node=None):
+    def reached():
+        status, body = (node or service.node).get(f"/api/v1/broadcasts/{identifier}")
+        return status == 200 and condition(json.loads(body)) and json.loads(body)
+
+    return until(reached, what, patience)
+
+
+def await_sent(service, identifier, patience=60, node=None):
+    return await_broadcast(service, identifier, lambda found: found["state"] == "sent", "it is sent", patience, node)
+
+
+def recipients(service):
+    return Counter(mail.recipients[0] for mail in service.upstream.mail if mail.sender)
+
+
+def guide():
+    """The commands of the guide lead from a CSV file to a report"""
+    with Stage() as stage:
+        service = Service(stage).start()
+        service.run("key", "remove", "shop")
+        os.mkdir(f"{stage.directory}/bin")
+        write_file(stage, "bin/baton", f'#!/bin/sh\nexec "{BATON}" "$@" --config "{service.node.path}"\n', 0o700)
+        page = Path(ROOT, "ops/docs/campaign.md").read_text()
+        # The confirmation needs a terminal, which script(1) provides.
+        script = write_file(stage, "guide.sh", "".join(re.findall(r"```sh\n(.*?)```", page, re.DOTALL)))
+        done = subprocess.run(
+            ["script", "--quiet", "--return", "--command", f"sh -e {script}", "/dev/null"],
+            input="y\n",
+            cwd=stage.directory,
+            env={**os.environ, "PATH": f"{stage.directory}/bin:{os.environ['PATH']}"},
+            capture_output=True,
+            text=True,
+            timeout=120,
+        )
+        equal(done.returncode, 0, f"exit status of the guide ({done.stdout})")
+        printed = {line.rstrip() for line in done.stdout.splitlines()}
+        shown = [line for block in re.findall(r"```text\n(.*?)```", page, re.DOTALL) for line in block.splitlines()]
+        check(len(shown) > 5, "the guide shows no output")
+        missing = [line for line in shown if line and not any(line in other for other in printed)]
+        equal(missing, [], f"output that the guide shows, in {done.stdout}")
+
+
+def messages():
+    """Each contact gets a personal message, and opens, clicks and unsubscribes reach the report and the segments"""
+    with Stage() as stage:
+        service = Service(stage).start()
+        rows = [f"{ANN},<Ann>,TRUE", f'{BOB},"Bob\nBcc: x@example.org",false', f"{GONE},,"]
+        rows += [f"{name}@example.net,{name}," for name in ("left", "blocked", "removed", "erased")]
+        load(service, "email,First Name,vip\n" + "\n".join(rows))
+        html = '<p>{{first_name}}{{#if vip}}!{{/if}} <a href="https://example.com/a">A</a></p>' + " " * 300_000
+        save(service.node, "issue", "--subject", "For {{first_name}}", html=html)
+        service.run("unsubscribes", "add", "left@example.net", "--user", "shop", "--list", "*")
+        service.run("suppressions", "add", "blocked@example.net")
+        fails(service, "to 6 contacts of news (1 more unsubscribed)", *SEND)
+        fails(service, "may not send as", *SEND, "--from", "a@example.org", "--yes")
+        fails(service, "nobody to send to", *SEND, "--segment", 'vip = "x"', "--yes")
+        equal(service.json(*SEND, "--dry-run")["missing"], ["first_name"], "names without a value")
+        identifier = start(service, "--track", "opens,clicks", "--at", "1h")
+        equal(service.json("broadcast", "cancel", identifier)["state"], "cancelled", "the scheduled broadcast")
+
+        identifier = start(service, "--track", "opens,clicks", "--at", "4s")
+        equal(service.json("broadcast", "pause", identifier)["state"], "paused", "the state")
+        fails(service, "--again", *SEND, "--yes")
+        fails(service, f"broadcast cancel {identifier}", "list", "delete", "news", "--yes")
+        save(service.node, "issue", "--subject", "Changed", text="changed")
+        service.run("list", "add", "news", "late@example.net")
+        service.run("list", "remove", "news", "removed@example.net")
+        service.run("erase", "erased@example.net", "--yes")
+        service.run("broadcast", "resume", identifier)
+        progress = await_sent(service, identifier)["progress"]
+        equal(progress, {"queued": 3, "unsubscribed": 1, "suppressed": 1, "removed": 2, "failed": 0}, "the progress")
+        equal(recipients(service), {ANN: 1, BOB: 1}, "the recipients")
+        ann, bob = service.copies("For <Ann>")[ANN], service.copies("For Bob Bcc: x@example.org")[BOB]
+        check("&lt;Ann&gt;!" in ann.parsed().get_body().get_content(), "Ann's message is not personal")
+        check("!" not in bob.parsed().get_body().get_content() and bob.parsed()["Bcc"] is None, "Bob's message")
+        equal(ann.parsed()["List-Unsubscribe-Post"], "List-Unsubscribe=One-Click", "one-click unsubscribe")
+        check(links(ann)["u"] in ann.parsed().get_body().get_content(), "the body has no unsubscribe link")
+
+        service.visit(links(ann)["o"])
+        service.visit(links(ann)["c"])
+        service.visit(links(bob)["c"], headers={"User-Agent": "python-requests/2.31"})
+        equal(service.visit(links(bob)["u"], "POST", "List-Unsubscribe=One-Click").status, 200, "unsubscribing")
+        until(lambda: matched(service, "clicked within 1h and opened") == 1, "the segment has the click")
+        equal(matched(service, "clicked"), 1, "contacts with a click, without the scanner's")
+        until(lambda: service.json("broadcast", "report")["total"]["engagement"]["unsubscribed"] == 1, "the report")
+        report = service.json("broadcast", "report", identifier)
+        equal([report["total"][key] for key in ("accepted", "delivered", "bounced")], [3, 2, 1], "the report")
+        equal(
+            (report["total"]["rates"]["open"], report["links"][0]["url"]), (0.5, "https://example.com/a"), "engagement"
+        )
+        # The sender is that of the last broadcast, and the hard bounce has suppressed its address.
+        second = service.json("broadcast", "send", "--list", "news", "--template", "issue", "--yes", "--wait")
+        equal((second["progress"]["suppressed"], second["progress"]["unsubscribed"]), (2, 2), "skipped contacts")
+        equal(sorted(service.copies("Changed", 2)), [ANN, "late@example.net"], "the recipients of the second broadcast")
+
+
+def failures():
+    """A contact that cannot be rendered is named, and a missing key or its limit only delays the others"""
+    with Stage() as stage:
+        service = Service(stage).start()
+        load(service, f"email,name\n{ANN},Ann\n{BOB},\n" + "".join(f"c{n}@example.net,C\n" for n in range(30)))
+        save(service.node, "issue", "--dialect", "ses", "--subject", "Issue", text="{{name}}")
+        identifier = start(service, "--at", "3s")
+        service.run("broadcast", "pause", identifier)
+        service.run("key", "remove", "shop")
+        service.run("broadcast", "resume", identifier)
+        until(lambda: "shop" in service.node.problems().get("broadcast-stalled", {}).get("summary", ""), "the problem")
+        service.run("key", "add", "shop", "--sender", "example.com", "--messages-per-hour", "10")
+        found = await_broadcast(service, identifier, lambda found: found["progress"]["queued"] == 10, "the limit")
+        check("10 messages per hour" in found["waitingFor"], f"what it waits for: {found}")
+        service.run("key", "remove", "shop")
+        service.run("key", "add", "shop", "--sender", "example.com")
+        found = await_sent(service, identifier)
+        equal(found["failures"], [{"email": BOB, "reason": "template: the template issue needs a value for name"}], "")
+        equal(set(recipients(service).values()), {1}, "messages per recipient")
+        equal(len(recipients(service)), 31, "recipients")
+
+
+def pacing():
+    """The queue stays short, a pause holds across a restart while other mail flows, and cancelling empties the queue"""
+    with Stage() as stage:
+        refusals = {"connect": "421 4.3.2 down"}
+
+        def script(_, step, argument):
+            return refusals.get(step) if step == "connect" or str(argument).startswith("c") else None
+
+        service = Service(stage, upstream=Upstream(stage, script)).start()
+        prepare(service, 5000)
+        identifier = start(service)
+        await_broadcast(service, identifier, lambda found: found.get("waitingFor") == "upstreams", "it waits")
+        equal(service.node.queued(), 500, "queued messages while the upstream is down")
+        service.run("broadcast", "pause", identifier)
+        until(lambda: b"paused" in service.node.get(f"/api/v1/broadcasts/{identifier}")[1], "it is paused")
+        service.node.stop()
+        refusals.clear()
+        service.node.start()
+        service.send("reset")
+        service.copies("reset")
+        equal(recipients(service), {ANN: 1}, "recipients while the broadcast is paused")
+
+        refusals["RCPT"] = "450 4.2.1 mailbox busy"
+        service.run("broadcast", "resume", identifier)
+        await_broadcast(service, identifier, lambda found: "deferred" in found.get("waitingFor", ""), "it waits again")
+        check(service.node.queued() <= 1100, f"{service.node.queued()} messages are queued while all are deferred")
+        service.run("broadcast", "cancel", identifier)
+        service.node.await_empty()
+        await_broadcast(service, identifier, lambda found: "finished" in found, "it is finished")
+        fails(service, "already cancelled", "broadcast", "resume", identifier)
+        until(lambda: len(service.json("journals")["journals"]) == 1, "its journal is retired")
+
+
+def failover():
+    """100,000 contacts, with each node killed in turn: nobody is missed, and only uncertain messages are repeated"""
+    count = 100_000
+    with Stage() as stage:
+        service = Service(stage, 3, upstream=stage.sink()).start()
+        prepare(service, count)
+        identifier = start(service)
+        killed = []
+        for turn in range(1, 7):
+            await_broadcast(
+                service, identifier, lambda found, turn=turn: found["progress"]["queued"] >= turn * count // 9, "", 300
+            )
+            owner = next(entry["owner"] for entry in service.json("journals")["journals"] if entry["id"] == identifier)
+            # The owner three times, and then each node that has been spared.
+            spared = [node for node in service.nodes if node.name not in killed] if turn > 3 else []
+            victim = (spared + [node for node in service.nodes if node.name == owner] + service.nodes)[0]
+            killed.append(victim.name)
+            victim.kill()
+            if turn == 2:
+                shutil.rmtree(victim.data)
+            victim.start()
+            if turn == 2:
+                until(lambda: "copy-lacking" not in service.node.problems(), "the copies are replaced", 120)
+        equal(await_sent(service, identifier, 600)["progress"]["queued"], count, "queued messages")
+        service.node.await_empty()
+        service.upstream.end()
+        received = Counter(row["recipients"] for row in service.upstream.rows())
+        equal(len(received), count, "recipients")
+        logs = "".join(node.log() for node in service.nodes)
+        uncertain = set(re.findall(r"to=<?(c\d+@d\d\.example).* status=uncertain", logs))
+        repeated = {address for address, times in received.items() if times > 1}
+        equal(repeated - uncertain, set(), "repeated messages that were not uncertain")
+        equal(service.json("broadcast", "report")["total"]["accepted"], count, "messages in the event log")
+        return f"killed {' '.join(killed)}; {len(uncertain)} uncertain, {len(repeated)} repeated"
+
+
+def machines():
+    """A broadcast survives a full disk and the replacement of every machine, and a restore does not repeat it"""
+    with Stage() as stage:
+        service = Service(stage, 3)
+        last = service.nodes[2]
+        disk = small_disks.SmallDisk(stage, last.data, 256 << 20)
+        service.start()
+        prepare(service, 2000)
+        identifier = start(service, "--at", "5s")
+        service.run("broadcast", "pause", identifier)
+
+        def wipe(node):
+            disk.replace() if node is last else shutil.rmtree(node.data)
+
+        for node in service.nodes:
+            node.kill()
+            wipe(node)
+            node.start()
+            service.run("wait", "--for", "can-lose-one", "--timeout", "55s", node=node)
+        equal(recipients(service), {}, "recipients while it is paused")
+        disk.fill()
+        service.run("broadcast", "resume", identifier)
+        check(
+            command(service.node, "broadcast", "show", identifier).returncode == 0,
+            "it cannot be shown with a full disk",
+        )
+        until(lambda: recipients(service) or "disk-low" in last.problems(), "the full disk is noticed")
+        os.remove(f"{last.data}/ballast")
+        await_sent(service, identifier, 120)
+        equal(Counter(recipients(service).values()), {1: 2000}, "messages per recipient")
+
+        scheduled = start(service, "--at", "1h", "--again")
+        restore(stage, service, wipe)
+        equal(service.json("broadcast", "show", identifier)["progress"]["queued"], 2000, "the restored broadcast")
+        await_broadcast(service, scheduled, lambda found: found["state"] == "interrupted", "it is interrupted", 90)
+        until(lambda: "broadcast-stalled" in service.node.problems(), "status names it")
+        service.run("broadcast", "cancel", scheduled)
+        await_broadcast(service, scheduled, lambda found: "finished" in found, "it is finished")
+
+
+if __name__ == "__main__":
+    small_disks.isolate()
+    main(guide, messages, failures, pacing, failover, machines)

@@ -4,7 +4,8 @@
 import json
 
 from api_client import API, MESSAGE
-from support import Stage, Upstream, check, equal, main
+from event_support import Endpoint, Service
+from support import Stage, Upstream, check, equal, main, until
 
 BATCH = "/api/v1/messages/batch"
 MAILGUN = "/v3/example.com/messages"
@@ -94,5 +95,23 @@ def mixed():
         equal(delivered(api, upstream), 1, "messages sent")
 
 
+def mailgun_events():
+    """a message in Mailgun's test mode is described in Mailgun's feed, and in no other feed, webhook or report"""
+    with Stage() as stage:
+        service, endpoint = Service(stage, tracking=False).start(), Endpoint(stage)
+        service.add_webhook("app", endpoint.url)
+        response = service.call("POST", MAILGUN, FORM + "&o:testmode=yes&o:tag=trial&v:order=7")
+        identifier = json.loads(response.body)["id"]
+        sent = service.send("real")["id"]
+        path = f"/v3/example.com/events?message-id={identifier.strip('<>')}"
+        (event,) = until(lambda: json.loads(service.call("GET", path).body)["items"], "the event")
+        equal([event[key] for key in ("event", "tags", "user-variables")], ["accepted", ["trial"], {"order": "7"}], "")
+        equal(event["message"]["headers"]["from"], "shop@example.com", "the sender")
+        equal(len(service.await_events("accepted")), 1, "accepted events in Baton's feed")
+        until(lambda: any(sent.encode() in post.body for post in endpoint.posts), "the webhook has the real message")
+        check(not any(b"trial" in post.body for post in endpoint.posts), "the webhook has the test message")
+        equal(service.json("report", "--by", "tag")["rows"], [], "the report")
+
+
 if __name__ == "__main__":
-    main(rejected, honoured, mixed)
+    main(rejected, honoured, mixed, mailgun_events)

@@ -19,10 +19,10 @@ from selenium.common.exceptions import WebDriverException
 from selenium.webdriver import Keys
 from selenium.webdriver.common.by import By
 from stage import Failed
-from support import ROOT, Stage, check, equal, main, until
+from support import ROOT, Stage, check, equal, main, until, write_file
 
-PAGES = ("overview", "mail", "queue", "report", "router", "cluster", "suppressions", "users", "domains", "webhooks",
-         "changes")
+PAGES = ("overview", "mail", "queue", "report", "broadcasts", "router", "cluster", "suppressions", "users", "domains",
+         "webhooks", "changes")
 
 shared = functools.cache(lambda: Dashboard(shared_stage))
 
@@ -392,9 +392,48 @@ def webhooks(page):
 
 
 @functools.cache
+def schedule_broadcast(page):
+    """Returns its id."""
+    page.run("key", "add", "letters", "--sender", "news@example.com")
+    page.run("list", "add", "news", "ann@example.net", f"name={MARKUP}", "country=DE", "--key", "letters")
+    page.run("list", "add", "news", "bob@example.net", "name=Bob", "country=FR")
+    page.run("segment", "add", "news", "germany", f'country = "DE" or name = "{MARKUP}"')
+    page.run("template", "add", "issue", "--subject", "Issue", "--text", write_file(page.stage, "issue", "{{name}}"))
+    page.run("broadcast", "send", "--list", "news", "--segment", "germany", "--template", "issue", "--at=1d", "--yes")
+    return page.api("broadcasts")["broadcasts"][0]["id"]
+
+
+@browser_test
+def broadcasts(page):
+    """a broadcast shows its progress and report, and can be paused and cancelled; a segment can be previewed"""
+    schedule_broadcast(page)
+    page.run("template", "add", "sale", "--subject", "Sale", "--text", write_file(page.stage, "sale", "Sale"))
+    page.run("broadcast", "send", "--list", "news", "--template", "sale", "--at", "2d", "--yes")
+    page.open("broadcasts")
+    equal((page.column("lists", "Contacts"), page.column("templates", "Name")), (["2"], ["issue", "sale"]), "tables")
+    for verb, state in ("Pause", "paused"), ("Resume", "scheduled"), ("Cancel", "cancelled"):
+        page.act(f"{verb} sale to news", reason="a test")
+        page.expect(lambda: page.column("broadcasts", "State"), [state, "scheduled"], f"the states after {verb}")
+    page.run("broadcast", "send", "--list", "news", "--template", "sale", "--yes", "--wait")
+    page.expect(lambda: page.column("broadcasts", "Contacts")[0], "2 of 2", "the progress")
+    page.click("#broadcasts a", "sale")
+    page.expect(lambda: page.values("#results").get("Delivered"), "2", "the report")
+    page.open("broadcasts")
+    page.click("#lists a", "news")
+    page.click("#segments a", "germany")
+    page.expect(lambda: page.column("sample", "Attributes"), [f"country: DE, name: {MARKUP}"], "the segment")
+    page.type("#filter-segment", "contry exists")
+    page.click("#filter-submit")
+    page.expect_text(".banner.bad", "has the attribute contry")
+    page.open("list?name=news&key=letters", "rita")
+    equal((page.texts("#sample"), page.texts(".banner.bad")), ([], []), "contacts and errors for a reader")
+
+
+@functools.cache
 def fill_every_page(page):
     """Gives each page rows, long words and untrusted text."""
     block_second_upstream(page)
+    schedule_broadcast(page)
     page.run("user", "add", "billing", "--sender", "invoices.accounting.example.com")
     page.run("key", "add", "shop", "--sender", "example.com", "--ses")
     page.run("domain", "add", "news.example.com")
@@ -409,7 +448,7 @@ def fill_every_page(page):
 def roles(page):
     """each role sees every page, and only the actions that it may take"""
     operate = {"Retry", "Hold", "Release", "Redirect", "Cancel", "Restore", "Bounce", "Disable", "Reset", "Drain",
-               "Add", "Remove", "Test", "Replay", "Mark as fixed and use up2 again"}
+               "Add", "Remove", "Test", "Replay", "Pause", "Mark as fixed and use up2 again"}
     administer = {"Add user", "Add key", "New password", "Add domain", "Sign now", "Rotate", "Add webhook"}
     fill_every_page(page)
     page.open(f"message/{page.ids[BUSY]}", "rita")
@@ -436,7 +475,8 @@ def layout(page):
         variants.append(("dark", 1280, "dark"))
     fill_every_page(page)
     try:
-        for fragment in [*PAGES, f"message/{page.ids[BUSY]}"]:
+        details = f"message/{page.ids[BUSY]}", f"broadcast/{schedule_broadcast(page)}", "list?name=news&key=letters"
+        for fragment in [*PAGES, *details]:
             page.open(fragment, "admin")
             for name, width, scheme in variants:
                 page.emulate(width, scheme)
@@ -501,4 +541,4 @@ if __name__ == "__main__":
     isolate()
     with Stage() as shared_stage:
         main(files, sign_in, overview, reports, search, message_actions, bulk_actions, router, cluster, suppressions,
-             users, domains, webhooks, roles, layout, outage)
+             users, domains, webhooks, broadcasts, roles, layout, outage)

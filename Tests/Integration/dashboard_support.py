@@ -66,6 +66,7 @@ class Dashboard(Browser):
         for node in self.cluster.nodes:
             listen = f"127.0.0.1:{self.port if node is self.node else free_port()}"
             node.configuration["admin"] = {"listen": listen, "tokenFile": files["admin"], "users": users}
+            node.configuration["tracking"] = {"listen": f"127.0.0.1:{free_port()}", "url": "https://t.example.com"}
             node.write()
         self.url, self.user = f"http://127.0.0.1:{self.port}/", None
         self.cluster.start()

@@ -64,11 +64,17 @@ static const struct {
     {"/pages/audit.js", (const unsigned char[]){
 #embed "../../Admin/Dashboard/Web/pages/audit.js" suffix(, 0)
     }},
+    {"/pages/broadcasts.js", (const unsigned char[]){
+#embed "../../Admin/Dashboard/Web/pages/broadcasts.js" suffix(, 0)
+    }},
     {"/pages/cluster.js", (const unsigned char[]){
 #embed "../../Admin/Dashboard/Web/pages/cluster.js" suffix(, 0)
     }},
     {"/pages/domains.js", (const unsigned char[]){
 #embed "../../Admin/Dashboard/Web/pages/domains.js" suffix(, 0)
+    }},
+    {"/pages/list.js", (const unsigned char[]){
+#embed "../../Admin/Dashboard/Web/pages/list.js" suffix(, 0)
     }},
     {"/pages/mail.js", (const unsigned char[]){
 #embed "../../Admin/Dashboard/Web/pages/mail.js" suffix(, 0)

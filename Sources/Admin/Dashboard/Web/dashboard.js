@@ -8,8 +8,10 @@ import { byId, element, note, notify, section, setChildren } from "./elements.js
 import { field } from "./forms.js";
 import { stopRegions } from "./live.js";
 import { auditPage } from "./pages/audit.js";
+import { broadcastPage, broadcastsPage } from "./pages/broadcasts.js";
 import { clusterPage } from "./pages/cluster.js";
 import { domainsPage } from "./pages/domains.js";
+import { listPage } from "./pages/list.js";
 import { mailPage } from "./pages/mail.js";
 import { messagePage } from "./pages/message.js";
 import { overviewPage } from "./pages/overview.js";
@@ -31,6 +33,9 @@ const PAGES = {
   message: { title: "Message", build: messagePage, parent: "mail" },
   queue: { title: "Queue", build: queuePage },
   report: { title: "Reports", build: reportPage },
+  broadcasts: { title: "Broadcasts", build: broadcastsPage },
+  broadcast: { title: "Broadcast", build: broadcastPage, parent: "broadcasts" },
+  list: { title: "List", build: listPage, parent: "broadcasts" },
   router: { title: "Router", build: routerPage },
   cluster: { title: "Cluster", build: clusterPage },
   suppressions: { title: "Suppressions", build: suppressionsPage },

@@ -47,6 +47,9 @@ struct SeparatedTable {
 
     /// - Parameter batch: The number of rows to read at a time.
     init(_ bytes: [UInt8], batch: Int = .max, isHeader: ([String]) -> Bool) throws(Malformed) {
+        guard !bytes.starts(with: [0x50, 0x4b, 0x03, 0x04]) else {
+            throw Malformed(line: 1, text: "this is a workbook or a ZIP archive; save or unpack it as CSV")
+        }
         var text: [UInt8]
         do throws(TextEncoding.Unknown) { text = try TextEncoding.utf8(bytes) } catch {
             throw Malformed(line: error.line, text: error.text)
@@ -114,7 +117,7 @@ struct SeparatedTable {
         var field: [UInt8] = []
         var (line, begun, index) = (cursor.line, cursor.line, cursor.index)
         defer { cursor = (index, line) }
-        var isQuoted = false
+        var (isQuoted, quotedSince) = (false, line)
         func isEnd(_ index: Int) -> Bool { index >= text.count || [separator, 0x0a, 0x0d].contains(text[index]) }
         /// Of text between tabs a quotation mark is often a part: then it begins no quotation.
         func beginsQuotation(_ start: Int) -> Bool {
@@ -150,8 +153,11 @@ struct SeparatedTable {
             case 0x22 where isQuoted && index < text.count && text[index] == 0x22:
                 field.append(byte)
                 index += 1
-            case 0x22 where isQuoted: isQuoted = false
-            case 0x22 where field.isEmpty && beginsQuotation(index): isQuoted = true
+            case 0x22 where isQuoted:
+                // This is the opening quote of a later row. The rows in between must not become one field.
+                if line > quotedSince, !isEnd(index), text[index] != 0x20 { return (rows, begun) }
+                isQuoted = false
+            case 0x22 where field.isEmpty && beginsQuotation(index): (isQuoted, quotedSince) = (true, line)
             case separator where !isQuoted: endField()
             case _ where isLineEnd && !isQuoted:
                 endRow()

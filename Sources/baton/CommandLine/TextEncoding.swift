@@ -39,9 +39,13 @@ enum TextEncoding {
     private static func windows1252(_ bytes: [UInt8]) throws(Unknown) -> [UInt8] {
         var lines: [[UInt8]] = []
         for line in bytes.split(separator: 0x0a, omittingEmptySubsequences: false) {
-            let runs = line.split { $0 < 0x80 }
-            guard runs.allSatisfy({ $0.count < 3 }),
-                let text = runs.isEmpty ? Array(line) : Charset.convert(Array(line), from: "windows-1252")
+            // A file may be pasted together from both encodings.
+            if String(validating: line, as: UTF8.self) != nil {
+                lines.append(Array(line))
+                continue
+            }
+            guard line.split(whereSeparator: { $0 < 0x80 }).allSatisfy({ $0.count < 3 }),
+                let text = Charset.convert(Array(line), from: "windows-1252")
             else {
                 throw Unknown(
                     line: lines.count + 1, text: "the text is neither UTF-8 nor Windows-1252; save the file as UTF-8")

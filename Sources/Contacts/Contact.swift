@@ -30,6 +30,8 @@ package struct Contact: Hashable, Sendable {
     package private(set) var attributes: [Attribute] = []
 
     package init(address: String, added: WallTime) throws(ContactError) {
+        // Text that was copied from a web page may have invisible characters around it.
+        let address = address.trimmingScalars { !$0.isASCII && $0.properties.isDefaultIgnorableCodePoint }
         guard let parsed = try? Address(path: address.utf8), parsed.hasDomain else {
             throw ContactError(
                 address.isEmpty ? "the address is missing" : "\(address.prefix(300)) is not a valid address")

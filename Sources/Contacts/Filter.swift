@@ -25,7 +25,7 @@ package struct Filter: Sendable {
     }
 
     /// Texts are in lower case.
-    enum Test: Sendable {
+    enum Test: Equatable, Sendable {
         case exists
         case text(Order, [UInt8])
         case number(Order, Double)
@@ -34,7 +34,7 @@ package struct Filter: Sendable {
         case contains([UInt8]), startsWith([UInt8]), endsWith([UInt8])
     }
 
-    indirect enum Expression: Sendable {
+    indirect enum Expression: Equatable, Sendable {
         case test(Field, Test)
         case not(Expression)
         case all([Expression]), any([Expression])
@@ -51,5 +51,12 @@ package struct Filter: Sendable {
         expression = try parser.parse()
         attributes = parser.attributes
         (usesOpens, usesClicks) = (parser.fields.contains(.opened), parser.fields.contains(.clicked))
+    }
+}
+
+extension Filter: Equatable {
+    /// Ignores spacing, quotes and case.
+    package static func == (a: Filter, b: Filter) -> Bool {
+        a.expression == b.expression && a.attributes.elementsEqual(b.attributes) { $0.utf8.equalsIgnoringCase($1.utf8) }
     }
 }

@@ -6,6 +6,8 @@ package struct FilterMatcher {
     private let names: [[UInt8]]
     private let now: WallTime
     private var isSeen: [Bool]
+    /// For each attribute, the first value that was compared as a number or a date, but is none.
+    private var unreadable: [String?]
 
     // Of the current contact.
     private var bytes: [UInt8] = []
@@ -17,13 +19,20 @@ package struct FilterMatcher {
 
     package init(_ filter: Filter, at now: WallTime) {
         (self.filter, self.now) = (filter, now)
-        names = filter.attributes.map { Array($0.utf8) }
+        names = filter.attributes.map { $0.utf8.map(\.lowercased) }
         isSeen = names.map { _ in false }
+        unreadable = names.map { _ in nil }
         values = names.map { _ in 0..<0 }
     }
 
     /// The attributes in the filter that no contact has had so far. They are probably misspelt.
     package var unknownAttributes: [String] { zip(filter.attributes, isSeen).filter { !$1 }.map(\.0) }
+
+    package var warnings: [String] {
+        zip(filter.attributes, unreadable).compactMap { name, example in
+            example.map { "some values of \(name), such as \"\($0)\", are not numbers or ISO dates, and never match" }
+        }
+    }
 
     /// - Parameter encoded: `Contact.encoded`.
     package mutating func matches(_ encoded: [UInt8], opened: WallTime? = nil, clicked: WallTime? = nil)
@@ -35,12 +44,18 @@ package struct FilterMatcher {
         for index in values.indices { values[index] = 0..<0 }
         while !reader.isAtEnd {
             let (name, value) = (try reader.readStringRange(), try reader.readStringRange())
-            for index in names.indices
-            where names[index].count == name.count && names[index].equalsIgnoringCase(encoded[name]) {
+            for index in names.indices where isEqual(name, toLowercase: names[index]) {
                 (values[index], isSeen[index]) = (value, true)
             }
         }
         return holds(filter.expression)
+    }
+
+    /// Ignores the case of ASCII letters only.
+    private func isEqual(_ range: Range<Int>, toLowercase other: [UInt8]) -> Bool {
+        guard range.count == other.count else { return false }
+        for index in other.indices where bytes[range.lowerBound + index].lowercased != other[index] { return false }
+        return true
     }
 
     private mutating func holds(_ expression: Filter.Expression) -> Bool {
@@ -48,8 +63,8 @@ package struct FilterMatcher {
         case .not(let inner): !holds(inner)
         case .all(let terms): terms.allSatisfy { holds($0) }
         case .any(let terms): terms.contains { holds($0) }
-        case .test(.email, let test): holds(test, forTextIn: address)
-        case .test(.attribute(let index), let test): holds(test, forTextIn: values[index])
+        case .test(.email, let test): holds(test, forTextIn: address) ?? false
+        case .test(.attribute(let index), let test): holds(test, forAttribute: index)
         case .test(.added, let test): holds(test, for: times.added)
         case .test(.opened, let test): holds(test, for: times.opened)
         case .test(.clicked, let test): holds(test, for: times.clicked)
@@ -66,9 +81,19 @@ package struct FilterMatcher {
         }
     }
 
-    /// A missing value equals `""`, and passes no other test.
-    private mutating func holds(_ test: Filter.Test, forTextIn range: Range<Int>) -> Bool {
+    private mutating func holds(_ test: Filter.Test, forAttribute index: Int) -> Bool {
+        if let result = holds(test, forTextIn: values[index]) { return result }
+        unreadable[index] = unreadable[index] ?? String(decoding: bytes[values[index]].prefix(100), as: UTF8.self)
+        return false
+    }
+
+    /// A missing value equals `""`, and passes no other test. Nil if the value has the wrong type for the test.
+    private mutating func holds(_ test: Filter.Test, forTextIn range: Range<Int>) -> Bool? {
         if range.isEmpty { if case .text(.equal, []) = test { return true } else { return false } }
+        // The most common test needs no copy.
+        if case .text(.equal, let other) = test, range.allSatisfy({ bytes[$0] < 0x80 }) {
+            return isEqual(range, toLowercase: other)
+        }
         text.removeAll(keepingCapacity: true)
         for index in range { text.append(bytes[index].lowercased) }
         if text.contains(where: { $0 >= 0x80 }) {
@@ -78,8 +103,8 @@ package struct FilterMatcher {
         case .exists: return true
         case .text(let order, let other):
             return order.holds(text == other ? 0 : order == .equal || text.lexicographicallyPrecedes(other) ? -1 : 1, 0)
-        case .number(let order, let other): return Double(decimal: text).map { order.holds($0, other) } ?? false
-        case .time, .within: return holds(test, for: WallTime(date: text))
+        case .number(let order, let other): return Double(decimal: text).map { order.holds($0, other) }
+        case .time, .within: return WallTime(date: text).map { holds(test, for: $0) }
         case .contains(let part): return text.indices.contains { text[$0...].starts(with: part) }
         case .startsWith(let part): return text.starts(with: part)
         case .endsWith(let part): return text.suffix(part.count).elementsEqual(part)

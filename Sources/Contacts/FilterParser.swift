@@ -121,11 +121,17 @@ struct FilterParser {
         guard let time = WallTime(date: Array(next.text.utf8)) else {
             throw next.error(expected: "a date such as \"2026-12-01\"")
         }
+        // A date without a time stands for the whole day.
+        let isEndOfDay = next.text.utf8.count == 10 && (order == .atMost || order == .greater)
         position += 1
-        return .time(order, time)
+        return .time(order, isEndOfDay ? time + (.days(1) - .milliseconds(1)) : time)
     }
 
     private mutating func comparison(_ order: Filter.Order) throws(ContactError) -> Filter.Test {
+        // As text, "9" would be greater than "10".
+        if next.kind == .text, order != .equal, Double(decimal: next.text.utf8) != nil {
+            throw next.error(expected: "the number without quotes")
+        }
         guard next.kind == .word else { return .text(order, try text()) }
         let word = next.text.lowercased()
         guard Double(decimal: word.utf8) != nil || word == "true" || word == "false" else {
@@ -142,8 +148,10 @@ struct FilterParser {
     }
 
     private mutating func duration() throws(ContactError) -> Duration {
-        guard next.kind == .word, let duration = Duration(text: next.text) else {
-            throw next.error(expected: "a duration such as 90d or 12h")
+        // Elsewhere `6m` is six minutes, but here it would be read as six months.
+        guard next.kind == .word, !next.text.lowercased().hasSuffix("m"), let duration = Duration(text: next.text)
+        else {
+            throw next.error(expected: "hours, days or weeks, such as 12h, 90d or 26w")
         }
         position += 1
         return duration
@@ -153,16 +161,30 @@ struct FilterParser {
 extension Double {
     /// Unlike `Double(String)`, it takes no hexadecimal digits, exponents or words such as `nan`.
     init?(decimal text: some Collection<UInt8>) {
+        // Most numbers are small integers, which need no general parser.
+        if (1...15).contains(text.count), text.allSatisfy({ (0x30...0x39).contains($0) }) {
+            self.init(text.reduce(0) { $0 * 10 + Int($1 - 0x30) })
+            return
+        }
         guard text.allSatisfy({ (0x2b...0x39).contains($0) }) else { return nil }
         self.init(String(decoding: text, as: UTF8.self))
     }
 }
 
 extension WallTime {
-    /// RFC 3339, or a date with an optional time in UTC.
+    /// RFC 3339, also as databases write it: with a space, without seconds, or with a zone such as `+01`, `+0100` or `UTC`.
+    /// Without a zone, or without a time, it is in UTC.
     init?(date text: [UInt8]) {
-        var text = text.map { $0 == 0x20 || $0 == 0x74 ? 0x54 : $0 == 0x7a ? 0x5a : $0 }
-        text += "0000-00-00T00:00:00Z".utf8.dropFirst([10, 16, 19].contains(text.count) ? text.count : .max)
-        self.init(rfc3339: text)
+        guard text.count >= 10 else { return nil }
+        let clock = text.dropFirst(11).prefix { (0x30...0x3a).contains($0) || $0 == 0x2e }
+        guard text.count == 10 || " t".utf8.contains(text[10].lowercased) && !clock.isEmpty else { return nil }
+        var zone = text[clock.endIndex...].filter { $0 != 0x20 && $0 != 0x3a }.map(\.lowercased)
+        if zone.isEmpty || zone == [0x7a] || zone.elementsEqual("utc".utf8) { zone = Array("+00".utf8) }
+        if zone.count == 3 { zone += "00".utf8 }
+        guard zone.count == 5 else { return nil }
+        zone.insert(0x3a, at: 3)
+        var full = Array(text.prefix(10)) + [0x54] + clock
+        if clock.isEmpty || clock.count == 5 { full += "00:00:00".utf8.dropFirst(clock.count) }
+        self.init(rfc3339: full + zone)
     }
 }

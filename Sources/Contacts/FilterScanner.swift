@@ -40,7 +40,13 @@ struct FilterToken {
                 let word = take { $0.isInName || $0 == "-" || $0 == "." }
                 tokens.append(FilterToken(kind: .word, text: word, column: column))
             default:
-                throw ContactError("column \(column): unexpected \(first); put text in straight quotes, as in \"DE\"")
+                let remedy =
+                    switch first {
+                    case "&", "|": "combine conditions with \"and\" or \"or\""
+                    case "[", "]": "write a list as in (\"AT\", \"DE\")"
+                    default: "put text in straight quotes, as in \"DE\""
+                    }
+                throw ContactError("column \(column): unexpected \(first); \(remedy)")
             }
         }
         return tokens + [FilterToken(kind: .end, text: "", column: scalars.count + 1)]

@@ -14,13 +14,18 @@ package enum TemplateValue: Sendable {
     package final class Members: Sendable {
         let names: [String]
         let values: [String: TemplateValue]
+        private let ignoresCase: Bool
 
         /// A repeated name keeps its first position and its last value.
-        package init(_ members: [(name: String, value: TemplateValue)]) {
+        ///
+        /// - Parameter ignoresCase: A member with a lower-case name is found under any spelling.
+        package init(_ members: [(name: String, value: TemplateValue)], ignoresCase: Bool = false) {
             var (names, values) = ([String](), [String: TemplateValue]())
             for (name, value) in members where values.updateValue(value, forKey: name) == nil { names.append(name) }
-            (self.names, self.values) = (names, values)
+            (self.names, self.values, self.ignoresCase) = (names, values, ignoresCase)
         }
+
+        subscript(name: String) -> TemplateValue? { (ignoresCase ? values[name.lowercased()] : nil) ?? values[name] }
     }
 
     /// - Parameter literal: A JSON number.
@@ -77,7 +82,7 @@ package enum TemplateValue: Sendable {
     /// Nil if there is no such member, item or length.
     subscript(_ name: String) -> TemplateValue? {
         switch self {
-        case .object(let object): object.values[name]
+        case .object(let object): object[name]
         case .list(let items) where name == "length": TemplateValue(items.count)
         case .list(let items): Int(name).flatMap { items.indices.contains($0) && String($0) == name ? items[$0] : nil }
         case .text(let text) where name == "length": TemplateValue(text.utf16.count)

@@ -5,7 +5,7 @@ import Testing
 private let now = WallTime(milliseconds: 1_798_761_600_000)  // 2027-01-01
 
 private func contact(_ attributes: KeyValuePairs<String, String>) throws -> Contact {
-    var contact = try Contact(address: "Ann@Example.net", added: now + .days(-10))
+    var contact = try Contact(address: "Ann@Example.net", added: now + .days(-10) + .hours(1))
     try contact.merge(attributes.map { Contact.Attribute($0, $1) })
     return contact
 }
@@ -23,7 +23,8 @@ struct FilterTests {
             (#"country = "de" and clicked within 90d"#, true), ("clicked within 29d", false), ("opened", false),
             ("not opened and (clicked)", true), (#"COUNTRY != 'DE'"#, false), (#"city = "MÜNCHEN""#, true),
             (#"country in ("AT", "DE")"#, true), (#"country not in ("AT", "DE")"#, false), ("orders > 9", true),
-            (#"orders > "9""#, false), ("orders = 12.0", true), ("country < 5", false), ("vip = true", true),
+            (#"added <= "2026-12-22""#, true), (#"added > "2026-12-22""#, false), ("orders = 12.0", true),
+            ("country < 5", false), ("vip = true", true),
             (#"email ends with "@example.NET""#, true), (#"email starts with "bob""#, false),
             (#"city contains "nch""#, true),
             ("plan exists", false), (#"plan != "pro""#, true), (#"plan = """#, true), (#"plan < "z""#, false),
@@ -45,7 +46,7 @@ struct FilterTests {
         arguments: [
             ("", 1), ("country = DE", 11), ("country", 8), (#"country = "DE"#, 11), ("a = 1 b = 2", 7), ("(a = 1", 7),
             ("clicked within 90", 16), ("clicked = 1", 9), ("a = “DE”", 5), ("a in ()", 7), ("a = 1 and", 10),
-            ("a = nan", 5),
+            ("a = nan", 5), (#"orders > "9""#, 10), ("clicked within 6m", 16), ("a = 1 && b = 2", 7),
             (String(repeating: "(", count: 4000), 33),
         ])
     func error(filter: String, column: Int) {
@@ -88,6 +89,23 @@ struct FilterTests {
             let (text, value) = expression(0)
             #expect(try matches(text, ann) == value, "\(text) for \(values)")
         }
+    }
+
+    @Test(
+        "times as databases write them",
+        arguments: [
+            "2026-12-31T23:30:00+01", "2026-12-31 22:30:00+00", "2026-12-31T22:30:00.000+0000",
+            "2026-12-31 22:30:00 UTC", "2026-12-31 17:30:00 -05:00", "2026-12-31T22:30Z", "2026-12-31 22:30",
+        ])
+    func time(text: String) throws {
+        #expect(try matches("at within 2h and not at within 1h", contact(["at": text])))
+    }
+
+    @Test("values that cannot be compared are reported")
+    func unreadable() throws {
+        var matcher = FilterMatcher(try Filter("spent > 1 or last within 9d or orders > 5 or none > 1"), at: now)
+        #expect(try !matcher.matches(contact(["spent": "$200", "last": "12/30/2026", "orders": "1"]).encoded))
+        #expect(matcher.warnings.map { $0.split(separator: "\"")[1] } == ["$200", "12/30/2026"])
     }
 
     @Test("an attribute that no contact has is reported, even where it was not evaluated")

@@ -124,6 +124,25 @@ def messages():
         equal(sorted(service.copies("Changed", 2)), [ANN, "late@example.net"], "the recipients of the second broadcast")
 
 
+def dialects():
+    """Templates from other services get the attributes and the unsubscribe link, or are rejected"""
+    with Stage() as stage:
+        service = Service(stage).start()
+        load(service, f"email,First Name,unsubscribe_url\n{ANN},Ann,http://old.example/u\n")
+        for dialect, name in [("resend", "{{{FIRST_NAME|you}}}"), ("resend", "{{{contact.first_name}}}"),
+                              ("sendgrid", "{{First_Name}}"), ("baton", "{{first_name}}")]:
+            subject = f"{dialect} {len(name)}"
+            save(service.node, "issue", "--dialect", dialect, "--subject", subject, text=name + " {{unsubscribe_url}}")
+            await_sent(service, start(service, "--segment", "first_name = 'Ann'"))
+            mail = service.copies(subject)[ANN]
+            greeting, link = mail.parsed().get_content().split()
+            check(greeting == "Ann" and link.endswith(links(mail)["u"]), f"{name} became {greeting} {link}")
+        fails(service, "--again", *SEND, "--segment", 'FIRST_NAME="ann"', "--yes")
+        for tag in ("*|FNAME|*", "%recipient.name%"):
+            save(service.node, "issue", "--subject", "Hello", text=tag)
+            fails(service, f"contains {tag}", *SEND, "--yes")
+
+
 def failures():
     """A contact that cannot be rendered is named, and a missing key or its limit only delays the others"""
     with Stage() as stage:
@@ -257,4 +276,4 @@ def machines():
 
 if __name__ == "__main__":
     small_disks.isolate()
-    main(guide, messages, failures, pacing, failover, machines)
+    main(guide, messages, dialects, failures, pacing, failover, machines)

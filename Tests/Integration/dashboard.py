@@ -395,8 +395,8 @@ def webhooks(page):
 def schedule_broadcast(page):
     """Returns its id."""
     page.run("key", "add", "letters", "--sender", "news@example.com")
-    page.run("list", "add", "news", "ann@example.net", f"name={MARKUP}", "country=DE", "--key", "letters")
-    page.run("list", "add", "news", "bob@example.net", "name=Bob", "country=FR")
+    page.run("list", "add", "news", "dora@example.net", f"name={MARKUP}", "country=DE", "--key", "letters")
+    page.run("list", "add", "news", "emil@example.net", "name=Emil", "country=FR")
     page.run("segment", "add", "news", "germany", f'country = "DE" or name = "{MARKUP}"')
     page.run("template", "add", "issue", "--subject", "Issue", "--text", write_file(page.stage, "issue", "{{name}}"))
     page.run("broadcast", "send", "--list", "news", "--segment", "germany", "--template", "issue", "--at=1d", "--yes")

@@ -67,6 +67,12 @@ def importing():
         fails(service, "--email-column", "list", "import", "news", "-", stdin="name,contact\nAnn,a@example.net\n")
         fails(service, "two columns", "list", "import", "news", "-", stdin="email,a,A\na@example.net,1,2\n")
         fails(service, "line 3", "list", "import", "news", "-", stdin='email,a\na@example.net,1\nb@example.net,"2\n')
+        fails(service, "line 2", "list", "import", "news", "-", stdin=f'email,a\n{ANN},"Ann\n{BOB},"Bob"\n')
+        fails(service, "as CSV", "list", "import", "news", "-", stdin="PK\x03\x04")
+        mixed = Path(stage.directory, "mixed.csv")
+        mixed.write_bytes(f"email,name\n{ANN},Jürgen\n".encode() + f"{BOB},Jürgen\n".encode("cp1252"))
+        service.run("list", "import", "news", str(mixed))
+        equal(matched(service, 'name = "Jürgen"'), 2, "names from a file with two encodings")
         fails(service, "--yes", "list", "delete", "news")
         service.run("list", "delete", "news", "--yes")
         load(service, "carl@example.net\n")
@@ -79,6 +85,28 @@ def importing():
                 ]
 
         until(lambda: stored() == 0, "the contacts of the deleted list are gone from the file")
+
+
+def consent():
+    """Other services' opt-out columns are obeyed, and an unclear value neither subscribes nor unsubscribes"""
+    with Stage() as stage:
+        service = Service(stage, tracking=False).start()
+        cases = [
+            ("UNSUB_TIME", "2026-01-02 03:04:05", True), ("UNSUB_TIME", "", False), ("Opt Out", "yes", True),
+            ("Accepts Email Marketing", "no", True), ("Subscribed", "f", True), ("Subscribed", "unsubscribed", True),
+            ("Subscribed", "t", False), ("Status", "opted out", True), ("Status", "gold", False),
+            ("Status", "pending", None), ("unsubscribed", "maybe", None),
+            *(("unsubscribed", no, False) for no in ("f", "FALSCH", "NULL", "0.0", "-")),
+        ]
+        for number, (heading, value, expected) in enumerate(cases):
+            result = load(service, f"email,{heading}\nc{number}@example.net,{value}\n", status=int(expected is None))
+            counts = (result["added"], result["unsubscribed"])
+            equal(counts, (expected is not None, bool(expected)), f"added and unsubscribed for {heading} = {value}")
+        equal(service.json("list", "add", "news", ANN, "status=unsubscribed")["unsubscribed"], 1, "list add")
+        equal(load(service, f"\u200b{ANN}\n")["unchanged"], 1, "the same address after a zero-width space")
+        fails(service, "one named news", "list", "add", "News", ANN)
+        done = command(service.node, "unsubscribes", "add", BOB, "--user", "shop", "--list", "nwes")
+        check("did you mean --user shop --list news" in done.stderr, f"no warning of the typo: {done.stderr}")
 
 
 def segments():
@@ -105,6 +133,8 @@ def segments():
         ]:
             expected = oracle.execute(f"SELECT count(*) FROM contacts WHERE {condition}").fetchone()[0]
             equal(matched(service, condition), expected, condition)
+        load(service, "email,n\n" + "".join(f"{ANN},{number}\n" for number in range(16_000)), name="repeats")
+        equal(exported(service, "repeats")[0]["n"], "15999", "the last of a contact's rows, which span four requests")
         service.run("segment", "add", "news", "germany", 'country = "DE"')
         equal(matched(service, "germany"), sum(row[1] == "DE" for row in rows), "the saved segment")
         equal(len(exported(service)), 6000, "exported rows")
@@ -141,6 +171,7 @@ def keys():
             ("GET", "lists/private/contacts", None, 404),
             ("GET", "lists/private/contacts?key=blog", None, 403),
             ("GET", "lists?key=blog", None, 403),
+            ("GET", "lists/news/preview?segmnet=vip", None, 400),
             ("POST", "lists/private/remove", {"key": "blog"}, 403),
             ("POST", "lists/mine/contacts", {"key": "blog"}, 403),
             ("GET", f"broadcasts/{other}/report", None, 404),
@@ -254,4 +285,4 @@ def upgrade():
 
 if __name__ == "__main__":
     small_disks.isolate()
-    main(importing, segments, keys, erasure, machines, upgrade)
+    main(importing, consent, segments, keys, erasure, machines, upgrade)

@@ -103,14 +103,15 @@ struct BroadcastContent: Sendable {
 }
 
 extension BulkSender.Recipient {
-    /// A template can write an attribute's name as it is or in lower case. `true` and `false` become Booleans, for `#if`.
+    /// `true` and `false` become Booleans, for `#if`.
     init(_ contact: Contact, as address: String? = nil) {
         var values: [(name: String, value: TemplateValue)] = [("email", .text(address ?? contact.address))]
         for attribute in contact.attributes {
             let flag = attribute.value.utf8.count <= 5 ? Bool(attribute.value.lowercased()) : nil
             let value = flag.map(TemplateValue.boolean) ?? .text(attribute.value)
-            values += [(attribute.name, value), (attribute.name.lowercased(), value)]
+            values.append((attribute.name.lowercased(), value))
         }
-        self.init(address ?? contact.address, values)
+        // Resend's templates write `contact.first_name`.
+        self.init(address ?? contact.address, [("contact", .object(.init(values, ignoresCase: true)))] + values)
     }
 }

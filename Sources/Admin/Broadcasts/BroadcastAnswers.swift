@@ -54,6 +54,8 @@ package struct BroadcastAnswer: Codable, Sendable {
     package var unsubscribed: Int?
     /// The names that the template prints, and that some contacts of a sample lack.
     package var missing: [String]?
+    /// About values that the filter cannot compare.
+    package var warnings: [String]?
 }
 
 /// `GET /api/v1/broadcasts`: newest first.

@@ -44,6 +44,7 @@ extension AdminAPI {
         let broadcast = Broadcast(id: id, definition: draft.definition, updated: now, now: now)
         var answer = broadcast.answer
         (answer.unsubscribed, answer.missing) = (draft.selection.unsubscribed, draft.missing)
+        answer.warnings = draft.selection.warnings
         guard asked.dryRun != true else {
             answer.id = nil
             return answer
@@ -155,6 +156,11 @@ extension AdminAPI {
         if let layout = content.template.layout {
             content.layout = try await templates.content(of: layout, version: nil, for: key)
         }
+        if let tag = ([content.template, content.layout].lazy.compactMap { $0.flatMap(BulkMail.foreignTag) }).first {
+            throw BadRequest(
+                "the template \(name) contains \(tag), which a broadcast does not fill in; write {{NAME}} or {{unsubscribe_url}}"
+            )
+        }
         return (entry.version, content)
     }
 
@@ -182,9 +188,9 @@ extension AdminAPI {
             throw BadRequest(
                 "sendAt: expected a time with its zone, such as 2027-01-15T08:00:00Z, got \(text.prefix(100))")
         }
-        guard (now + .minutes(-5)...now + Broadcast.longestDelay).contains(time) else {
-            throw BadRequest(
-                "sendAt: expected a time within the next \(Broadcast.longestDelay.short), got \(time.rfc3339)")
+        guard time >= now + .minutes(-5) else { throw BadRequest("the start time \(time.rfc3339) is in the past") }
+        guard time <= now + Broadcast.longestDelay else {
+            throw BadRequest("the start time \(time.rfc3339) is more than \(Broadcast.longestDelay.short) away")
         }
         return time.rfc3339
     }
@@ -209,9 +215,8 @@ extension AdminAPI {
         for other in others where !other.isCancelled || other.progress.cursor.queued > 0 {
             let old = other.definition
             guard
-                (old.list, old.filter, old.template, old.templateVersion) == (
-                    new.list, new.filter, new.template, new.templateVersion
-                ),
+                (old.list, old.template, old.templateVersion) == (new.list, new.template, new.templateVersion),
+                old.filter.map({ try? Filter($0) }) == new.filter.map({ try? Filter($0) }),
                 max(start - other.start, other.start - start) < .hours(12) || other.state == .sending
                     || other.state == .paused
             else { continue }

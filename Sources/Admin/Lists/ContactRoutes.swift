@@ -21,6 +21,7 @@ extension AdminAPI {
     }
 
     func contacts(_ request: HTTPRequest) async throws(BadRequest) -> ContactsAnswer {
+        try request.checkQuery("key", "email", "after", "limit")
         let store = try await listStore()
         let list = try await existingList(request.parameter, key: request.value("key"), store).id
         if let address = request.value("email") {
@@ -120,7 +121,12 @@ extension AdminAPI {
         guard keys.contains(owner) else {
             throw BadRequest("no key is named \(owner); see baton key list", status: 404)
         }
-        guard try await store.all(of: owner).count < AdminAPI.maximumLists else {
+        let others = try await store.all(of: owner).map(\.id.name)
+        // Its broadcasts would reach those who have unsubscribed from the other list.
+        if let similar = others.first(where: { $0 != name && $0.lowercased() == name.lowercased() }) {
+            throw BadRequest("there is no list named \(name), but one named \(similar); use that name", status: 409)
+        }
+        guard others.count < AdminAPI.maximumLists else {
             throw BadRequest("a key can have at most \(AdminAPI.maximumLists) lists; remove one first", status: 409)
         }
         return try await store.newID(key: owner, name: name)

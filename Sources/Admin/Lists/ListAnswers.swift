@@ -63,4 +63,6 @@ package struct SegmentPreview: Codable, Sendable {
     /// Those of `matched` who have unsubscribed.
     package var unsubscribed: Int
     package var sample: [ContactAnswer]
+    /// About values that the filter cannot compare.
+    package var warnings: [String]
 }

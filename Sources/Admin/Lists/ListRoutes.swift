@@ -82,6 +82,7 @@ extension AdminAPI {
     }
 
     func previewSegment(_ request: HTTPRequest) async throws(BadRequest) -> SegmentPreview {
+        try request.checkQuery("key", "segment", "limit")
         let (store, limit) = (try await listStore(), try limit(request, otherwise: 10))
         let list = try await existingList(request.parameter, key: request.value("key"), store).id
         let filter = try await filter(of: request.value("segment"), in: list, store)
@@ -89,7 +90,7 @@ extension AdminAPI {
             of: list, filter: filter, keepingIDs: false, at: services.state.time(), store.store)
         return SegmentPreview(
             filter: filter, contacts: found.contacts, matched: found.matched, unsubscribed: found.unsubscribed,
-            sample: try await store.describe(Array(found.sample.prefix(limit)), in: list))
+            sample: try await store.describe(Array(found.sample.prefix(limit)), in: list), warnings: found.warnings)
     }
 
     /// - Parameter segment: The name of a saved segment, or a filter.
@@ -162,6 +163,12 @@ extension ListID {
 }
 
 extension HTTPRequest {
+    /// Rejects other parameters, because a misspelt one would select the whole list.
+    func checkQuery(_ names: String...) throws(BadRequest) {
+        guard let unknown = query.first(where: { !names.contains($0.name) }) else { return }
+        throw BadRequest("\(unknown.name.prefix(100)): unknown parameter; expected \(names.joined(separator: ", "))")
+    }
+
     /// Reads a JSON body, and rejects the fields that `read` leaves: a misspelt one could send mail to the wrong people.
     func fields<Value>(_ read: (inout ObjectReader) throws(RequestError) -> Value) throws(BadRequest) -> Value {
         do throws(RequestError) {

@@ -19,6 +19,7 @@ struct Selection: Sendable {
     private(set) var ids: [UInt8] = []
     /// Some who have not unsubscribed.
     private(set) var sample: [Contact] = []
+    private(set) var warnings: [String] = []
     private var unknownAttributes: [String] = []
 
     /// Rejects a filter on an attribute that no contact has, because a misspelt name with `!=` would select everyone.
@@ -67,7 +68,7 @@ struct Selection: Sendable {
         guard ids.count == (keepingIDs ? matched * Contact.idLength : 0) else {
             throw .damaged("a contact's id is damaged")
         }
-        unknownAttributes = matcher?.unknownAttributes ?? []
+        (unknownAttributes, warnings) = (matcher?.unknownAttributes ?? [], matcher?.warnings ?? [])
     }
 
     /// The contact ids of those who have left the list.

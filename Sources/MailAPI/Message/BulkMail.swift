@@ -16,13 +16,16 @@ package struct BulkMail: Sendable {
     private let name: String
     private let dialect: Dialect
     private let library: TemplateLibrary
+    /// The unsubscribe placeholders. They override attributes, which may hold another provider's link.
+    private let links: [(name: String, value: TemplateValue)]
 
     /// - Parameter name: The template's name, for errors.
     package init(
         from: String, list: String, template name: String, _ content: TemplateContent, layout: TemplateContent?
     ) {
         (self.from, self.list, self.name, dialect) = (from, list, name, content.dialect)
-        library = TemplateLibrary(limitsTotal: false) { wanted, _ in wanted == name ? content : layout }
+        library = TemplateLibrary(isForBroadcast: true) { wanted, _ in wanted == name ? content : layout }
+        links = [Dialect.baton, dialect].flatMap(\.unsubscribeNames).map { ($0.key.lowercased(), .text($0.value)) }
     }
 
     /// The message for one recipient. Without a placeholder for it, the unsubscribe link becomes a footer.
@@ -32,7 +35,7 @@ package struct BulkMail: Sendable {
         var mail = MailRequest()
         (mail.from, mail.replyTo) = try (Mailbox.one(from, "from"), Mailbox.list(replyTo, "replyTo"))
         mail.to = [try Mailbox(address: address, "to")]
-        (mail.template.library, mail.template.values) = (library, values)
+        (mail.template.library, mail.template.values) = (library, values + links)
         mail.template.setName(name, "template")
         mail.addTags(tags)
         (mail.priority, mail.needsUnsuppressedRecipient) = (-4, true)
@@ -40,11 +43,26 @@ package struct BulkMail: Sendable {
         try mail.tracking.setList(list, "list")
         mail.tracking.footer = .init()
         if dialect == .mailgun { mail.unsubscribePlaceholders = MailgunOptions.unsubscribePlaceholders }
+        if dialect != .baton { mail.unsubscribePlaceholders.append(TrackingOptions.placeholder) }
         return try MailCall(mail, maximumMessageSize: maximumSize)
     }
 
     /// The names that the template prints, and that these values lack.
     package func missingNames(in values: [(name: String, value: TemplateValue)]) throws(RequestError) -> [String] {
-        try library.render(name, version: nil, values, field: "template").output.missing
+        try library.render(name, version: nil, values + links, field: "template").output.missing
+    }
+
+    /// The first merge tag of Mailchimp (`*|FNAME|*`) or Mailgun (`%recipient.name%`), which would reach the reader as it is.
+    package static func foreignTag(in content: TemplateContent) -> String? {
+        for source in TemplatePart.allCases.compactMap({ content[$0] }) {
+            for (opening, closing) in [("*|", "|*"), ("%recipient.", "%")] {
+                for rest in source.split(bytes: opening, omittingEmptySubsequences: false).dropFirst() {
+                    let name = rest.utf8.prefix(65).prefix { $0 > 0x20 && $0 != closing.utf8.first }
+                    guard !name.isEmpty, rest.utf8.dropFirst(name.count).starts(with: closing.utf8) else { continue }
+                    return opening + String(decoding: name, as: UTF8.self) + closing
+                }
+            }
+        }
+        return nil
     }
 }

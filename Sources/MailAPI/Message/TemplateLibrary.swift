@@ -17,13 +17,13 @@ package final class TemplateLibrary: Sendable {
     private static let requestLimit = RenderingCost(steps: 50_000_000, bytes: 128 << 20)
 
     private let source: Source
-    private let limitsTotal: Bool
+    private let isForBroadcast: Bool
     private let loaded = Mutex<[[String?]: Result<Loaded, RequestError>]>([:])
     private let spent = Mutex(RenderingCost(steps: 0, bytes: 0))
 
-    /// - Parameter limitsTotal: False if the caller bounds the number of messages in memory.
-    package init(limitsTotal: Bool = true, _ source: @escaping Source) {
-        (self.limitsTotal, self.source) = (limitsTotal, source)
+    /// - Parameter isForBroadcast: Names ignore case, as attributes do, and the caller limits the messages in memory.
+    package init(isForBroadcast: Bool = false, _ source: @escaping Source) {
+        (self.isForBroadcast, self.source) = (isForBroadcast, source)
     }
 
     /// Whether a message has asked for a template.
@@ -58,7 +58,8 @@ package final class TemplateLibrary: Sendable {
         try spend(RenderingCost(steps: members.count, bytes: 0))
         let output: Template.Output
         do {
-            output = try main.template.render(.object(TemplateValue.Members(members)), in: layout?.template)
+            output = try main.template.render(
+                .object(.init(members, ignoresCase: isForBroadcast)), in: layout?.template)
         } catch {
             // The failure may have come at the last step.
             try spend(RenderingCost(steps: RenderingCost.messageLimit.steps, bytes: 0))
@@ -69,7 +70,7 @@ package final class TemplateLibrary: Sendable {
     }
 
     func spend(_ cost: RenderingCost) throws(RequestError) {
-        guard limitsTotal else { return }
+        guard !isForBroadcast else { return }
         let limit = TemplateLibrary.requestLimit
         let isWithin = spent.withLock {
             ($0.steps, $0.bytes) = ($0.steps + cost.steps, $0.bytes + cost.bytes)

@@ -141,8 +141,21 @@ private func change(_ path: String, _ arguments: Arguments) throws -> Int32 {
     }
     var summary = Summary(dryRun: arguments.has("dry-run"))
     let rows = addresses.enumerated().map { ($0 + 1, Entry(address: $1, user: user, list: list)) }
-    try summary.send(rows, to: path, AdminClient(arguments))
+    let client = try AdminClient(arguments)
+    try summary.send(rows, to: path, client)
+    warnIfMisspelt(user: user, list: list, client)
     return try summary.report(path.hasSuffix("remove") ? "removed" : "added", withLines: false, arguments)
+}
+
+/// Only a warning, because a list can also be just a name in an application's requests.
+private func warnIfMisspelt(user: String, list: String, _ client: AdminClient) {
+    // Nodes of earlier versions have no lists of contacts.
+    guard let lists = (try? client.get("/api/v1/lists", as: ListsAnswer.self))?.lists,
+        !lists.contains(where: { $0.key == user && ($0.name == list || list == "*") }),
+        let similar = lists.first(where: { $0.name == list }) ?? lists.first(where: { $0.key == user || list == "*" })
+    else { return }
+    let text = "\(user) has no contacts in \(list); did you mean --user \(similar.key) --list \(similar.name)?"
+    Output.error("warning: \(printable(text))", level: .warning)
 }
 
 private func importTable(_ arguments: Arguments) async throws -> Int32 {
@@ -194,6 +207,9 @@ private func importTable(_ arguments: Arguments) async throws -> Int32 {
             }
         }
         try summary.send(rows, to: "unsubscribes", client)
+    }
+    if let user = arguments.text("user"), let list = arguments.text("list") {
+        warnIfMisspelt(user: user, list: list, client)
     }
     return try summary.report("added", withLines: true, arguments)
 }

@@ -29,8 +29,8 @@ let broadcastCommands = [
             waitOption, listKeyOption,
         ] + AdminClient.options,
         examples: [
-            "baton broadcast send --list news --template january --from news@example.com --test me@example.com",
-            "baton broadcast send --list news --segment germany --template january --from news@example.com",
+            "baton broadcast send --list news --template january --test me@example.com",
+            "baton broadcast send --list news --template january --from news@example.com --at 2h",
         ],
         details: """
             The audience and the template's version are fixed now, even with --at. Contacts who are unsubscribed, suppressed or
@@ -106,7 +106,7 @@ private func send(_ arguments: Arguments) async throws -> Int32 {
         }
         request.to = arguments.texts("test")
         return try client.show("/api/v1/broadcasts/test", posting: request, arguments) { (test: BroadcastTest) in
-            BroadcastText.warn(of: test.missing)
+            BroadcastText.warn(missing: test.missing)
             for message in test.messages {
                 Output.line(
                     "a test to \(message.to) is queued as \(message.id), with the attributes of \(message.contact)")
@@ -116,7 +116,7 @@ private func send(_ arguments: Arguments) async throws -> Int32 {
     if arguments.has("dry-run") || !arguments.has("yes") {
         request.dryRun = true
         let draft: BroadcastAnswer = try client.post("/api/v1/broadcasts", request)
-        BroadcastText.warn(of: draft.missing ?? [])
+        BroadcastText.warn(draft.warnings, missing: draft.missing)
         if arguments.has("dry-run") {
             Output.write(
                 arguments.has("json")
@@ -129,7 +129,7 @@ private func send(_ arguments: Arguments) async throws -> Int32 {
         )
     }
     let started: BroadcastAnswer = try client.post("/api/v1/broadcasts", request)
-    if arguments.has("yes") { BroadcastText.warn(of: started.missing ?? []) }
+    if arguments.has("yes") { BroadcastText.warn(started.warnings, missing: started.missing) }
     return try show(started, client, arguments)
 }
 

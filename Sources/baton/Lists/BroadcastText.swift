@@ -4,10 +4,11 @@ internal import Primitives
 
 /// Broadcasts as the commands print them.
 enum BroadcastText {
-    static func warn(of missing: [String]) {
-        guard !missing.isEmpty else { return }
-        Output.error(
-            "warning: some contacts have no value for \(printable(missing.joined(separator: ", ")))", level: .warning)
+    static func warn(_ warnings: [String]? = nil, missing: [String]? = nil) {
+        let names = (missing ?? []).joined(separator: ", ")
+        for text in (warnings ?? []) + (names.isEmpty ? [] : ["some contacts have no value for \(names)"]) {
+            Output.error("warning: \(printable(text))", level: .warning)
+        }
     }
 
     /// What the operator confirms.

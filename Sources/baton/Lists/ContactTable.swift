@@ -1,3 +1,4 @@
+internal import Admin
 internal import Contacts
 internal import MailEvents
 internal import Primitives
@@ -12,23 +13,16 @@ struct ContactTable {
     }
 
     private enum Column {
-        case address, unsubscribed
-        case attribute(String)
-        /// An attribute whose value can also say that the contact has unsubscribed.
-        case consent(String, unsubscribed: Set<String>)
+        case address
+        case field(ContactField)
     }
 
     /// In order of preference: `address` may be a postal one.
     private static let addressColumns = ["email", "emailaddress", "emailadresse", "mail", "recipient", "address"]
-    private static let no: Set = ["false", "no", "n", "0"]
-    /// As the exports of Mailgun and of newsletter services have them.
-    private static let consentColumns = [
-        "subscribed": no, "status": ["unsubscribed", "cleaned", "bounced", "complained", "blocklisted"],
-    ]
 
     /// Sorted by id, the order in which nodes store them fastest. Duplicates keep the order of the file.
     private(set) var rows: [Row] = []
-    private(set) var json: [UInt8] = []
+    private var json: [UInt8] = []
     private(set) var refused: [(line: Int, text: String)] = []
     private(set) var attributes: [String] = []
 
@@ -43,6 +37,25 @@ struct ContactTable {
             try table.readNext()
         }
         rows.sort { $0.id < $1.id }
+    }
+
+    /// The rows of each request. The node limits a request's size, and the number of its values.
+    var batches: [ArraySlice<Row>] {
+        var (batches, rest) = ([ArraySlice<Row>](), rows[...])
+        while !rest.isEmpty {
+            var size = 0
+            let batch = rest.prefix(ContactsChange.maximumCount).prefix { row in
+                size += row.range.count
+                return size <= 1 << 20
+            }
+            batches.append(batch)
+            rest = rest.dropFirst(batch.count)
+        }
+        return batches
+    }
+
+    func json(of rows: ArraySlice<Row>) -> JSON {
+        .list(rows.map { .literal(String(decoding: json[$0.range], as: UTF8.self)) })
     }
 
     private mutating func columns(of table: SeparatedTable, addressColumns: [String], isHeaderRequired: Bool)
@@ -61,7 +74,7 @@ struct ContactTable {
         var columns: [Column] = []
         for (index, heading) in table.headings.enumerated() {
             if index == position || header.fields[index] == "unsubscribed" {
-                columns.append(index == position ? .address : .unsubscribed)
+                columns.append(index == position ? .address : .field(ContactField("unsubscribed")))
                 continue
             }
             var name = Contact.attributeName(forHeading: heading)
@@ -73,9 +86,7 @@ struct ContactTable {
                 throw .init(line: header.line, text: "two columns are named \(name); rename one")
             }
             attributes.append(name)
-            columns.append(
-                ContactTable.consentColumns[header.fields[index]].map { .consent(name, unsubscribed: $0) }
-                    ?? .attribute(name))
+            columns.append(.field(ContactField(name)))
             guard attributes.count <= Contact.maximumAttributes else {
                 throw .init(
                     line: header.line, text: "expected at most \(Contact.maximumAttributes) columns besides the address"
@@ -93,24 +104,15 @@ struct ContactTable {
         guard row.fields.reduce(0, { $0 + $1.utf8.count }) <= Contact.maximumSize else {
             return refused.append((row.line, "the row has more than \(Contact.maximumSize) bytes"))
         }
-        var (address, values, unsubscribed) = ("", [(name: String, value: JSON)](), JSON.absent)
+        var (address, values) = ("", [(ContactField, String)]())
         // An empty cell leaves the stored value as it is.
-        for (column, field) in zip(columns, row.fields) where !field.isEmpty {
-            switch column {
-            case .address: address = field
-            case .attribute(let name): values.append((name, .text(field)))
-            case .consent(let name, let words):
-                values.append((name, .text(field)))
-                if case .absent = unsubscribed, words.contains(field.lowercased()) { unsubscribed = .literal("true") }
-            // An unclear value is no reason to keep mailing someone.
-            case .unsubscribed where !ContactTable.no.contains(field.lowercased()):
-                unsubscribed = WallTime(rfc3339: field) == nil ? .literal("true") : .text(field)
-            case .unsubscribed: break
-            }
+        for (column, value) in zip(columns, row.fields) where !value.isEmpty {
+            if case .field(let field) = column { values.append((field, value)) } else { address = value }
         }
         let start = json.count
-        json +=
-            JSON.object(["email": .text(address), "attributes": .members(values), "unsubscribed": unsubscribed]).bytes
+        do { json += try ContactField.contact(address, values).bytes } catch {
+            return refused.append((row.line, error.text))
+        }
         rows.append(Row(line: row.line, id: Contact.id(of: address, key: key), range: start..<json.count))
     }
 }

@@ -1,7 +1,5 @@
 internal import Admin
-internal import Contacts
 internal import Glibc
-internal import MailEvents
 internal import Primitives
 
 let listKeyOption = OptionSpec("key", "NAME", "the list's API key, if the name alone is ambiguous")
@@ -27,7 +25,7 @@ let listCommands = [
             """,
         run: importContacts),
     CommandSpec(
-        ["list", "add"], "adds a contact to a list, or changes its attributes",
+        ["list", "add"], "adds a contact, or changes its attributes",
         arguments: "NAME ADDRESS [ATTRIBUTE=VALUE...]",
         options: [newListOption, dryRunOption] + AdminClient.options,
         examples: ["baton list add news ann@example.net name=Ann country=DE"],
@@ -78,134 +76,6 @@ func listPath(_ name: String, _ rest: String = "", _ parameters: [String: String
 /// The body of a request that changes a list.
 func listRequest(_ members: [String: String] = [:], _ arguments: Arguments) -> [String: String] {
     members.merging(["by": invoker].merging(arguments.text("key").map { ["key": $0] } ?? [:]) { $1 }) { $1 }
-}
-
-// MARK: Changing
-
-/// Sends changes to one list, and adds up their results.
-private struct ListChange: Encodable {
-    struct Refused: Encodable {
-        var line: Int
-        var text: String
-    }
-
-    var dryRun: Bool
-    var key: String?
-    var created = false
-    var added = 0, updated = 0, removed = 0, unchanged = 0, unsubscribed = 0
-    var refused: [Refused] = []
-
-    init(_ arguments: Arguments) { (dryRun, key) = (arguments.has("dry-run"), arguments.text("key")) }
-
-    /// - Parameters:
-    ///   - items: A JSON list, which becomes the request's member `field`.
-    ///   - lines: The line of each item in its file.
-    mutating func send(_ items: JSON, as field: String, lines: [Int], to path: String, _ client: AdminClient) throws {
-        let members: [(name: String, value: JSON)] = [
-            ("key", key.map(JSON.text) ?? .absent), ("dryRun", .literal("\(dryRun)")), ("by", .text(invoker)),
-            (field, items),
-        ]
-        let change: ContactsChange = try client.decode(client.ask("POST", path, body: JSON.members(members).bytes))
-        (key, created) = (change.key, created || change.created)
-        added += change.added
-        updated += change.updated
-        removed += change.removed
-        unchanged += change.unchanged
-        unsubscribed += change.unsubscribed
-        refused += change.refused.map { Refused(line: lines[$0.index], text: $0.text) }
-    }
-
-    func report(_ name: String, counts: [(Int, String)], withLines: Bool, _ arguments: Arguments) throws -> Int32 {
-        var sorted = self
-        sorted.refused.sort { $0.line < $1.line }
-        if arguments.has("json") {
-            Output.write(try JSONText.bytes(sorted))
-            return refused.isEmpty ? 0 : 1
-        }
-        for entry in sorted.refused { Output.error((withLines ? "line \(entry.line): " : "") + printable(entry.text)) }
-        let parts =
-            counts + [(unchanged, "unchanged")]
-            + [(unsubscribed, "unsubscribed"), (refused.count, "skipped")].filter { $0.0 > 0 }
-        let text =
-            "\(name)\(created ? " (a new list of the key \(key ?? ""))" : ""): "
-            + parts.map { "\(grouped($0)) \($1)" }.joined(separator: " · ")
-        Output.line(dryRun ? "dry run, nothing was changed; the result would be\n\(text)" : text)
-        return refused.isEmpty ? 0 : 1
-    }
-}
-
-private func importContacts(_ arguments: Arguments) async throws -> Int32 {
-    let words = try arguments.plain(2...2, "the list's name and a file")
-    let (path, client) = (try listPath(words[0], "/contacts"), try AdminClient(arguments))
-    guard let bytes = FileContent.read(words[1]) else {
-        throw CommandFailure("\(words[1]): \(String(cString: strerror(errno)))")
-    }
-    // Contact ids depend on the list's key.
-    var probe = ListChange(arguments)
-    probe.dryRun = true
-    try probe.send(.list([]), as: "contacts", lines: [], to: path, client)
-    let table: ContactTable
-    do { table = try ContactTable(bytes, addressColumn: arguments.text("email-column"), key: probe.key ?? "") } catch {
-        throw CommandFailure("\(words[1]): line \(error.line): \(printable(error.text))")
-    }
-    guard !table.rows.isEmpty || !table.refused.isEmpty else { throw CommandFailure("\(words[1]) has no contacts") }
-    guard table.rows.count <= ContactsChange.maximumInList else {
-        throw CommandFailure(
-            "\(words[1]) has more than \(grouped(ContactsChange.maximumInList)) contacts; split it into several lists")
-    }
-    var change = ListChange(arguments)
-    (change.key, change.refused) = (probe.key, table.refused.map { .init(line: $0.line, text: $0.text) })
-    var rest = table.rows[...]
-    while !rest.isEmpty {
-        // The node limits the size of a request, and the number of its values.
-        var size = 0
-        let batch = rest.prefix(ContactsChange.maximumCount).prefix { row in
-            size += row.range.count
-            return size <= 1 << 20
-        }
-        let items = JSON.list(batch.map { .literal(String(decoding: table.json[$0.range], as: UTF8.self)) })
-        do { try change.send(items, as: "contacts", lines: batch.map(\.line), to: path, client) } catch var failure
-            as CommandFailure
-        {
-            failure.text +=
-                "; \(grouped(rest.startIndex)) of \(grouped(table.rows.count)) rows were imported, and the import can be repeated"
-            throw failure
-        }
-        rest = rest.dropFirst(batch.count)
-        Output.progress(rest.startIndex, of: table.rows.count)
-    }
-    let status = try change.report(
-        words[0], counts: [(change.added, "added"), (change.updated, "updated")], withLines: true, arguments)
-    if !arguments.has("json"), !table.attributes.isEmpty {
-        Output.line("attributes: " + table.attributes.joined(separator: ", "))
-    }
-    return status
-}
-
-private func addContact(_ arguments: Arguments) async throws -> Int32 {
-    let words = try arguments.plain(2...Int.max, "the list's name, an address, and attributes such as country=DE")
-    let attributes = try words.dropFirst(2).map { word -> (name: String, value: JSON) in
-        guard let (name, value) = word.split(atFirst: "=") else {
-            throw UsageError("expected ATTRIBUTE=VALUE, got \(word)")
-        }
-        return (name, .text(value))
-    }
-    var change = ListChange(arguments)
-    let contact = JSON.object(["email": .text(words[1]), "attributes": .members(attributes)])
-    try change.send(
-        .list([contact]), as: "contacts", lines: [1], to: listPath(words[0], "/contacts"), AdminClient(arguments))
-    return try change.report(
-        words[0], counts: [(change.added, "added"), (change.updated, "updated")], withLines: false, arguments)
-}
-
-private func removeContacts(_ arguments: Arguments) async throws -> Int32 {
-    let words = try arguments.plain(
-        2...ContactsChange.maximumCount, "the list's name and addresses (baton list delete removes a list)")
-    var change = ListChange(arguments)
-    try change.send(
-        .list(words.dropFirst().map(JSON.text)), as: "emails", lines: Array(1..<words.count),
-        to: listPath(words[0], "/contacts/remove"), AdminClient(arguments))
-    return try change.report(words[0], counts: [(change.removed, "removed")], withLines: false, arguments)
 }
 
 private func delete(_ arguments: Arguments) async throws -> Int32 {

@@ -10,7 +10,7 @@ let segmentCommands = [
             SEGMENT is a filter or the name of a saved one. A filter compares attributes, email, added, opened and clicked with
             =, !=, <, <=, >, >=, in, contains, starts with, ends with, exists and within, and combines conditions with and, or, not
             and parentheses. Text needs quotes.
-            JSON: filter, contacts, matched, unsubscribed, sample[{email, attributes, added, opened, clicked}].
+            JSON: filter, contacts, matched, unsubscribed, sample[{email, attributes, added, opened, clicked}], warnings[].
             """
     ) { arguments in
         let words = try arguments.plain(2...2, "the list's name, and a segment or a filter in quotes")
@@ -57,6 +57,7 @@ func previewSegment(_ segment: String?, of list: String, limit: Int, _ arguments
     let parameters = ["limit": "\(limit)"].merging(segment.map { ["segment": $0] } ?? [:]) { $1 }
     return try AdminClient(arguments).show(listPath(list, "/preview", parameters, arguments), arguments) {
         (preview: SegmentPreview) in
+        BroadcastText.warn(preview.warnings)
         let size = counted(preview.contacts, "contact")
         let left = preview.unsubscribed > 0 ? "; \(grouped(preview.unsubscribed)) of them unsubscribed" : ""
         Output.line((segment == nil ? size : "\(grouped(preview.matched)) of \(size) match") + left)

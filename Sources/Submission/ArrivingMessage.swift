@@ -239,7 +239,7 @@ package final class ArrivingMessage {
             summary.hasEightBit = encoding.hasEightBit
             summary.hasInternationalizedField = encoding.hasInternationalizedField
         }
-        digest?.append(piece)
+        digest?.appendLast(piece)
     }
 
     private func read(_ extent: ContentSpool.Extent) async throws(Refusal) -> [UInt8] {

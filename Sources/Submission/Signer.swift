@@ -8,8 +8,8 @@ package import SMTP
 ///
 /// Confined to the loop. Each session has at most one signature pending.
 package final class Signer {
-    /// One thread signs about 4,000 messages a second with RSA-2048. Half of the processors are left for other work.
-    private static let threadCount = min(max(sysconf(Int32(_SC_NPROCESSORS_ONLN)) / 2, 1), 4)
+    /// One per core, because signing is more than half of the CPU time of a signed message.
+    private static let threadCount = max(sysconf(Int32(_SC_NPROCESSORS_ONLN)), 1)
 
     /// Messages in flight keep the keys that they started with.
     package var keys = DomainKeys()

@@ -22,22 +22,29 @@ package struct MessageDigest: Sendable {
     /// If set, only a message whose author is in this domain is signed.
     private var authorizedDomain: String?
     private var header = SignedHeader()
-    private var body = RelaxedBody()
     /// Nil while the header goes on.
     private var keys: [DomainKey]?
-    private var hash: SHA256?
+    /// Nil unless the message is going to be signed.
+    private var body: BodyHash?
     private var ambiguity: String?
 
     package init(_ keys: DomainKeys) { available = keys }
 
-    package mutating func append(_ wire: [UInt8]) {
-        wire.withUnsafeBytes { bytes in
-            guard keys == nil else { return appendBody(bytes) }
-            guard case .body(let start, let line) = header.consume(bytes) else { return }
-            endHeader()
-            line.withUnsafeBytes { appendBody($0) }
-            appendBody(UnsafeRawBufferPointer(rebasing: bytes[start...]))
-        }
+    package mutating func append(_ wire: [UInt8]) { bodyPart(of: wire).withUnsafeBytes { body?.append($0) } }
+
+    /// Leaves the hashing of this piece to `SignableMessage.signatures`. Nothing may be appended after it.
+    package mutating func appendLast(_ wire: [UInt8]) {
+        let part = bodyPart(of: wire)
+        body?.last = part
+    }
+
+    /// Consumes what belongs to the header, and returns the rest.
+    private mutating func bodyPart(of wire: [UInt8]) -> ArraySlice<UInt8> {
+        guard keys == nil else { return wire[...] }
+        guard case .body(let start, let line) = wire.withUnsafeBytes({ header.consume($0) }) else { return [] }
+        endHeader()
+        line.withUnsafeBytes { body?.append($0) }
+        return wire[start...]
     }
 
     /// Whether there is a key for the message that starts with this dot-stuffed header.
@@ -55,14 +62,7 @@ package struct MessageDigest: Sendable {
         let originators = Originators(header)
         keys = keys(for: originators)
         ambiguity = originators.ambiguity
-        if keys?.isEmpty == false, ambiguity == nil { hash = SHA256() }
-    }
-
-    private mutating func appendBody(_ bytes: UnsafeRawBufferPointer) {
-        // Taken out and put back, so that it is changed in place.
-        guard var hash = hash.take() else { return }
-        body.append(bytes) { hash.update($0) }
-        self.hash = hash
+        if keys?.isEmpty == false, ambiguity == nil { body = BodyHash() }
     }
 
     /// The message has ended.
@@ -72,12 +72,10 @@ package struct MessageDigest: Sendable {
         if keys == nil { endHeader() }
         guard let keys, !keys.isEmpty else { return .notOurs }
         if let ambiguity { return .unsignable(reason: ambiguity) }
-        guard var hash = hash.take() else { return .notOurs }
-        body.finish { hash.update($0) }
+        guard let body else { return .notOurs }
         var front = SignedHeader()
         _ = prefix.withUnsafeBytes { front.consume($0) }
-        return .signable(
-            SignableMessage(keys: keys, fields: front.fields + header.fields, bodyHash: hash.finish()))
+        return .signable(SignableMessage(keys: keys, fields: front.fields + header.fields, body: body))
     }
 }
 

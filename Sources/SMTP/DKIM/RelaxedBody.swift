@@ -1,5 +1,3 @@
-internal import Glibc
-
 /// The body of a message in the form that its hash is taken of: 'relaxed' (RFC 6376 §3.4.4), in which a receiver still knows
 /// it after white space has been changed on the way.
 ///
@@ -20,53 +18,47 @@ struct RelaxedBody: Hashable, Sendable {
             var state = self
             var position = 0
             while position < wire.count {
-                let plain = state.takePlainLines(wire, from: position, &output, sink)
-                if plain > position {
-                    position = plain
-                    continue
-                }
-                // Up to the end of this line, byte by byte.
-                repeat {
-                    state.consume(wire[position], &output, sink)
-                    position += 1
-                } while position < wire.count && !state.beginsLine
+                state.consume(wire[position], &output, sink)
+                position += 1
+                guard state.isAfterText else { continue }
+                let end = RelaxedBody.endOfUnchanged(wire, from: position)
+                output.put(UnsafeRawBufferPointer(rebasing: wire[position..<end]), sink)
+                position = end
             }
             output.flush(sink)
             self = state
         }
     }
 
-    /// Most lines are in this form already: they are handed on together, where they are. Behind the last of them, or `start`.
-    private mutating func takePlainLines(
-        _ wire: UnsafeRawBufferPointer, from start: Int, _ output: inout Output, _ sink: Sink
-    ) -> Int {
-        guard beginsLine, let base = wire.baseAddress else { return start }
+    /// Nothing is pending, and the next byte is within a line.
+    private var isAfterText: Bool { !isEmpty && !beginsLine && !endsWithReturn && !hasBlank && lineEnds == 0 }
+
+    /// Most of a body is already in canonical form. Returns the end of such a run, which never ends in white space.
+    private static func endOfUnchanged(_ wire: UnsafeRawBufferPointer, from start: Int) -> Int {
+        // Unchecked for speed: both loops read at most one byte ahead, and stop before the last one.
+        guard let bytes = wire.baseAddress?.assumingMemoryBound(to: UInt8.self) else { return start }
         var end = start
-        while end < wire.count, let found = memchr(base + end, 0x0a, wire.count - end) {
-            let next = UnsafeRawPointer(found) - base + 1
-            guard next - end > 2, wire[next - 2] == 0x0d, wire[end] != 0x2e,
-                RelaxedBody.isPlain(UnsafeRawBufferPointer(rebasing: wire[end..<next - 1]))
-            else { break }
-            end = next
+        // The compiler turns a block of fixed size into vector instructions.
+        while end + 32 < wire.count {
+            var found: UInt8 = 0
+            for index in 0..<32 { found |= changes(bytes[end &+ index], before: bytes[end &+ index &+ 1]) }
+            if found != 0 { break }
+            end += 32
         }
-        guard end > start else { return start }
-        putLineEnds(&output, sink)
-        output.flush(sink)
-        sink(UnsafeRawBufferPointer(rebasing: wire[start..<end - 2]))
-        isEmpty = false
-        lineEnds = 1
+        while end + 1 < wire.count, changes(bytes[end], before: bytes[end + 1]) == 0 { end += 1 }
+        while end > start {
+            let isLineEnd = end - start >= 2 && bytes[end - 2] == 0x0d && bytes[end - 1] == 0x0a
+            guard isLineEnd || bytes[end - 1] == 0x0d || bytes[end - 1] == 0x20 else { break }
+            end -= 1
+        }
         return end
     }
 
-    /// Whether a line, with the CR of its end, has no white space but single spaces within it. One pass without branches.
-    private static func isPlain(_ line: UnsafeRawBufferPointer) -> Bool {
-        var found: UInt8 = 0
-        for index in 0..<line.count - 1 {
-            let (byte, next) = (line[index], line[index + 1])
-            let isEnd = (next == 0x20 ? 1 : 0) | (next == 0x09 ? 1 : 0) | (next == 0x0d ? 1 : 0) as UInt8
-            found |= (byte == 0x09 ? 1 : 0) | ((byte == 0x20 ? 1 : 0) & isEnd)
-        }
-        return found == 0
+    /// 1 for a tab, a space before white space, and a line end before a stuffed dot. It has no branches.
+    @inline(__always)
+    private static func changes(_ byte: UInt8, before next: UInt8) -> UInt8 {
+        func bit(_ condition: Bool) -> UInt8 { condition ? 1 : 0 }
+        return bit(byte == 0x09) | bit(byte == 0x20) & bit(next <= 0x20) | bit(byte == 0x0a) & bit(next == 0x2e)
     }
 
     /// The body has ended; its last line gets a line end if it had none.
@@ -128,6 +120,16 @@ struct RelaxedBody: Hashable, Sendable {
             if count == room.count { flush(sink) }
             room[count] = byte
             count += 1
+        }
+
+        /// A long run is passed on without a copy.
+        mutating func put(_ run: UnsafeRawBufferPointer, _ sink: Sink) {
+            guard run.count <= min(256, room.count - count) else {
+                flush(sink)
+                return sink(run)
+            }
+            UnsafeMutableRawBufferPointer(rebasing: room[count...]).copyMemory(from: run)
+            count += run.count
         }
 
         mutating func putLineEnd(_ sink: Sink) {

@@ -1,17 +1,17 @@
 package import Primitives
 
-/// A message that lacks nothing but its signatures: making them takes a part of a millisecond each, and belongs on a thread that may
-/// take its time.
+/// A message that is ready to be signed. That takes too long for the event loop.
 package struct SignableMessage: Sendable {
     let keys: [DomainKey]
     /// In the order in which they stand in the message.
     let fields: [SignedHeader.Field]
-    let bodyHash: [UInt8]
+    let body: BodyHash
 
     /// The `DKIM-Signature` fields, one for each key, with their line ends. The same message, keys and time have the same.
     package func signatures(at time: WallTime) -> [UInt8] {
         var output: [UInt8] = []
         output.reserveCapacity(1024 * keys.count)
+        let bodyHash = body.finish()
         for key in keys {
             let (names, input) = covered(by: key)
             guard let field = SignatureField(key, names: names, bodyHash: bodyHash, time: time).signed(over: input)

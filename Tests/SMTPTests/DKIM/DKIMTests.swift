@@ -48,10 +48,11 @@ private func tag(_ name: String, of field: some StringProtocol) -> String? {
 private func signatures(_ text: String, _ keys: DomainKeys, prefix: String = "", cut: Int = .max) -> [String] {
     var digest = MessageDigest(keys)
     var rest = Array(text.utf8)[...]
-    while !rest.isEmpty {
+    while rest.count > cut {
         digest.append(Array(rest.prefix(cut)))
         rest = rest.dropFirst(cut)
     }
+    digest.appendLast(Array(rest))
     guard case .signable(let message) = digest.end(behind: Array(prefix.utf8)) else { return [] }
     let fields = String(decoding: message.signatures(at: time), as: UTF8.self)
     return fields.replacing("\r\n\t", with: " ").split(separator: "\r\n").map(String.init)
@@ -70,6 +71,18 @@ struct DKIMTests {
     func body(wire: String, expected: String) {
         #expect(canonical([wire]) == expected)
         #expect(canonical(wire.unicodeScalars.map { String($0) }) == expected)
+    }
+
+    @Test("a random body has the same form whole as byte by byte", arguments: 1...20 as ClosedRange<UInt64>)
+    func randomBody(seed: UInt64) {
+        var random = SeededRandom(seed: seed)
+        let parts = [
+            " ", " ", "\t", "\r\n", "\r\n", "\r", "\n", ".", "\u{1}", "a", String(repeating: "word ", count: 60),
+        ]
+        for _ in 0..<50 {
+            let wire = (0..<40).map { _ in parts[Int.random(in: parts.indices, using: &random)] }.joined()
+            #expect(canonical([wire]) == canonical(wire.unicodeScalars.map { String($0) }), "\(wire.debugDescription)")
+        }
     }
 
     @Test("empty lines that turn out to count are handed on piece by piece")

@@ -66,6 +66,10 @@ struct DrillOptions {
     }
 
     /// The first thing that is wrong is the one that is said.
+    mutating func allowOnlyOne(_ first: String, _ second: String) {
+        if has(first), has(second) { problem = problem ?? "give either --\(first) or --\(second), not both" }
+    }
+
     mutating func refuse(_ name: String, _ text: String, _ expected: String) {
         problem = problem ?? "--\(name): '\(text)' is not \(expected)"
     }

@@ -14,8 +14,8 @@ class DrillSocket: DrillSource {
     private var isWatchingOutput = false
     /// What `received` left, such as half a line.
     private var rest: [UInt8] = []
-    /// Nil in the clear.
-    private let tls: TLSStream?
+    /// Nil without TLS.
+    private(set) var tls: TLSStream?
     private var isShakingHands: Bool
 
     init(descriptor: Int32, loop: DrillLoop, isConnecting: Bool = false, tls: TLSStream? = nil) {
@@ -74,6 +74,16 @@ class DrillSocket: DrillSource {
     private func end(_ why: String) {
         close()
         lost(why)
+    }
+
+    /// Starts a client handshake on a plaintext connection. Output waits until the handshake is complete.
+    final func startTLS(_ context: TLSClientContext) {
+        do throws(ConnectionError) { tls = try TLSStream(client: context, descriptor: descriptor) } catch {
+            return end(error.description)
+        }
+        isShakingHands = true
+        tls?.note(hasRoom: true)
+        shakeHands()
     }
 
     private func shakeHands() {

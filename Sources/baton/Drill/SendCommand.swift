@@ -36,7 +36,7 @@ enum SendCommand {
         return run.figures.unsent == 0 && run.figures.unanswered == 0 && run.figures.lastWord.isEmpty ? 0 : 1
     }
 
-    private static let flags: Set<String> = ["help", "json", "retry", "resend-unanswered", "tls"]
+    private static let flags: Set<String> = ["help", "json", "retry", "resend-unanswered", "tls", "starttls"]
     private static let names: Set<String> = [
         "server", "count", "for", "first", "sessions", "size", "rate", "from", "to", "messages-per-session", "seed",
         "run", "book", "timeout", "give-up", "helo", "pipelining", "user", "password-file",
@@ -67,7 +67,8 @@ enum SendCommand {
           --pipelining HOW           'off'; 'envelope' sends MAIL, RCPT and DATA together (default);
                                      'ahead' also sends the next envelope right after the final dot
           --tls                      uses implicit TLS, as on port 465; the certificate is not verified
-          --user NAME                logs in by AUTH PLAIN; a Baton server also requires --tls, unless its
+          --starttls                 uses STARTTLS, as on port 587; the certificate is not verified
+          --user NAME                logs in by AUTH PLAIN; a Baton server also requires TLS, unless its
                                      authenticationWithoutTls setting is true
           --password-file FILE       the file that contains the user's password
           --helo NAME                the name to send in EHLO
@@ -82,6 +83,7 @@ enum SendCommand {
 /// The parsed options of `baton send`.
 struct SendOptions {
     enum Pipelining: String { case off, envelope, ahead }
+    enum TLS { case off, implicit(TLSClientContext), starttls(TLSClientContext) }
 
     var servers: [SocketAddress] = []
     var count: Int
@@ -102,8 +104,7 @@ struct SendOptions {
     /// The response of AUTH PLAIN, in base64; nil for no login.
     var login: String?
     var pipelining: Pipelining
-    /// Nil in the clear.
-    var tls: TLSClientContext?
+    var tls = TLS.off
     var retries: Bool
     var resendsUnanswered: Bool
 
@@ -143,8 +144,12 @@ struct SendOptions {
                 given.refuse("password-file", file, "a file with the password of \(user) (\(error))")
             }
         }
-        if given.has("tls") {
-            do throws(TLSConfigurationError) { tls = try TLSClientContext() } catch {
+        given.allowOnlyOne("tls", "starttls")
+        if given.has("tls") || given.has("starttls") {
+            do throws(TLSConfigurationError) {
+                let context = try TLSClientContext()
+                tls = given.has("tls") ? .implicit(context) : .starttls(context)
+            } catch {
                 given.refuse("tls", "", "a usable OpenSSL (\(error))")
             }
         }

@@ -213,8 +213,8 @@ final class SendRun {
         guard let descriptor = server.connect() else { return reconnect() }
         var tls: TLSStream?
         do throws(ConnectionError) {
-            tls = try options.tls.map { context throws(ConnectionError) in
-                try TLSStream(client: context, descriptor: descriptor)
+            if case .implicit(let context) = options.tls {
+                tls = try TLSStream(client: context, descriptor: descriptor)
             }
         } catch {
             close(descriptor)

@@ -18,7 +18,7 @@ final class SendSession: DrillSocket {
         var dotEnd = 0
     }
 
-    private enum Awaited { case greeting, ehlo, helo, login, reset, mail, recipient, data, dot, quit }
+    private enum Awaited { case greeting, ehlo, helo, startTLS, login, reset, mail, recipient, data, dot, quit }
 
     private unowned let run: SendRun
     private var awaited: [Awaited] = []
@@ -100,9 +100,15 @@ final class SendSession: DrillSocket {
             guard fine else { return abandon(SendSession.text(line)) }
             command("EHLO \(run.options.helo)", .ehlo)
         case .ehlo:
+            if case .starttls = run.options.tls, tls == nil { return command("STARTTLS", .startTLS) }
             if !fine { return command("HELO \(run.options.helo)", .helo) }
             if let login = run.options.login { return command("AUTH PLAIN \(login)", .login) }
             isReady = true
+        case .startTLS:
+            guard fine, case .starttls(let context) = run.options.tls else { return abandon(SendSession.text(line)) }
+            startTLS(context)
+            // The earlier EHLO no longer counts (RFC 3207 §4.2).
+            return command("EHLO \(run.options.helo)", .ehlo)
         case .login:
             guard fine else { return abandon(SendSession.text(line)) }
             isReady = true

@@ -45,6 +45,7 @@ extension Simulation {
             !network.isCut[machine.index][other.index], network.loss == 0 || !random.chance(network.loss)
         else { return }
         if case .claimAnswers(let answers) = message { checkGrants(answers, machine) }
+        traffic?.count(message)
         let sender = machine.replica
         let version = machine.spoken.lowerBound
         let incarnation = machine.incarnation

@@ -23,6 +23,8 @@ package final class Simulation {
     package internal(set) var violation: String?
     /// Changes with everything that happens: equal for two runs of one plan.
     package internal(set) var fingerprint: UInt64 = 14_695_981_039_346_656_037
+    /// What the nodes have sent to each other. Nil unless it is being measured, because encoding is slow.
+    var traffic: PeerTraffic?
     /// Gets the timeline, a line at a time.
     package var trace: ((String) -> Void)?
 

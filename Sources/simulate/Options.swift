@@ -24,6 +24,7 @@ struct Options: Sendable {
     var traces = false
     var goesOn = false
     var lists = false
+    var reportsScaling = false
 
     var isMixed: Bool { if case .mix = nodes { true } else { false } }
 
@@ -41,6 +42,7 @@ struct Options: Sendable {
             usage: ops/simulate [--seeds N] [--nodes 1|3|5|mix] [--from S] [--minutes M] [--jobs J]
                                 [--shortest S] [--go-on] [--events] [--producers]
                    ops/simulate --seed S [--nodes N] [--shortest S] [--trace] [--mutant NAME]
+                   ops/simulate --scaling
 
             Runs nodes under simulated faults, one seed after another, until an invariant is violated.
 
@@ -57,6 +59,7 @@ struct Options: Sendable {
               --producers   producers add messages to journals of their own, as broadcasts do
               --refusals F  upstreams reject some senders with the replies in table F; other mail must not be delayed
               --mutant NAME disables this safety check and runs until a seed detects it ('--mutants' lists them)
+              --scaling     prints the traffic between 3, 9 and 27 nodes, per message and per idle second
             """)
         exit(problem == nil ? 0 : 2)
     }
@@ -87,6 +90,7 @@ struct Options: Sendable {
                 }
             case "--mutant": options.mutant = value(word) { $0 }
             case "--mutants": options.lists = true
+            case "--scaling": options.reportsScaling = true
             case "--trace": options.traces = true
             case "--events": options.collectsEvents = true
             case "--producers": options.hasProducers = true

@@ -9,6 +9,9 @@ if options.lists {
     for mutation in Hunt.names { print(mutation) }
     exit(0)
 }
+if options.reportsScaling {
+    exit(reportScaling())
+}
 if let seed = options.seed, options.mutant == nil {
     exit(Runs.one(seed, options))
 }

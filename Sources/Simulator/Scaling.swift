@@ -17,14 +17,14 @@ package struct Traffic: Sendable {
     }
 }
 
-/// Heartbeats are counted separately, because they depend on time and not on mail.
+/// Heartbeats and digests are counted separately, because they depend on time and not on mail.
 struct PeerTraffic {
     var heartbeats = Traffic()
     var other = Traffic()
 
     mutating func count(_ message: Message) {
         switch message {
-        case .pulse, .pulseReply: heartbeats.count(message)
+        case .pulse, .pulseReply, .recordsDigest: heartbeats.count(message)
         default: other.count(message)
         }
     }
@@ -45,6 +45,8 @@ package struct Scaling: Sendable {
         var configuration = Plan.configuration(upstreams: 1, seed: 1)
         configuration.replicas = 3
         configuration.lease = .seconds(2)
+        // The limit applies to the whole cluster, and no node should wait for its share.
+        configuration.upstreams[0].maximumConnections = 10 * nodes
         let simulation = Simulation(scenario: configuration, nodes: nodes)
         // The first messages open connections to the upstream.
         _ = simulation.trafficPerMail(hasKey: false)

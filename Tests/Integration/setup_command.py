@@ -16,7 +16,7 @@ def setup(stage, words, status=0):
     done = subprocess.run([BATON, "setup", "--directory", stage.directory, *words.split()], input="",
                           capture_output=True, text=True, check=False)
     equal(done.returncode, status, f"setup {words} ({done.stderr})")
-    return done.stdout
+    return done.stderr if status else done.stdout
 
 
 def files(stage):

@@ -212,18 +212,18 @@ class Node:
         self.process = self.stage.spawn([BATON, "serve", "--config", self.path], self.log_path)
         return self
 
-    def start(self):
+    def start(self, patience=30):
         """Starts it and waits until it may accept mail."""
         self.launch()
-        self.await_ready()
+        self.await_ready(patience)
         return self
 
-    def await_ready(self):
+    def await_ready(self, patience=30):
         def is_ready():
             check(self.process.poll() is None, f"the node ended with {self.process.returncode}: {self.last_words()}")
             return self.get("/readyz")[0] == 200
 
-        until(is_ready, f"node {self.name} is ready")
+        until(is_ready, f"node {self.name} is ready", patience)
 
     def run_to_end(self, patience=20):
         """For starts that must fail: the exit code and what was said."""
@@ -301,12 +301,12 @@ class Cluster:
             for name, peer in zip("abcdefg", peers)]
         self.ports = [node.port for node in self.nodes]
 
-    def start(self):
+    def start(self, patience=30):
         """Starts all and waits until each may accept mail."""
         for node in self.nodes:
             node.launch()
         for node in self.nodes:
-            node.await_ready()
+            node.await_ready(patience)
         return self
 
     def await_empty(self, patience=60):

@@ -442,6 +442,7 @@ def fill_every_page(page):
     url = f"{Endpoint(page.stage).url}/hooks/{'0123456789' * 9}"
     page.run("webhook", "add", "shop", "--url", url, "--allow-private")
     page.run("suppressions", "add", f"{'a' * 64}@example.net", "--reason", MARKUP)
+    page.run("suppressions", "add", "wide@example.net", "--reason", f"the widest ID is 01{'W' * 24}")
 
 
 @browser_test

@@ -127,13 +127,21 @@ export function messageLink(id) {
 }
 
 /**
- * Lets long addresses, host names and URLs wrap before their punctuation, so that they do not widen a table.
+ * Lets long addresses, host names and URLs wrap before their punctuation, so that they do not widen a table. IDs are
+ * set in fixed-width type, where they fit a column whatever their letters.
  * @param {Child} child
  */
 export function wrappable(child) {
-  if (typeof child !== "string" || !/\S{27}/.test(child)) return child;
-  const parts = child.split(/(?=[@.]|(?<![:/])\/)/).flatMap(part => part.match(/\s*\S{1,32}\s*|\s+/gu) ?? []);
-  return element("span", {}, ...parts.flatMap(part => [part, element("wbr", {})]));
+  if (typeof child !== "string" || !/\S{26}/.test(child)) return child;
+  const textsAndIDs = child.split(/\b([0-7][0-9A-Z]{25})\b/);
+  return element("span", {},
+    ...textsAndIDs.flatMap((text, index) => index % 2 ? [element("code", {}, text)] : withBreaks(text)));
+}
+
+/** @param {string} text */
+function withBreaks(text) {
+  const parts = text.split(/(?=[@.]|(?<![:/])\/)/).flatMap(part => part.match(/\s*\S{1,32}\s*|\s+/gu) ?? []);
+  return parts.flatMap(part => [part, element("wbr", {})]);
 }
 
 /**

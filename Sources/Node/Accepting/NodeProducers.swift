@@ -37,7 +37,7 @@ package struct ProducerStatus: Sendable {
 struct Producer: Sendable {
     /// The last one in this copy, committed or not.
     var cursor = CursorRecord()
-    /// Whether this copy has any cursor.
+    /// The journal belongs to a producer, also after that has cleared its cursor.
     var isUsed = false
     /// Written once the journal is open.
     var first: (ticket: Ticket, cursor: CursorRecord)?

@@ -29,8 +29,8 @@ let broadcastCommands = [
             waitOption, listKeyOption,
         ] + AdminClient.options,
         examples: [
-            "baton broadcast send --list news --template january --test me@example.com",
-            "baton broadcast send --list news --template january --from news@example.com --at 2h",
+            "baton broadcast send --list news --template may --from news@example.com --test me@example.com",
+            "baton broadcast send --list news --template may --from news@example.com --at 2h",
         ],
         details: """
             The audience and the template's version are fixed now, even with --at. Contacts who are unsubscribed, suppressed or

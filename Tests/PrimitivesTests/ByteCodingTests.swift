@@ -36,6 +36,21 @@ struct ByteCodingTests {
         }
     }
 
+    @Test("CRC-32C of long input equals that of its single bytes, at every length and alignment")
+    func longChecksum() {
+        var random = SeededRandom(seed: 6)
+        let bytes = (0..<5000).map { _ in UInt8(truncatingIfNeeded: random.next()) }
+        for start in 0..<8 {
+            var bytewise = CRC32C()
+            for end in start..<bytes.count {
+                bytewise.update(bytes[end...end])
+                var whole = CRC32C()
+                bytes[start...end].withUnsafeBytes { whole.update($0.bytes) }
+                if whole != bytewise { Issue.record("bytes \(start) to \(end)") }
+            }
+        }
+    }
+
     @Test("what is written is read back")
     func roundTrip() throws {
         var random = SeededRandom(seed: 5)

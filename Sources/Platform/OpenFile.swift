@@ -172,6 +172,11 @@ package final class OpenFile: Sendable {
         if let failure { throw failure }
     }
 
+    /// Reserves blocks that read as zeros, without writing them (fallocate(2)). False if the file system cannot, or is full.
+    package func allocate(_ count: UInt64, at offset: UInt64) -> Bool {
+        fallocate(descriptor, 0, off_t(offset), off_t(count)) == 0
+    }
+
     package func truncate(to length: UInt64) throws(FileError) {
         guard ftruncate(descriptor, off_t(length)) == 0 else { throw FileError("truncate", path) }
     }

@@ -62,11 +62,7 @@ extension DiskThread {
     private func writeSynced(_ run: Run) throws(FileError) {
         let file = try file(of: run)
         defer { reportIfSlow() }
-        if run.jobs.count == 1, case .request(.write(_, let offset, let bytes, _)) = step[run.jobs[0]] {
-            return try file.writeSynced(bytes, at: offset)
-        }
-        gather(run.jobs)
-        try file.writeSynced(buffer, at: run.start)
+        try file.writeSynced(bytes(of: run.jobs[...]), at: run.start)
     }
 
     private func leaveOutStuck() {
@@ -83,7 +79,7 @@ extension DiskThread {
     private func grow(_ run: Run) throws(FileError) {
         do throws(FileError) {
             let room = try withReserve { () throws(FileError) in
-                try open[run.journal]?.grow(upTo: run.end, chunk: chunk)
+                try open[run.journal]?.grow(upTo: run.end, chunk: chunk, forWriteOf: run.end - run.start)
             }
             if room == .enough { lookAtSpace() } else { noteFull() }
         } catch {
@@ -104,8 +100,7 @@ extension DiskThread {
                     count += size(run.jobs[last])
                     last += 1
                 }
-                gather(run.jobs[first..<last])
-                try file.write(buffer[...], at: offset)
+                try file.write(bytes(of: run.jobs[first..<last])[...], at: offset)
                 offset += UInt64(count)
                 first = last
             }
@@ -132,11 +127,13 @@ extension DiskThread {
     }
 
     /// One copy makes one system call of many frames, and costs less than their vectors would.
-    private func gather(_ jobs: some Sequence<Int>) {
+    private func bytes(of jobs: ArraySlice<Int>) -> [UInt8] {
+        if jobs.count == 1, case .request(.write(_, _, let bytes, _)) = step[jobs[jobs.startIndex]] { return bytes }
         buffer.removeAll(keepingCapacity: true)
         for job in jobs {
             if case .request(.write(_, _, let bytes, _)) = step[job] { buffer.append(contentsOf: bytes) }
         }
+        return buffer
     }
 
     private func runs() -> [Run] {

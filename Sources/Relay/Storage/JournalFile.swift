@@ -2,12 +2,14 @@ internal import Journal
 internal import Platform
 internal import Primitives
 
-/// One journal's file, on the disk thread: zeroed ahead of where it is written, so that a synced write changes no
-/// metadata (measured 2 to 5 times cheaper than growing it, architecture.md).
+/// One journal's file, on the disk thread. It is zero-filled ahead of small writes, so that syncing them changes no metadata
+/// (`architecture.md`, 'Storage rules').
 struct JournalFile {
     /// An append waits for so much to be zeroed at times: 8 MiB took 80 ms on a disk of 100 MB/s (measured 2026-11).
     static let chunk: UInt64 = 1 << 20
     private static let block: UInt64 = 4096
+    /// From about this size on, writing every byte twice costs more than the change of metadata.
+    private static let largeWrite: UInt64 = 48 << 10
 
     let file: OpenJournal
     /// The file is zeroed, or written, up to here.
@@ -48,12 +50,19 @@ struct JournalFile {
 
     /// Makes sure that a write up to `end` grows nothing. Fills a whole chunk when there is room for one, else only what
     /// is needed, and says so. A sync is left to the caller: zeros that a crash loses read as zeros all the same.
-    mutating func grow(upTo end: UInt64, chunk: UInt64) throws(FileError) -> Room {
+    ///
+    /// - Parameter size: Of that write. The next ones are assumed to be similar.
+    mutating func grow(upTo end: UInt64, chunk: UInt64, forWriteOf size: UInt64 = 0) throws(FileError) -> Room {
         guard end > length else { return .enough }
         // There may be thousands of compacted journals, and most get few further frames.
         let chunk = compactedEnd == 0 ? chunk : min(chunk, length - compactedEnd)
+        let wanted = max(length + chunk, JournalFile.rounded(end))
+        if size >= JournalFile.largeWrite, file.file.allocate(wanted - length, at: file.layout.position(of: length)) {
+            length = wanted
+            return .enough
+        }
         do throws(FileError) {
-            try zero(upTo: max(length + chunk, JournalFile.rounded(end)))
+            try zero(upTo: wanted)
             return .enough
         } catch {
             guard error.isDiskFull else { throw error }

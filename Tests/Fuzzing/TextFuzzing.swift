@@ -9,7 +9,7 @@ func fuzzReply(_ bytes: [UInt8]) throws(Broken) {
     let cut = replies(in: Array(Reads([bytes.first ?? 0 | 1] + bytes.dropFirst())))
     try expect(whole.replies == cut.replies && whole.failure == cut.failure, "\(whole), and in pieces \(cut)")
     for reply in whole.replies { _ = Capabilities(ehlo: reply) }
-    guard let id = SpokenReply.remoteID(ofAccepting: bytes) else { return }
+    guard let id = SpokenReply.remoteID(ofAccepting: bytes[...]) else { return }
     try expect(!id.isEmpty && !id.contains(0x20), "the queue id \(id) is not one word")
 }
 

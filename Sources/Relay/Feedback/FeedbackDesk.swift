@@ -179,7 +179,7 @@ package final class FeedbackDesk: Sendable {
         if isTagged { names = [.index(sent.message, sent.recipient), .message(sent.message)] }
         guard let form else { return names }
         if !isTagged, form.namesMessages { names.append(.message(sent.message)) }
-        let remoteID = SpokenReply.remoteID(ofAccepting: reply)
+        let remoteID = SpokenReply.remoteID(ofAccepting: reply[...])
         if form != .mailgun, let remoteID {
             names.append(.remoteID(String(decoding: remoteID, as: UTF8.self), upstream: upstream))
         }

@@ -31,8 +31,8 @@ package struct SpokenReply: Hashable, Sendable {
     /// | `<…> [InternalId=ID, Hostname=…] Queued mail for delivery` | Exchange |
     /// | `OK <ID> [Hostname=…]` | Microsoft 365 submission |
     /// | `ID Message accepted for delivery` | Sendmail, OpenSMTPD |
-    package static func remoteID(ofAccepting reply: some Collection<UInt8>) -> [UInt8]? {
-        let words = Array(reply.prefix(512)).split { $0 == 0x20 || $0 == 0x0a || $0 == 0x09 }
+    package static func remoteID(ofAccepting reply: ArraySlice<UInt8>) -> [UInt8]? {
+        let words = reply.prefix(512).split { $0 == 0x20 || $0 == 0x0a || $0 == 0x09 }
         func has(_ index: Int, prefix text: StaticString) -> Bool {
             guard words.indices.contains(index), words[index].count >= text.utf8CodeUnitCount else { return false }
             let word = words[index]

@@ -147,7 +147,8 @@ struct SpokenReplyTests {
         ] as [(String, String?)])
     func remoteID(_ text: String, _ expected: String?) {
         #expect(
-            SpokenReply.remoteID(ofAccepting: Array(text.utf8)).map { String(decoding: $0, as: UTF8.self) } == expected)
+            SpokenReply.remoteID(ofAccepting: ArraySlice(text.utf8)).map { String(decoding: $0, as: UTF8.self) }
+                == expected)
     }
 
     @Test("any queue id is found in each form of reply", arguments: 1...20 as ClosedRange<UInt64>)
@@ -161,7 +162,7 @@ struct SpokenReplyTests {
             "<a@example.com> [InternalId=\(text)] Queued mail for delivery", "OK <\(text)> [Hostname=mx.example]",
             "\(text) Message accepted for delivery",
         ] {
-            #expect(SpokenReply.remoteID(ofAccepting: reply.utf8) == id, "\(reply)")
+            #expect(SpokenReply.remoteID(ofAccepting: ArraySlice(reply.utf8)) == id, "\(reply)")
         }
     }
 

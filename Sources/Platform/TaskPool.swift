@@ -7,7 +7,7 @@ internal import Synchronization
 /// Swift's global executor would abort the process when file descriptors run out: while tasks wait for a thread, libdispatch
 /// opens files in /proc, and crashes if it cannot (`_dispatch_workq_count_runnable_workers`).
 package final class TaskPool: TaskExecutor {
-    package static let shared = TaskPool(threads: max(4, sysconf(Int32(_SC_NPROCESSORS_ONLN))))
+    package static let shared = TaskPool(threads: max(4, processorCount))
 
     private let jobs = Mutex(Deque<UnownedJob>())
     /// Counts the jobs. A POSIX semaphore is thread-safe, and this one is never freed.
@@ -47,3 +47,6 @@ package final class TaskPool: TaskExecutor {
         }
     }
 }
+
+/// The processor cores that are online.
+package let processorCount = max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN)))

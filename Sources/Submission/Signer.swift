@@ -1,4 +1,3 @@
-internal import Glibc
 internal import Logging
 internal import Platform
 internal import Primitives
@@ -8,12 +7,9 @@ package import SMTP
 ///
 /// Confined to the loop. Each session has at most one signature pending.
 package final class Signer {
-    /// One per core, because signing is more than half of the CPU time of a signed message.
-    private static let threadCount = max(sysconf(Int32(_SC_NPROCESSORS_ONLN)), 1)
-
     /// Messages in flight keep the keys that they started with.
     package var keys = DomainKeys()
-    /// Started with the first signature.
+    /// One per core, started with the first signature.
     private var threads: [WorkThread] = []
     private var turn = 0
     private let log: LogWriter
@@ -25,15 +21,16 @@ package final class Signer {
 
     /// Prepends the signatures to a message's prefix. Returns it unchanged if the author's domain has no key.
     func signed(_ prefix: [UInt8], _ digest: MessageDigest, _ id: MessageID, at time: WallTime) async -> [UInt8] {
-        switch digest.end(behind: prefix) {
-        case .notOurs: return prefix
-        case .unsignable(let reason):
-            log.log("unsigned", .warning, [.init("id", id.description), .init("reason", reason.description)])
+        if threads.isEmpty { threads = (0..<processorCount).map { _ in WorkThread("signer") } }
+        turn = (turn + 1) % threads.count
+        return await threads[turn].run { [log] in
+            switch digest.end(behind: prefix) {
+            case .signable(let message): return message.signatures(at: time) + prefix
+            case .unsignable(let reason):
+                log.log("unsigned", .warning, [.init("id", id.description), .init("reason", reason.description)])
+            case .notOurs: break
+            }
             return prefix
-        case .signable(let message):
-            if threads.isEmpty { threads = (0..<Signer.threadCount).map { _ in WorkThread("signer") } }
-            turn = (turn + 1) % threads.count
-            return await threads[turn].run { message.signatures(at: time) + prefix }
         }
     }
 

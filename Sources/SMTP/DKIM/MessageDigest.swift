@@ -27,25 +27,23 @@ package struct MessageDigest: Sendable {
     /// Nil unless the message is going to be signed.
     private var body: BodyHash?
     private var ambiguity: String?
+    private var last: [UInt8] = []
 
     package init(_ keys: DomainKeys) { available = keys }
 
-    package mutating func append(_ wire: [UInt8]) { bodyPart(of: wire).withUnsafeBytes { body?.append($0) } }
-
-    /// Leaves the hashing of this piece to `SignableMessage.signatures`. Nothing may be appended after it.
-    package mutating func appendLast(_ wire: [UInt8]) {
-        let part = bodyPart(of: wire)
-        body?.last = part
+    package mutating func append(_ wire: [UInt8]) {
+        var start = 0
+        if keys == nil {
+            guard case .body(let bodyStart, let line) = wire.withUnsafeBytes({ header.consume($0) }) else { return }
+            endHeader()
+            line.withUnsafeBytes { body?.append($0) }
+            start = bodyStart
+        }
+        wire[start...].withUnsafeBytes { body?.append($0) }
     }
 
-    /// Consumes what belongs to the header, and returns the rest.
-    private mutating func bodyPart(of wire: [UInt8]) -> ArraySlice<UInt8> {
-        guard keys == nil else { return wire[...] }
-        guard case .body(let start, let line) = wire.withUnsafeBytes({ header.consume($0) }) else { return [] }
-        endHeader()
-        line.withUnsafeBytes { body?.append($0) }
-        return wire[start...]
-    }
+    /// Leaves this piece, which is usually the whole message, to `end`, which can run on another thread.
+    package mutating func appendLast(_ wire: [UInt8]) { last = wire }
 
     /// Whether there is a key for the message that starts with this dot-stuffed header.
     package func isWanted(for header: [UInt8]) -> Bool { !keys(for: Originators(ofStuffed: header)).isEmpty }
@@ -69,6 +67,7 @@ package struct MessageDigest: Sendable {
     ///
     /// - Parameter prefix: The fields that go out in front of the content; those of them that are signed are covered too.
     package consuming func end(behind prefix: [UInt8]) -> Outcome {
+        if !last.isEmpty { append(last) }
         if keys == nil { endHeader() }
         guard let keys, !keys.isEmpty else { return .notOurs }
         if let ambiguity { return .unsignable(reason: ambiguity) }

@@ -3,6 +3,7 @@ package import EventLoop
 package import HTTP
 package import MailHistory
 package import Node
+internal import Platform
 package import Primitives
 package import Routing
 package import SMTP
@@ -20,6 +21,8 @@ package struct Configuration: Hashable, Sendable {
         package var minimumFree: ByteCount?
         /// From where the world sees its connections come, if not from its own addresses.
         package var publicAddresses: [String] = []
+        /// The size of the pool that serves SMTP connections' TLS and large transfers.
+        package var ioThreads = min(processorCount, 16)
     }
 
     /// Without `listen` this node is a cluster of one.

@@ -11,6 +11,7 @@ extension Configuration {
             // zone: "eu-1a",                   // failure domain; shown to peers and in baton status
             // minimumFree: "2GiB",             // no mail is accepted with less free space (default: 10 % of the disk)
             // publicAddresses: ["198.51.100.7"],  // public source addresses behind NAT, for baton domain check
+            // ioThreads: 4,                    // for TLS and large messages (default: one per core, at most 16)
           },
 
           cluster: {

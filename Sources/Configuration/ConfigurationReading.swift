@@ -81,7 +81,7 @@ extension Configuration {
     }
 
     private mutating func readNode(_ file: ConfigurationSection, _ directory: String) {
-        let keys = ["name", "dataDirectory", "zone", "minimumFree", "publicAddresses"]
+        let keys = ["name", "dataDirectory", "zone", "minimumFree", "publicAddresses", "ioThreads"]
         guard let section = file.section("node", keys: keys) else {
             if file.value("node") == nil { file.error("node", "missing: expected node: { name: \"a\" }") }
             return
@@ -100,6 +100,7 @@ extension Configuration {
         }
         if let given = section.string("dataDirectory") { node.dataDirectory = resolve(given, directory) }
         node.zone = section.string("zone")
+        node.ioThreads = section.integer("ioThreads", in: 1...64) ?? node.ioThreads
         node.publicAddresses = section.addresses("publicAddresses", "a public address such as \"198.51.100.7\"")
         node.minimumFree = section.size("minimumFree", in: 0...ByteCount.gibibytes(1 << 20))
     }

@@ -36,6 +36,7 @@ extension Configuration {
         }
         compare("node.name") { $0.node.name }
         compare("node.dataDirectory") { $0.node.dataDirectory }
+        compare("node.ioThreads") { $0.node.ioThreads }
         compare("cluster.name") { $0.cluster.name }
         compare("cluster.listen") { $0.cluster.listen }
         // Without one it follows `listen`.

@@ -6,7 +6,10 @@ extension Connection {
     ///
     /// On the server's side. Nil without TLS, and with a TLS 1.2 whose handshake an attacker could join to another one: without
     /// the extended master secret (RFC 7627).
-    package var channelBinding: (type: String, data: [UInt8])? {
+    package func channelBinding() async throws(ConnectionError) -> (type: String, data: [UInt8])? {
+        if let proxy {
+            return try await proxy.run { socket throws(ConnectionError) in try await socket.channelBinding() }
+        }
         guard let ssl = stream?.ssl, SSL_is_init_finished(ssl) == 1 else { return nil }
         if SSL_version(ssl) >= TLS1_3_VERSION {
             let label = "EXPORTER-Channel-Binding"

@@ -10,6 +10,9 @@ package import Primitives
 /// is queued goes out in one piece at `flush`, when a read has to wait, or at the end of the turn. A session that answers
 /// what it reads calls `flush` after each burst, or a peer that only writes fills its memory with answers.
 /// A deadline that passes leaves the connection open (a session may want to say why it closes); cancelling the task closes it.
+///
+/// With a `pool`, the socket moves to another loop at the TLS handshake or the first large transfer (`SocketProxy`). Small
+/// plaintext exchanges stay here, because passing them to another thread costs as much as their system calls.
 package final class Connection {
     /// The most input that may wait to be consumed.
     package static let inputLimit = 4 << 20
@@ -23,7 +26,9 @@ package final class Connection {
     package let loop: Loop
     package let peer: SocketAddress
     let core: LoopCore
-    private var descriptor: Descriptor?
+    package var pool: LoopPool?
+    var proxy: SocketProxy?
+    var descriptor: Descriptor?
     let raw: Int32
     private(set) var token: UInt64 = 0
 
@@ -46,16 +51,18 @@ package final class Connection {
     /// Whether cancelling a task that waits here closes the connection. What is only ever ended by `close` does without, which
     /// spares each wait a record of the task.
     package var heedsCancellation = true
-    /// Checked immediately before each write to the socket, until the queued output has been sent. If it is false, the output
-    /// is discarded and the connection ends.
-    package var sendCondition: (() -> Bool)?
-    private var readsLarge = false
+    /// Whether the queued output may be written to the socket at an instant. It applies to each write until that output has been
+    /// sent. If it is false, the output is discarded and the connection ends.
+    package var sendCondition: ((Instant) -> Bool)?
+    /// If set, it is called instead, and the output stays queued.
+    var whenConditionFails: (() -> Void)?
+    var readsLarge = false
     var isNotedWritten = false
 
     /// Why it is closed; nil while it is open.
     package private(set) var closedBecause: ConnectionError?
     /// Nothing can be sent any more; what the peer sent before can still be read.
-    package private(set) var writeFailure: ConnectionError?
+    package internal(set) var writeFailure: ConnectionError?
 
     var turn: UInt64 = 0
     var bytesThisTurn = 0
@@ -71,14 +78,20 @@ package final class Connection {
     var looksAt = Instant.distantFuture
 
     /// Takes over a connected (or connecting) socket that is non-blocking and close-on-exec.
-    package init(adopting descriptor: consuming Descriptor, peer: SocketAddress, on loop: Loop) throws(ConnectionError)
-    {
+    package convenience init(
+        adopting descriptor: consuming Descriptor, peer: SocketAddress, on loop: Loop
+    ) throws(ConnectionError) {
+        if case .ip = peer { descriptor.set(Int32(TCP_NODELAY), level: Int32(IPPROTO_TCP)) }
+        try self.init(borrowing: descriptor.raw, peer: peer, on: loop)
+        self.descriptor = consume descriptor
+    }
+
+    /// The caller keeps the descriptor open until the connection is closed.
+    init(borrowing raw: Int32, peer: SocketAddress, on loop: Loop) throws(ConnectionError) {
         self.loop = loop
         self.peer = peer
+        self.raw = raw
         core = loop.core
-        raw = descriptor.raw
-        if case .ip = peer { descriptor.set(Int32(TCP_NODELAY), level: Int32(IPPROTO_TCP)) }
-        self.descriptor = consume descriptor
         let events = EPOLLIN.rawValue | EPOLLOUT.rawValue | EPOLLRDHUP.rawValue | EPOLLET.rawValue
         do {
             token = try core.register(.connection(.passUnretained(self)), descriptor: raw, events: events)
@@ -93,7 +106,7 @@ package final class Connection {
     package var isOpen: Bool { closedBecause == nil }
 
     /// Protocol and cipher, under TLS.
-    package var tls: TLSInfo? { stream?.info }
+    package var tls: TLSInfo? { stream?.info ?? proxy?.tls }
 
     package var local: SocketAddress {
         isOpen ? SocketAddress(of: raw, by: { getsockname($0, $1, $2) }) ?? .unix("") : .unix("")
@@ -118,7 +131,12 @@ package final class Connection {
         if writeFailure == nil, !output.isEmpty { sendQueued() }
         if writeFailure == nil { stream?.sayGoodbye() }
         closedBecause = reason
-        core.unregister(token, descriptor: raw)
+        if let proxy = proxy.take() {
+            core.forget(token)
+            proxy.request { [hasFailed = writeFailure != nil] in $0.close(discardingOutput: hasFailed) }
+        } else {
+            core.unregister(token, descriptor: raw)
+        }
         descriptor = nil
         stream = nil
         sendCondition = nil
@@ -132,8 +150,12 @@ package final class Connection {
     package func shutdownWrite() {
         guard isOpen, writeFailure == nil else { return }
         sendQueued()
-        stream?.sayGoodbye()
-        shutdown(raw, Int32(SHUT_WR))
+        if let proxy {
+            proxy.request { $0.connection?.shutdownWrite() }
+        } else {
+            stream?.sayGoodbye()
+            shutdown(raw, Int32(SHUT_WR))
+        }
         writeFailure = .closed
     }
 
@@ -162,12 +184,13 @@ package final class Connection {
     /// Keeps the next read small, even if the previous one filled its buffer.
     package func limitNextRead() { readsLarge = false }
 
-    package enum Step {
+    package enum Step: Sendable {
         case moved(Int), end, wouldBlock
         case failed(ConnectionError)
     }
 
     func receive() -> Step {
+        if let proxy = readsLarge ? moveToPool() : proxy { return receive(from: proxy) }
         // A stream of large reads gets large buffers; a dialogue keeps the small one.
         let room = input.reserve(readsLarge ? 64 << 10 : Connection.smallestRead, from: core.pool)
         let step: Step
@@ -207,105 +230,5 @@ package final class Connection {
         readDeadline = deadline
         look(at: deadline)
         try check(await suspend(to: .read))
-    }
-
-    // MARK: Writing
-
-    /// Queues bytes; they go out at `flush`, when a read has to wait, or at the end of the turn.
-    package func write(_ bytes: [UInt8]) { bytes.withUnsafeBytes { write($0) } }
-
-    package func write(_ bytes: ArraySlice<UInt8>) { bytes.withUnsafeBytes { write($0) } }
-
-    package func write(_ bytes: UnsafeRawBufferPointer) {
-        guard isOpen, writeFailure == nil, !bytes.isEmpty else { return }
-        var rest = bytes
-        // A large piece with nothing before it need not be copied.
-        if bytes.count >= BufferPool.pieceSize, output.isEmpty, stream == nil {
-            if case .moved(let count) = sendPlain(bytes) { rest = UnsafeRawBufferPointer(rebasing: bytes[count...]) }
-            if rest.isEmpty || writeFailure != nil { return }
-        }
-        output.append(rest, from: core.pool)
-        if output.count >= Connection.lowWater {
-            sendQueued()
-        } else if !isNotedWritten {
-            isNotedWritten = true
-            core.noteWritten(token)
-        }
-    }
-
-    package enum FlushLevel { case empty, lowWater }
-
-    /// Sends what is queued, and waits until no more is left than the level: that is the backpressure of a slow reader.
-    package func flush(until level: FlushLevel = .lowWater, deadline: Instant) async throws(ConnectionError) {
-        let limit = level == .empty ? 0 : Connection.lowWater
-        if let closedBecause { throw closedBecause }
-        if !output.isEmpty { sendQueued() }
-        while true {
-            if let closedBecause { throw closedBecause }
-            if let writeFailure { throw writeFailure }
-            if output.count <= limit { break }
-            try await untilWritable(level: limit, deadline: deadline)
-        }
-        if hadItsShare { await untilNextTurn() }
-    }
-
-    /// Bytes that wait to be sent.
-    package var queuedOutput: Int { output.count }
-
-    func untilWritable(level: Int, deadline: Instant) async throws(ConnectionError) {
-        precondition(writer == nil, "two tasks write to one connection")
-        writerLevel = level
-        writeDeadline = deadline
-        look(at: deadline)
-        try check(await suspend(to: .write))
-    }
-
-    /// Sends until nothing is queued or the socket takes no more.
-    func sendQueued() {
-        while !output.isEmpty, writeFailure == nil {
-            guard sendCondition?() ?? true else {
-                // The reader sees the end of the stream, and closes the connection.
-                shutdown(raw, Int32(SHUT_RDWR))
-                failWriting(.closed)
-                break
-            }
-            let step = output.withUnreadBytes { bytes in stream?.write(bytes) ?? sendPlain(bytes) }
-            switch step {
-            case .moved(let count):
-                output.consume(count)
-                spend(count)
-            case .wouldBlock: return
-            case .end: failWriting(.closed)
-            case .failed(let error): failWriting(error)
-            }
-        }
-        sendCondition = nil
-        output.release(to: core.pool)
-    }
-
-    private func sendPlain(_ bytes: UnsafeRawBufferPointer) -> Step {
-        while writable {
-            let count = send(raw, bytes.baseAddress, bytes.count, Int32(MSG_NOSIGNAL))
-            // After a short send the next one says EAGAIN, which makes sure of the edge to come.
-            if count >= 0 { return .moved(count) }
-            switch errno {
-            case EINTR: continue
-            case EAGAIN: writable = false
-            default:
-                failWriting(.reset(errno))
-                return .failed(.reset(errno))
-            }
-        }
-        return .wouldBlock
-    }
-
-    func failWriting(_ error: ConnectionError) {
-        if writeFailure == nil { writeFailure = error }
-        resumeWriter(.ready)
-    }
-
-    func flushAtEndOfTurn() {
-        isNotedWritten = false
-        if isOpen, !output.isEmpty { sendQueued() }
     }
 }

@@ -11,6 +11,11 @@ extension Connection {
         if events & (EPOLLOUT.rawValue | EPOLLHUP.rawValue | EPOLLERR.rawValue) != 0 { becameWritable() }
     }
 
+    func peerEnded() {
+        peerFinished = true
+        tellOfEnd()
+    }
+
     func tellOfEnd() {
         guard let tell = whenPeerEnds else { return }
         whenPeerEnds = nil
@@ -18,10 +23,7 @@ extension Connection {
     }
 
     private func becameReadable(ended: Bool) {
-        if ended {
-            peerFinished = true
-            tellOfEnd()
-        }
+        if ended { peerEnded() }
         if let stream {
             stream.wire.pointee.readable = 1
             if ended { stream.wire.pointee.hangup = 1 }
@@ -38,7 +40,7 @@ extension Connection {
         if let whenReadable { whenReadable() } else { resumeReader(.ready) }
     }
 
-    private func becameWritable() {
+    func becameWritable() {
         if let stream {
             stream.wire.pointee.writable = 1
             if stream.readWaitsForRoom { read() }
@@ -49,7 +51,10 @@ extension Connection {
         if mayWrite { resumeWriter(.ready) }
     }
 
-    var isReadable: Bool { stream.map { $0.wire.pointee.readable != 0 } ?? readable }
+    var isReadable: Bool {
+        if let proxy { return proxy.input != nil }
+        return stream.map { $0.wire.pointee.readable != 0 } ?? readable
+    }
 
     /// Whether the writer need not wait any more.
     var mayWrite: Bool {

@@ -2,9 +2,8 @@ internal import Primitives
 
 /// The time that a loop gives to handshakes of clients, in the order in which they ask.
 ///
-/// Each costs this side a signature: 0.25 ms with an RSA key of 2,048 bits, 4 ms with one of 4,096 (measured 2026-12). A flood
-/// of them would hold up all else that the loop has to do, the pulses of the cluster first of all: so they have a bounded part of
-/// each turn, and wait for the next ones. Handshakes that this side begins, and those between nodes, do not wait.
+/// Each costs a signature: 0.25 ms with a 2,048-bit RSA key, 4 ms with 4,096 bits. A flood of them would hold up the loop's
+/// established connections, so they get a bounded part of each turn. Outgoing handshakes and those between nodes do not wait.
 struct HandshakeTurns {
     /// Of one turn of the loop; the last handshake that began within it may take longer.
     static let timePerTurn = Duration.milliseconds(2)

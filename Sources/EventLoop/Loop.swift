@@ -109,6 +109,11 @@ package actor Loop {
 
     private func run(_ body: OnLoop<() async -> Void>) async { await body.value() }
 
+    /// Like `other.post`, but a whole turn's work leaves together at its end, with one lock and at most one wake-up.
+    nonisolated func send(to other: Loop, _ work: @escaping @Sendable (isolated Loop) -> Void) {
+        core.send(work, to: other)
+    }
+
     /// Runs `work` at the end of every turn, after its events and jobs: to hand over batches and to flush.
     package nonisolated func addTurnHook(_ work: @escaping () -> Void) { core.hooks.append(work) }
 
@@ -183,6 +188,7 @@ package actor Loop {
             for hook in core.hooks { hook() }
         }
         core.flushWritten()
+        core.flushOutboxes()
     }
 }
 

@@ -20,6 +20,8 @@ final class LoopCore {
     var handshakes = HandshakeTurns()
     /// Connections with output that nobody has flushed yet.
     private var written: [UInt64] = []
+    /// This turn's work for other loops.
+    private var outboxes: [(loop: Loop, work: [LoopExecutor.Work])] = []
     private(set) var turn: UInt64 = 0
 
     init(epoll: Int32) { self.epoll = epoll }
@@ -42,9 +44,13 @@ final class LoopCore {
 
     /// Call it before the descriptor is closed.
     func unregister(_ token: UInt64, descriptor: Int32) {
-        slots.remove(token)
-        epoll_ctl(epoll, EPOLL_CTL_DEL, descriptor, nil)
+        forget(token)
+        stopEvents(of: descriptor)
     }
+
+    func forget(_ token: UInt64) { slots.remove(token) }
+
+    func stopEvents(of descriptor: Int32) { epoll_ctl(epoll, EPOLL_CTL_DEL, descriptor, nil) }
 
     func connection(_ token: UInt64) -> Connection? { slots.connection(token) }
     func listener(_ token: UInt64) -> Listener? { slots.listener(token) }
@@ -112,5 +118,19 @@ final class LoopCore {
         guard !written.isEmpty else { return }
         for token in written { slots.connection(token)?.flushAtEndOfTurn() }
         written.removeAll(keepingCapacity: true)
+    }
+
+    func send(_ work: @escaping LoopExecutor.Work, to loop: Loop) {
+        if let index = outboxes.firstIndex(where: { $0.loop === loop }) {
+            outboxes[index].work.append(work)
+        } else {
+            outboxes.append((loop, [work]))
+        }
+    }
+
+    func flushOutboxes() {
+        guard !outboxes.isEmpty else { return }
+        for (loop, work) in outboxes { loop.executor.post(all: work) }
+        outboxes.removeAll(keepingCapacity: true)
     }
 }

@@ -69,6 +69,10 @@ final class LoopExecutor: TaskExecutor, SerialExecutor, @unchecked Sendable {
         put { $0.work.append(work) }
     }
 
+    func post(all work: [Work]) {
+        put { if $0.work.isEmpty { $0.work = work } else { $0.work += work } }
+    }
+
     private func put(_ change: (inout Inbox) -> Void) {
         let wake = inbox.withLock { inbox in
             change(&inbox)

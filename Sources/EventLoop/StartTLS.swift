@@ -26,6 +26,11 @@ extension Connection {
         client: TLSClientContext, serverName: String?, verify: TLSVerification, deadline: Instant
     ) async throws(ConnectionError) {
         try await prepareForTLS(deadline: deadline)
+        if let proxy = moveToPool() {
+            return try await shakeHands(through: proxy) { socket throws(ConnectionError) in
+                try await socket.startTLS(client: client, serverName: serverName, verify: verify, deadline: deadline)
+            }
+        }
         let stream = try closingOnFailure { () throws(ConnectionError) in
             try TLSStream(client: client, name: serverName, verification: verify, peer: peer, descriptor: raw)
         }
@@ -35,6 +40,14 @@ extension Connection {
     private func serveTLS(
         _ server: TLSServerContext, _ clients: TLSClientCheck?, _ deadline: Instant
     ) async throws(ConnectionError) {
+        if let proxy = moveToPool() {
+            let ahead = input.withUnreadBytes { Array($0) }
+            input.consumeAll()
+            return try await shakeHands(through: proxy) { socket throws(ConnectionError) in
+                ahead.withUnsafeBytes { if !$0.isEmpty { socket.input.append($0, from: socket.core.pool) } }
+                try await socket.serveTLS(server, clients, deadline)
+            }
+        }
         let stream = try closingOnFailure { () throws(ConnectionError) in
             try input.withUnreadBytes { ahead throws(ConnectionError) in
                 try TLSStream(server: server, clients: clients, ahead: ahead, descriptor: raw)
@@ -47,7 +60,7 @@ extension Connection {
     }
 
     func prepareForTLS(deadline: Instant) async throws(ConnectionError) {
-        precondition(stream == nil, "TLS within TLS")
+        precondition(stream == nil && tls == nil, "TLS within TLS")
         try await flush(until: .empty, deadline: deadline)
         input.consumeAll()
     }
@@ -71,6 +84,21 @@ extension Connection {
             shut(error)
             throw error
         }
+    }
+
+    private func shakeHands(
+        through proxy: SocketProxy, _ handshake: @escaping @Sendable (Connection) async throws(ConnectionError) -> Void
+    ) async throws(ConnectionError) {
+        precondition(!proxy.isReading, "a read would take the handshake's bytes")
+        do throws(ConnectionError) {
+            proxy.tls = try await proxy.run { socket throws(ConnectionError) in
+                try await handshake(socket)
+                return socket.tls
+            }
+        } catch {
+            shut(error)
+        }
+        if let closedBecause { throw closedBecause }
     }
 
     private func closingOnFailure(_ make: () throws(ConnectionError) -> TLSStream) throws(ConnectionError) -> TLSStream

@@ -9,7 +9,7 @@ extension SMTPSession {
     /// Runs one AUTH to its end: the mechanism speaks, the session carries it.
     func logIn(by mechanism: String, initial: String?) async throws {
         let logins = server.logins
-        guard let exchange = logins.exchange(mechanism, on: connection) else {
+        guard let exchange = try await logins.exchange(mechanism, on: connection) else {
             return try await perform(session.authenticationFailed(.mechanismUnusable))
         }
         if let client = client.address, let refusal = logins.banReply(for: client) {

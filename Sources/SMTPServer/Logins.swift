@@ -61,9 +61,9 @@ final class Logins {
     // MARK: Passwords
 
     /// Nil for a mechanism that cannot be used on this connection.
-    func exchange(_ mechanism: String, on connection: Connection) -> ServerExchange? {
+    func exchange(_ mechanism: String, on connection: Connection) async throws -> ServerExchange? {
         guard let mechanism = ServerExchange.Mechanism(rawValue: mechanism) else { return nil }
-        let binding = connection.channelBinding
+        let binding = try await connection.channelBinding()
         if mechanism == .scramSHA256Plus, binding == nil { return nil }
         return ServerExchange(mechanism, binding: binding) { [unowned self] in stored($0) }
     }

@@ -18,6 +18,7 @@ package final class SMTPServer: @unchecked Sendable {
 
     let pipeline: Pipeline
     let node: any NodeGateway
+    let pool: LoopPool
     var log: LogWriter { pipeline.log }
     var settings: Configuration.SMTP { pipeline.settings }
     package var isDraining: Bool { pipeline.isDraining }
@@ -61,8 +62,11 @@ package final class SMTPServer: @unchecked Sendable {
     }
 
     /// - Parameter room: How many connections the file descriptor limit allows.
-    package init(_ pipeline: Pipeline, tls: ClientTLS?, room: Int, loginSecret: [UInt8], loginWorker: WorkThread) {
+    package init(
+        _ pipeline: Pipeline, pool: LoopPool, tls: ClientTLS?, room: Int, loginSecret: [UInt8], loginWorker: WorkThread
+    ) {
         self.pipeline = pipeline
+        self.pool = pool
         node = pipeline.node
         self.room = room
         self.tls = tls

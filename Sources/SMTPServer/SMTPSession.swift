@@ -9,8 +9,6 @@ internal import Submission
 /// One client's connection: reads commands, answers a burst of them in one write, collects messages and hands them to the
 /// node. Confined to its loop.
 final class SMTPSession {
-    /// A client that has so many bytes of replies to read is not read from until it has.
-    static let unreadReplies = 4 << 10
     /// The defaults of `maximumMessagesPerSession` and `maximumSessionAge` for clients that may not relay. The others have
     /// none: Django's `send_mass_mail` does not reconnect, and loses the remaining messages.
     private static let untrustedLimits = (messages: 1000, age: Duration.minutes(10))
@@ -32,7 +30,7 @@ final class SMTPSession {
     let server: SMTPServer
     private let born = Clock.instant()
     var session: ServerSession
-    private var pace = ClientPace()
+    let reader = ClientReader()
     /// Of a reply that is kept back.
     var pause: UnsafeContinuation<Void, Never>?
     /// Named in this transaction, as `server.memory` counts them.
@@ -61,6 +59,7 @@ final class SMTPSession {
         self.identity = identity
         clientName = identity.address.description
         connection.heedsCancellation = false
+        connection.pool = server.pool
         self.listener = listener
         self.server = server
         let settings = server.settings
@@ -127,7 +126,7 @@ final class SMTPSession {
 
     /// Makes room for those who want to send.
     func endIfTooSlowForCrowd(at now: Instant) {
-        guard isUntrusted, session.messages == 0, pace.isTooSlowForCrowd(at: now) else { return }
+        guard isUntrusted, session.messages == 0, reader.pace.isTooSlowForCrowd(at: now) else { return }
         refuse(.crowded, at: stage)
         connection.close()
     }
@@ -158,7 +157,7 @@ final class SMTPSession {
         let found = connection.input.withUnreadBytes { scanner.next(in: $0, from: 0) }
         guard let action = action(found) else { return nil }
         // All chunks of a message are one piece of content.
-        if chunked == nil { pace.commandBegins() }
+        if chunked == nil { reader.pace.commandBegins() }
         return action
     }
 
@@ -239,7 +238,11 @@ final class SMTPSession {
         if session.isIdle, let ending { try close(ending) }
         isWaitingForCommand = true
         defer { isWaitingForCommand = false }
-        guard try await !readInTime() else { return }
+        do throws(ConnectionError) {
+            return try await reader.read(from: connection, until: readLimit)
+        } catch {
+            guard error == .timedOut else { throw error }
+        }
         if !connection.input.isEmpty { try refuseSlowness(at: "command") }
         try close(session.isIdle ? ending ?? .silent : .silent)
     }
@@ -249,25 +252,9 @@ final class SMTPSession {
         try close(.tooSlow)
     }
 
-    /// Reads what the client says next; false when it took too long.
-    func readInTime() async throws(ConnectionError) -> Bool {
-        let now = Clock.instant()
-        var deadline = pace.wait(from: now)
-        if let maximumAge {
-            deadline = min(deadline, born + maximumAge + (session.isIdle ? .zero : ClientPace.transaction))
-        }
-        let before = connection.input.count
-        do throws(ConnectionError) {
-            if connection.queuedOutput > SMTPSession.unreadReplies {
-                try await connection.flush(until: .empty, deadline: deadline)
-            }
-            guard try await connection.readMore(deadline: deadline) else { throw .closed }
-        } catch {
-            guard error == .timedOut else { throw error }
-            return false
-        }
-        pace.came(connection.input.count - before, at: Clock.instant())
-        return true
+    /// When the session's age ends a read, however fast the client is.
+    var readLimit: Instant {
+        maximumAge.map { born + $0 + (session.isIdle ? .zero : ClientPace.transaction) } ?? .distantFuture
     }
 
     /// Why no further transaction may begin. The current one is always completed first.
@@ -293,23 +280,23 @@ final class SMTPSession {
         case .reply(let reply, _): answer(reply)
         case .collectMessage(let envelope, let reply):
             write(reply)
-            pace.contentBegins()
+            reader.pace.contentBegins()
             let answer = try await collect(envelope)
             session.messageEnded(answer)
-            pace.commandBegins()
+            reader.pace.commandBegins()
             write(answer)
             if answer.code >= 400 { note(answer, "content", envelope) }
         case .collectChunk(let envelope, let chunk):
-            if chunked == nil { pace.contentBegins() }
+            if chunked == nil { reader.pace.contentBegins() }
             let answer = try await collect(chunk, envelope)
             if chunk.isLast, let answer { session.messageEnded(answer) } else { session.chunkEnded(refusal: answer) }
-            if chunked == nil { pace.commandBegins() }
+            if chunked == nil { reader.pace.commandBegins() }
             write(answer ?? .chunkOk(chunk.count))
             if let answer, answer.code >= 400 { note(answer, "content", envelope) }
         case .skipChunk(let count, let reply):
-            pace.contentBegins()
+            reader.pace.contentBegins()
             try await skip(count)
-            pace.commandBegins()
+            reader.pace.commandBegins()
             write(reply)
             note(reply, stage)
         case .startOver(let override): try startOver(override)

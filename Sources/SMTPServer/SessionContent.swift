@@ -29,11 +29,19 @@ extension SMTPSession {
     /// Receives the message after DATA.
     func collect(_ envelope: Envelope) async throws -> Reply {
         let message = arriving(envelope)
-        defer { message.release() }
-        while true {
-            if connection.input.isEmpty { try await readContent() }
-            if receive(message) { break }
-            await message.makeRoom()
+        let (reader, end, pipeline) = (reader, readLimit, server.pipeline)
+        reader.message = message
+        defer { reader.message.take()?.release() }
+        @Sendable func receive(_ connection: Connection) async throws(ConnectionError) -> Bool {
+            try await reader.receive(from: connection, until: end, pipeline)
+        }
+        do throws(ConnectionError) {
+            // The pace of untrusted clients has to stay visible on this loop (`endIfTooSlowForCrowd`).
+            while try await !(isUntrusted ? receive(connection) : connection.withSocket(receive)) {
+                await message.makeRoom()
+            }
+        } catch {
+            try endContent(after: error)
         }
         return await accept(message, envelope)
     }
@@ -83,22 +91,19 @@ extension SMTPSession {
     }
 
     private func readContent() async throws {
-        // What is read stays in memory until the spool has written it, which can take long on a busy disk.
-        if server.pipeline.isShortOfMemory { connection.limitNextRead() }
-        guard try await readInTime() else { return try refuseSlowness(at: "content") }
-    }
-
-    /// Gives the collector what has arrived; true when the message is complete.
-    private func receive(_ message: ArrivingMessage) -> Bool {
-        let (consumed, isComplete) = connection.input.withUnreadBytes { bytes in
-            let slice = UnsafeRawBufferPointer(rebasing: bytes[..<min(bytes.count, ArrivingMessage.slice)])
-            return message.feed(slice)
+        do throws(ConnectionError) {
+            try await reader.readContent(from: connection, until: readLimit, server.pipeline)
+        } catch {
+            try endContent(after: error)
         }
-        connection.input.consume(consumed)
-        return isComplete
     }
 
-    /// The same for a chunk with `rest` bytes left. Returns the number consumed.
+    private func endContent(after error: ConnectionError) throws {
+        if error == .timedOut { try refuseSlowness(at: "content") }
+        throw error
+    }
+
+    /// Feeds what has arrived of a chunk with `rest` bytes left. Returns the number consumed.
     private func receive(_ message: ArrivingMessage, upTo rest: UInt64) -> Int {
         let consumed = connection.input.withUnreadBytes { bytes in
             let count = Int(min(rest, UInt64(min(bytes.count, ArrivingMessage.slice))))

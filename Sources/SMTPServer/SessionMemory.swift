@@ -4,7 +4,7 @@
 /// | --- | --- |
 /// | is idle, or waits for a greeting | 12 KiB: its task and its books; TLS adds some 20 KiB |
 /// | has sent half a command | 4 KiB more (`CommandLineScanner.maximumLength`, rounded up) |
-/// | does not read our replies | `SMTPSession.unreadReplies` and the replies to one read, 64 KiB at worst: then it is waited for |
+/// | does not read our replies | `ClientReader.unreadReplies` and the replies to one read, 64 KiB at worst: then it is waited for |
 /// | names recipients | 300 bytes for each, of all sessions 500,000 (150 MB): then 452 |
 /// | sends a message | 192 KiB, of all sessions 128 MiB: then 8 KiB, and the rest goes to the spool |
 /// | waits for the disk | its share of the node's backlog, 64 MiB: then MAIL, and long messages, get 451 |

@@ -3,6 +3,7 @@ package import Journal
 package import Node
 internal import Platform
 package import SMTP
+internal import Synchronization
 
 /// One message from its first byte until it is ready for the queue. Every input path uses it.
 ///
@@ -101,6 +102,14 @@ package final class ArrivingMessage {
     /// Why the message will be rejected, if that is known already.
     package var refusal: Reply? { loss ?? collector.refusal }
 
+    /// Counts the memory in use, and returns whether more can be fed without `makeRoom`.
+    ///
+    /// This and `feed` may run on another thread, while the owner waits.
+    package func hasRoom() -> Bool {
+        hold(content.tail.capacity)
+        return !collector.isRefused && loss == nil && content.tail.count <= pipeline.contentShare
+    }
+
     /// Keeps memory bounded while more content arrives.
     package func makeRoom() async {
         if collector.isRefused || loss != nil { return release() }
@@ -121,7 +130,7 @@ package final class ArrivingMessage {
     }
 
     private func hold(_ count: Int) {
-        pipeline.contentInMemory += count - held
+        if count != held { pipeline.contentInMemory.add(count - held, ordering: .relaxed) }
         held = count
     }
 

@@ -53,8 +53,8 @@ package final class Pipeline: @unchecked Sendable {
     package var controlHeaders: (any ControlHeaderHandler)?
     /// No new message is accepted; SMTP transactions in flight still finish.
     package var isDraining = false
-    /// The buffer capacity of all arriving messages, in bytes.
-    var contentInMemory = 0
+    /// The buffer capacity of all arriving messages, in bytes. The loops of the pool count here too.
+    let contentInMemory = Atomic(0)
     var foreignAuthors = ForeignAuthors()
 
     package init(
@@ -97,8 +97,8 @@ package final class Pipeline: @unchecked Sendable {
         tracking.url != nil && tracking.defaults(for: user) != (false, false) && node.trackingKeys != nil
     }
 
-    /// Whether arriving messages together use more memory than they should.
-    package var isShortOfMemory: Bool { contentInMemory > Pipeline.contentLimit }
+    /// Whether arriving messages together use more memory than they should. For any thread.
+    package var isShortOfMemory: Bool { contentInMemory.load(ordering: .relaxed) > Pipeline.contentLimit }
 
     /// How much of one message is kept in memory before it moves to the spool.
     var contentShare: Int {

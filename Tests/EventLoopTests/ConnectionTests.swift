@@ -57,7 +57,7 @@ struct ConnectionTests {
         try await onLoop { loop in
             let pair = try await Pair(on: loop)
             var isTrue = true
-            pair.client.sendCondition = { isTrue }
+            pair.client.sendCondition = { _ in isTrue }
             pair.client.write(Array(".\r\n".utf8))
             isTrue = staysTrue
             if staysTrue {

@@ -10,6 +10,7 @@ internal import SMTP
 /// The connections to upstreams that the node asked for. Confined to its loop.
 final class Deliveries {
     let host: NodeHost
+    let pool: LoopPool
     let reader: WorkThread
     let files: JournalFiles
     private var hostname: String
@@ -21,11 +22,12 @@ final class Deliveries {
     var dialogues = Dialogues()
 
     init(
-        host: NodeHost, upstreams: [Upstream], hostname: String, resolver: Resolver, reader: WorkThread,
+        host: NodeHost, upstreams: [Upstream], hostname: String, resolver: Resolver, pool: LoopPool, reader: WorkThread,
         files: JournalFiles
     ) throws(TLSConfigurationError) {
         self.host = host
         self.hostname = hostname
+        self.pool = pool
         self.reader = reader
         self.files = files
         self.resolver = resolver

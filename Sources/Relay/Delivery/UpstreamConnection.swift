@@ -199,6 +199,7 @@ final class UpstreamConnection {
                 to: target.address, from: source?.address, on: deliveries.host.loop,
                 deadline: Clock.instant() + upstream.timeouts.connect)
             opened.heedsCancellation = false
+            opened.pool = deliveries.pool
             connection = opened
             if upstream.implicitTLS { try await encrypt(opened, target) }
         } catch {
@@ -368,8 +369,8 @@ final class UpstreamConnection {
             dialogue.add(session.endOfContent, isLogin: false)
             dialogue.dotWritten()
             // The dot leaves at the end of the turn, or later behind slow content. The lease must still be valid then.
-            connection?.sendCondition = { [unowned self] in
-                isDotWithheld = !deliveries.host.permitsFinalDot(transaction)
+            connection?.sendCondition = { [unowned self] instant in
+                isDotWithheld = !deliveries.host.permitsFinalDot(transaction, at: instant)
                 return !isDotWithheld
             }
             connection?.write(session.endOfContent)

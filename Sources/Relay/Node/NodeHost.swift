@@ -315,8 +315,8 @@ extension NodeHost {
         feed(.streamAborted(stream))
     }
 
-    func permitsFinalDot(_ transaction: UInt64) -> Bool {
-        borrow { $0.permitsFinalDot(transaction: transaction, at: Clock.now()) }
+    func permitsFinalDot(_ transaction: UInt64, at instant: Instant = Clock.instant()) -> Bool {
+        borrow { $0.permitsFinalDot(transaction: transaction, at: Now(instant: instant, wall: Clock.wall())) }
     }
 
     func command(_ command: Command) async -> CommandAnswer {

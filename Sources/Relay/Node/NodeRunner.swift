@@ -44,6 +44,7 @@ package final class NodeRunner: Sendable {
 
     package let loop: Loop
     package let handle: RelayHandle
+    private let pool: LoopPool
     let disk: DiskThread
     private let directory: DataDirectory
     private let log: LogWriter
@@ -60,6 +61,7 @@ package final class NodeRunner: Sendable {
             level: LogWriter.Level(configuration.log.level), format: configuration.log.format,
             node: configuration.node.name, descriptor: options.logDescriptor)
         loop = try Loop(name: "baton")
+        pool = try LoopPool(count: configuration.node.ioThreads)
         let reader = WorkThread("reader")
         let background = WorkThread("background")
         let loginWorker = WorkThread("logins")
@@ -92,11 +94,11 @@ package final class NodeRunner: Sendable {
         let resolver = try Resolver(on: loop)
         let pipeline = Pipeline(configuration, node: host, loop: loop, log: log, composer: reader)
         let server = SMTPServer(
-            pipeline, tls: try ClientTLS(configuration.smtp), room: configuration.roomForClients,
+            pipeline, pool: pool, tls: try ClientTLS(configuration.smtp), room: configuration.roomForClients,
             loginSecret: try loginSecret(configuration, directory), loginWorker: loginWorker)
         let deliveries = try Deliveries(
             host: host, upstreams: configuration.upstreams, hostname: configuration.smtp.hostname,
-            resolver: resolver, reader: reader, files: disk.files)
+            resolver: resolver, pool: pool, reader: reader, files: disk.files)
         host.peers = try makePeers(configuration, directory, resolver, host)
         host.mail = mail
         host.eventSettings.withLock { $0 = EventSettings(configuration) }
@@ -189,14 +191,15 @@ package final class NodeRunner: Sendable {
     package func stop(within limit: Duration? = nil) async {
         guard beginsToEnd() else { return }
         handle.log("stopping")
-        let handle = handle
-        await loop.spawn { _ in
+        let (handle, pool) = (handle, pool)
+        await loop.spawn { loop in
             let host = handle.host
             if let limit { host.draining.timeout = limit }
             handle.server.drain()
             await host.drain(grace: NodeRunner.grace)
             handle.server.closeAll()
             handle.deliveries.breakOffAll()
+            await pool.catchUp(with: loop)
             await host.peers?.drain(within: .seconds(1))
             host.stop()
             host.peers?.stop()
@@ -228,6 +231,7 @@ package final class NodeRunner: Sendable {
 
     private func end() {
         if directory.writeFailure == nil { disk.stop() }
+        loop.post { [pool] in pool.stop(from: $0) }
         loop.stop()
         for worker in workers { worker.stop() }
         handle.deliveries.exchangers?.stop()

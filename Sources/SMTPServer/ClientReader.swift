@@ -1,0 +1,48 @@
+internal import EventLoop
+internal import Primitives
+internal import Submission
+
+/// Reads from a session's client, within the client's time limits.
+// Sendable: the session lends it to its socket's loop only while it waits for `receive`.
+final class ClientReader: @unchecked Sendable {
+    /// A client that has so many bytes of replies to read is not read from until it has.
+    static let unreadReplies = 4 << 10
+
+    var pace = ClientPace()
+    /// The message that `receive` fills.
+    var message: ArrivingMessage?
+
+    func read(from connection: Connection, until end: Instant) async throws(ConnectionError) {
+        let deadline = min(pace.wait(from: Clock.instant()), end)
+        let before = connection.input.count
+        if connection.queuedOutput > ClientReader.unreadReplies {
+            try await connection.flush(until: .empty, deadline: deadline)
+        }
+        guard try await connection.readMore(deadline: deadline) else { throw .closed }
+        pace.came(connection.input.count - before, at: Clock.instant())
+    }
+
+    func readContent(from connection: Connection, until end: Instant, _ pipeline: Pipeline)
+        async throws(ConnectionError)
+    {
+        // What is read stays in memory until the spool has written it, which can take long on a busy disk.
+        if pipeline.isShortOfMemory { connection.limitNextRead() }
+        try await read(from: connection, until: end)
+    }
+
+    /// Feeds what follows DATA to `message`. Returns true when that is complete, and false when it needs room.
+    func receive(
+        from connection: Connection, until end: Instant, _ pipeline: Pipeline
+    ) async throws(ConnectionError) -> Bool {
+        guard let message else { preconditionFailure("no message is arriving") }
+        repeat {
+            if connection.input.isEmpty { try await readContent(from: connection, until: end, pipeline) }
+            let (consumed, isComplete) = connection.input.withUnreadBytes { bytes in
+                message.feed(UnsafeRawBufferPointer(rebasing: bytes.prefix(ArrivingMessage.slice)))
+            }
+            connection.input.consume(consumed)
+            if isComplete { return true }
+        } while message.hasRoom()
+        return false
+    }
+}

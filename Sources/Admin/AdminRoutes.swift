@@ -172,6 +172,7 @@ extension AdminAPI {
         .peer("GET", "history/{part}") { try await $0.services.exportHistory($1) },
         .peer("POST", "history/compact") { api, _ in await api.services.compactForPeer() },
         .peer("GET", "requests") { try await $0.services.listRequests($1) },
+        .peer("GET", "requests/{name}") { await $0.services.findEntryHere($1) },
         .peer("POST", "requests") { try await $0.services.storeRequests($1) },
         .peer("GET", "key-mail") { .json(await $0.services.queuedMailHere($1)) },
         .peer("POST", "feedback") { try await $0.services.answerFeedback($1) },

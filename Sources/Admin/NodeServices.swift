@@ -117,6 +117,8 @@ protocol RecordService: Sendable {
 protocol PeerTransport: Sendable {
     /// Nil if the whole response did not arrive in time.
     func ask(_ peer: ReplicaID, _ what: [UInt8], timeout: Duration) async -> [UInt8]?
+    /// Nil if every node has to be told the idempotency key.
+    func holders(ofKeyWithHash hash: UInt64) async -> KeyHolders?
     /// Sets the handler for other nodes' requests.
     func answerPeers(with answer: @escaping @Sendable ([UInt8]) async -> [UInt8]) async
 }

@@ -103,6 +103,8 @@ private struct RelaySource: NodeState, QueueService, RoutingService, RecordServi
 
     // MARK: The cluster
 
+    func holders(ofKeyWithHash hash: UInt64) async -> KeyHolders? { await relay.holders(ofKeyWithHash: hash) }
+
     func ask(_ peer: ReplicaID, _ what: [UInt8], timeout: Duration) async -> [UInt8]? {
         await relay.ask(peer, what: what, timeout: timeout)
     }

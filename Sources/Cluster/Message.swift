@@ -23,8 +23,11 @@ package enum Message: Hashable, Sendable {
     case lateOutcome(LateOutcome)
     /// Messages that a lost node may have taken: its clients may send them again, to any node.
     case maybeTaken([Fingerprint], by: ReplicaID)
-    /// Messages of a journal that the receiver has no copy of: they were taken.
+    /// Messages whose accepts in this journal are committed.
     case taken(JournalID, [TakenMessage])
+    /// Asks a home node for an idempotency key. The answer is `taken` or `unknownKey`.
+    case findKey(Fingerprint)
+    case unknownKey(Fingerprint)
     case ask(Ask)
     case answer(Answer)
     /// Which cluster records are on the sender's disk; with each pulse.

@@ -69,6 +69,8 @@ extension Message {
                         fingerprint: try reader.readFingerprint(), id: MessageID(try reader.readULID()),
                         age: try reader.readDuration())
                 })
+        case .findKey: self = .findKey(try reader.readFingerprint())
+        case .unknownKey: self = .unknownKey(try reader.readFingerprint())
         case .ask:
             self = .ask(
                 Ask(

@@ -77,6 +77,7 @@ extension Message {
                 writer.write(message.id.ulid)
                 writer.write(message.age.nanoseconds)
             }
+        case .findKey(let key), .unknownKey(let key): writer.write(key)
         case .ask(let ask):
             writer.write(ask.id)
             writer.write(ask.timeout.nanoseconds)

@@ -62,6 +62,8 @@ enum MessageKind: UInt8, CaseIterable {
     case recordsDelta = 20
     case maybeTaken = 21
     case taken = 22
+    case findKey = 23
+    case unknownKey = 24
     case store = 30
 }
 
@@ -85,6 +87,8 @@ extension Message {
         case .lateOutcome: .lateOutcome
         case .maybeTaken: .maybeTaken
         case .taken: .taken
+        case .findKey: .findKey
+        case .unknownKey: .unknownKey
         case .ask: .ask
         case .answer: .answer
         case .recordsDigest: .recordsDigest

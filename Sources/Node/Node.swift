@@ -88,12 +88,15 @@ package struct Node: ~Copyable, Sendable {
         case .cluster(.received(.maybeTaken(let fingerprints, let accepter), from: let peer, _)):
             heardOfAccepts(fingerprints, by: accepter, from: peer, now, &effects)
         case .cluster(.received(.taken(let journal, let messages), _, _)):
-            inbound.heardOfTaken(messages, in: journal, now)
+            heardOfTaken(messages, in: journal, now, &effects)
+        case .cluster(.received(.findKey(let key), from: let peer, _)): findKey(key, for: peer, now, &effects)
+        case .cluster(.received(.unknownKey(let key), from: let peer, _)): keyNotFound(key, at: peer, now, &effects)
         case .cluster(.versionActive(let version)): versionHeard(version, now, &effects)
         case .cluster(.disconnected(let peer, let end)):
             inbound.repeats.accepts.doubt(peer)
             run(.disconnected(peer, end), now, &effects)
             lostConnection(to: peer, end, now, &effects)
+            reviewKeyDirectory(now, &effects)
         case .cluster(.greeted(let peer, let incarnation)):
             // It may have ended without a word.
             if cluster.isRestart(peer, incarnation) { inbound.repeats.accepts.doubt(peer) }
@@ -170,6 +173,7 @@ package struct Node: ~Copyable, Sendable {
         }
         consider(inbound.arrivals.uncommitted.first?.deadline)
         if !inbound.repeats.waiting.isEmpty { consider(inbound.repeats.nextReview) }
+        consider(inbound.keys.deadlines.first?.at)
         for lost in inbound.repeats.lostPeers.values { consider(lost.end) }
         guard storage.recovery.isOver else { return next }
         consider(cluster.deadline(at: present.instant))
@@ -209,6 +213,8 @@ package struct Node: ~Copyable, Sendable {
         expireAccepts(now, &effects)
         doubtTheSilent(now, &effects)
         inbound.forgetLostPeers(now)
+        expireKeyLookups(now, &effects)
+        if cluster.sweptAt == now.instant { reviewKeyDirectory(now, &effects) }
         reviewCompaction(now, &effects)
         guard state == .serving else { return }
         moveOn(now, &effects)

@@ -102,6 +102,8 @@ package struct NodeConfiguration: Hashable, Sendable {
     package var maximumQueuedMessages = 1_000_000
     /// Appended bytes that wait for the disk; beyond it new mail is answered 451 (admission, not correctness).
     package var maximumBacklog = ByteCount.mebibytes(64)
+    /// Up to this many nodes, telling every node an idempotency key takes no more messages than lookups would.
+    package var largestClusterWithoutKeyLookups = 9
     /// Guards left out: tests only, empty in the product.
     package var mutations: Set<Mutation> = []
     /// Seeds the node's chance: ids, jitter, choice of upstream.

@@ -18,7 +18,7 @@ struct BatchRun: Sendable {
     /// - Parameter name: Identifies the API key and the request's content.
     init(_ name: String, _ log: IdempotencyLog, _ cluster: any SendingCluster) async {
         (self.name, self.log, self.cluster) = (name, log, cluster)
-        while let entry = await log.find(entryName(number)) { (token, number) = (entry.digest, number + 1) }
+        while let entry = await cluster.findEntry(entryName(number)) { (token, number) = (entry.digest, number + 1) }
     }
 
     func complete() async { await record(String(UInt64.random(in: 0 ... .max)), at: number) }

@@ -28,7 +28,7 @@ package final class IdempotencyLog: Sendable {
 
     deinit { thread.stop() }
 
-    func find(_ key: String) async -> RequestLog.Entry? {
+    package func find(_ key: String) async -> RequestLog.Entry? {
         await run { database throws(DatabaseError) in try database.find(key, now: Clock.wall()) } ?? nil
     }
 

@@ -116,7 +116,7 @@ struct MailSender: Sendable {
     ///   - name: The hash of the API key's name and the idempotency key.
     ///   - digest: The hash of the request's content.
     private func submitOnce(_ order: Order, name: String, digest: String) async throws(RequestError) -> Results {
-        if let entry = await idempotencyLog.find(name) {
+        if let entry = await cluster.findEntry(name) {
             guard entry.digest == digest else { throw MailSender.conflict }
             if let results = StoredAnswer.results(entry.answer) {
                 return zip(results, order.call.messages).map { result, message in

@@ -8,6 +8,8 @@ package import Submission
 package protocol SendingCluster: Sendable {
     /// Sends the entry to the other nodes, so that any of them answers a retry the same way.
     func replicate(_ entry: RequestLog.Entry) async
+    /// An entry of the idempotency log, from this node or from those that keep it.
+    func findEntry(_ name: String) async -> RequestLog.Entry?
     /// Adds events that come from no journal to the event log, if the cluster has one.
     func record(_ events: [MailEvent]) async
     /// Nil if no node knows the message, or it belongs to another user. Throws if the history cannot be read.

@@ -66,6 +66,7 @@ extension Simulation {
         letter.repeats = plan.clientsRepeat
         if plan.hasOptions { letter.options = options(token, recipients.count) }
         letter.isNamed = random.chance(0.7)
+        letter.hasKey = letter.isNamed && plan.hasKeys
         totals.letters += 1
         if letter.isNamed { namedLetters.append(letter) }
         submit(letter)

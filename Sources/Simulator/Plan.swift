@@ -51,6 +51,7 @@ package struct Plan: Sendable {
     package var collectsEvents = false
     /// Producers add messages to journals of their own.
     package var hasProducers = false
+    private(set) var hasKeys = false
     /// The negative test: clocks beyond the bound that leases allow for.
     package var clocksBeyondBound = false
     /// For scenarios: how fast each node's clock runs, by its index; by chance when empty.
@@ -64,6 +65,12 @@ package struct Plan: Sendable {
         self.messages = messages
         self.configuration = configuration
         self.faults = faults
+    }
+
+    /// Gives most mail an idempotency key, which the nodes look up as in a large cluster.
+    package mutating func useKeyLookups() {
+        (hasKeys, clientsRepeat) = (true, true)
+        configuration.largestClusterWithoutKeyLookups = 1
     }
 
     /// A node with so many upstreams that are all alike.

@@ -257,6 +257,8 @@ extension Message {
         case .buried(let journal): "buried \(journal.short)"
         case .maybeTaken(let fingerprints, let accepter): "\(fingerprints.count) maybe taken by \(accepter.node)"
         case .taken(let journal, let messages): "\(messages.count) taken in \(journal.short)"
+        case .findKey(let key): "find key \(key.low)"
+        case .unknownKey(let key): "unknown key \(key.low)"
         case .recordsDigest: "records digest"
         case .recordsDelta: "records delta"
         case .ask, .answer: "question or answer"

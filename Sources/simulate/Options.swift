@@ -21,6 +21,7 @@ struct Options: Sendable {
     var refusals: [Refusal] = []
     var collectsEvents = false
     var hasProducers = false
+    var hasKeys = false
     var traces = false
     var goesOn = false
     var lists = false
@@ -40,7 +41,7 @@ struct Options: Sendable {
         print(
             """
             usage: ops/simulate [--seeds N] [--nodes 1|3|5|mix] [--from S] [--minutes M] [--jobs J]
-                                [--shortest S] [--go-on] [--events] [--producers]
+                                [--shortest S] [--go-on] [--events] [--producers] [--keys]
                    ops/simulate --seed S [--nodes N] [--shortest S] [--trace] [--mutant NAME]
                    ops/simulate --scaling
 
@@ -57,6 +58,7 @@ struct Options: Sendable {
               --go-on       continues after a seed fails
               --events      all mail has events, which must be collected before its frames are dropped
               --producers   producers add messages to journals of their own, as broadcasts do
+              --keys        most mail has an idempotency key, which nodes look up as in a large cluster
               --refusals F  upstreams reject some senders with the replies in table F; other mail must not be delayed
               --mutant NAME disables this safety check and runs until a seed detects it ('--mutants' lists them)
               --scaling     prints the traffic between 3, 9 and 27 nodes, per message and per idle second
@@ -93,6 +95,7 @@ struct Options: Sendable {
             case "--scaling": options.reportsScaling = true
             case "--trace": options.traces = true
             case "--events": options.collectsEvents = true
+            case "--keys": options.hasKeys = true
             case "--producers": options.hasProducers = true
             case "--go-on": options.goesOn = true
             case "--help", "-h": usage()

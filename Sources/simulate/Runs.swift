@@ -64,6 +64,7 @@ enum Runs {
         }
         var plan = Plan(seed: seed, nodes: nodes, mutant: mutant)
         (plan.collectsEvents, plan.hasProducers) = (options.collectsEvents, options.hasProducers)
+        if options.hasKeys { plan.useKeyLookups() }
         plan.duration = max(plan.duration, options.shortest)
         let simulation = Simulation(plan)
         if options.traces { simulation.trace = { say($0) } }

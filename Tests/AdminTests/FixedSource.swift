@@ -127,6 +127,8 @@ final class FixedSource: NodeState, QueueService, RoutingService, RecordService,
 
     // MARK: The cluster
 
+    func holders(ofKeyWithHash hash: UInt64) async -> KeyHolders? { nil }
+
     func ask(_ peer: ReplicaID, _ what: [UInt8], timeout: Duration) async -> [UInt8]? {
         let other = state.withLock {
             $0.asked += 1

@@ -11,4 +11,11 @@ struct ScalingTests {
         #expect(large.mail.messages <= small.mail.messages * 1.1)
         #expect(large.mail.bytes <= small.mail.bytes * 1.1)
     }
+
+    @Test("an idempotency key costs six more protocol messages at most, in any cluster", arguments: [9, 14])
+    func perKey(nodes: Int) {
+        let scaling = Scaling(nodes: nodes)
+        #expect(scaling.violation == nil)
+        #expect(scaling.mailWithKey.messages <= scaling.mail.messages + 6.1)
+    }
 }

@@ -2,17 +2,51 @@ internal import EventLoop
 internal import FoundationEssentials
 internal import HTTP
 package import MailHistory
+internal import Node
 internal import Primitives
 internal import Relay
 internal import SendingAPI
 
 /// Replicates the idempotency log, so that every node gives the same response to a retry.
+///
+/// In a large cluster only an entry's home nodes get it at once, and the others ask them (`NodeKeyLookups.swift`).
 extension NodeServices {
     private static let path = "/api/v1/requests"
 
     package func replicate(_ entry: RequestLog.Entry) async {
         let request = HTTPRequest(method: "POST", path: NodeServices.path, body: HTTPResponse.json([entry]).body)
-        _ = await askPeers(request, timeout: PeerTimeout.listing)
+        if let holders = await holders(of: entry.name) {
+            _ = await ask(holders.homes + holders.subscribers, request, timeout: PeerTimeout.listing)
+        } else {
+            _ = await askPeers(request, timeout: PeerTimeout.listing)
+        }
+    }
+
+    package func findEntry(_ name: String) async -> RequestLog.Entry? {
+        if let entry = await idempotencyLog.find(name) { return entry }
+        guard let homes = await holders(of: name)?.homes else { return nil }
+        let request = HTTPRequest(method: "GET", path: "\(NodeServices.path)/\(name)")
+        return await ask(homes, request, timeout: PeerTimeout.glance).first { $0.status == 200 }?.decode()
+    }
+
+    func findEntryHere(_ request: HTTPRequest) async -> HTTPResponse {
+        await idempotencyLog.find(request.parameter).map { .json($0) } ?? .error(404, "no such entry")
+    }
+
+    /// - Parameter name: A hexadecimal hash.
+    private func holders(of name: String) async -> KeyHolders? {
+        await peers.holders(ofKeyWithHash: UInt64(name.prefix(8), radix: 16) ?? 0)
+    }
+
+    /// The responses that arrive in time.
+    private func ask(_ nodes: [ReplicaID], _ request: HTTPRequest, timeout: Duration) async -> [HTTPResponse] {
+        let question = PeerQuestion.encode(request)
+        return await withTaskGroup { group in
+            for node in nodes { group.addTask { await peers.ask(node, question, timeout: timeout) } }
+            return await group.reduce(into: []) { responses, bytes in
+                if let response = bytes.flatMap(PeerQuestion.decode(response:)) { responses.append(response) }
+            }
+        }
     }
 
     func storeRequests(_ request: HTTPRequest) async throws -> HTTPResponse {
@@ -28,7 +62,7 @@ extension NodeServices {
         return await .json(idempotencyLog.entries(since: WallTime(milliseconds: since)))
     }
 
-    /// Fetches the entries that this node missed while it was down, or lost with its disk.
+    /// Fetches the entries that this node missed while it was down, lost with its disk, or is no home of.
     func catchUpRequests() async {
         let dayAgo = Clock.wall() + .days(-1)
         // Missed entries can be a little older than the newest one here.

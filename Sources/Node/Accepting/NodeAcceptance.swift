@@ -79,6 +79,7 @@ extension Node {
             effects.append(.answer(ticket, .refused(refusal)))
             return
         }
+        if beginKeyLookup(ticket, submission, now, &effects) { return }
         if !isRepeated(ticket, submission, now, &effects) { accept(ticket, submission, now, &effects) }
     }
 
@@ -186,7 +187,7 @@ extension Node {
         if let ticket = queue[key].ticket.take() {
             effects.append(.answer(ticket, .queued(queue[key].id)))
         }
-        if let name = note.key { tellTaken(key, named: name, &effects) }
+        if let name = note.key { announce(name, of: key, &effects) }
         while let first = inbound.arrivals.uncommitted.first, !queue.contains(first.key) || queue[first.key].isCommitted
         {
             _ = inbound.arrivals.uncommitted.popFirst()

@@ -18,14 +18,14 @@ struct LostPeer: Sendable {
 /// Its clients send them again within milliseconds, to whichever node the balancer gives them, and that one may not have
 /// them: a majority was enough, and in a larger cluster most nodes have no copy of the journal. So each node that sees the
 /// connection end tells all others which messages it knows of, and until they have, mail that could be one of them waits.
-/// Who then owns the journal tells those without a copy what was taken; of messages that their clients named each owner does.
+/// The journal's next owner then tells the nodes without a copy which messages were accepted.
 extension Node {
     /// What a node says of itself by gossip that sends and reads these messages.
     static let lastAcceptsKey = "last-accepts"
     /// For so long mail waits for nodes that do not say what they know of a lost one. They need a round trip.
     private static let lastAcceptsTimeout = Duration.milliseconds(500)
     /// No more are told of at once: the newest.
-    private static let mostTold = 20_000
+    static let mostTold = 20_000
 
     /// Its connection has ended: whatever its clients did not hear, they ask others for.
     mutating func lostConnection(
@@ -69,21 +69,16 @@ extension Node {
     /// A journal was taken over, and what is in it was taken.
     mutating func tellTaken(in id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
         let last = inbound.repeats.accepts.counted(RecentAccepts.memory, at: now.instant) { $0.journal == id }
-        let messages = last.suffix(Node.mostTold).map {
-            TakenMessage(fingerprint: $0.fingerprint, id: $0.id, age: max(.zero, now.instant - $0.at))
-        }
-        send(messages, takenIn: id, &effects)
+        let messages = last.suffix(Node.mostTold).map { TakenMessage($0, at: now.instant) }
+        send(messages, takenIn: id, to: tellable, &effects)
     }
 
-    func tellTaken(_ key: MessageKey, named name: Fingerprint, _ effects: inout [NodeEffect]) {
-        let taken = TakenMessage(fingerprint: name, id: queue[key].id, age: .zero)
-        send([taken], takenIn: queue[key].journal, &effects)
-    }
-
-    /// Who has a copy of the journal sees it by himself.
-    private func send(_ messages: [TakenMessage], takenIn id: JournalID, _ effects: inout [NodeEffect]) {
+    /// Skips the nodes with a copy of the journal, which read the messages there.
+    func send(
+        _ messages: [TakenMessage], takenIn id: JournalID, to others: [ReplicaID], _ effects: inout [NodeEffect]
+    ) {
         guard !messages.isEmpty, let replicas = cluster.journals[id]?.replicas else { return }
-        for other in tellable where !replicas.contains(other) {
+        for other in others where !replicas.contains(other) {
             effects.append(.cluster(.send(other, .taken(id, messages))))
         }
     }
@@ -102,6 +97,18 @@ extension Node {
         tellOfLost(accepter, now, &effects)
     }
 
+    mutating func heardOfTaken(
+        _ messages: [TakenMessage], in journal: JournalID, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        for message in messages {
+            inbound.repeats.accepts.count(
+                RecentAccepts.Entry(
+                    fingerprint: message.fingerprint, id: message.id, journal: journal, end: 0,
+                    at: now.instant + (.zero - message.age), isKnownCommitted: true))
+            endKeyLookup(message.fingerprint, now, &effects)
+        }
+    }
+
     // MARK: Helpers
 
     private func lostPeer(_ now: Now) -> LostPeer { LostPeer(end: now.instant + Node.lastAcceptsTimeout) }
@@ -114,7 +121,7 @@ extension Node {
     }
 
     /// Connected, and of a version that understands.
-    private var tellable: [ReplicaID] {
+    var tellable: [ReplicaID] {
         cluster.otherNodes.filter {
             cluster.isConnected($0) && cluster.gossip.value(Node.lastAcceptsKey, of: $0) != nil
         }
@@ -144,5 +151,11 @@ extension Node {
             !isOverdue && journals[id]?.isSealed == false && cluster.journals[id]?.hasSameOwner == false
         }
         return !inbound.repeats.unsettled.isEmpty
+    }
+}
+
+extension TakenMessage {
+    init(_ entry: RecentAccepts.Entry, at now: Instant) {
+        self.init(fingerprint: entry.fingerprint, id: entry.id, age: max(.zero, now - entry.at))
     }
 }

@@ -91,8 +91,8 @@ extension Node {
     }
 
     /// Whether its accept is committed and was not cancelled. Of a journal that is gone only those are remembered.
-    private func isTaken(_ first: RecentAccepts.Entry) -> Bool {
-        guard let held = journals[first.journal], !held.hasRetire else { return true }
+    func isTaken(_ first: RecentAccepts.Entry) -> Bool {
+        guard !first.isKnownCommitted, let held = journals[first.journal], !held.hasRetire else { return true }
         return max(cluster.journals[first.journal]?.settled ?? 0, held.applied) >= first.end
     }
 

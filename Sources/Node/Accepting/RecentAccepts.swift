@@ -16,6 +16,8 @@ struct RecentAccepts: Sendable {
         /// Where its accept frame ends.
         let end: UInt64
         let at: Instant
+        /// Another node has said so.
+        var isKnownCommitted = false
     }
 
     /// A client that waits for its 250 hears it within them, or never.
@@ -63,8 +65,10 @@ struct RecentAccepts: Sendable {
 
     /// Those that count and are not older than `age`, in the order in which they began to.
     func counted(_ age: Duration, at now: Instant, where isMeant: (Entry) -> Bool) -> [Entry] {
-        (0..<order.count).map { order[$0] }.filter {
-            now - $0.at <= age && isMeant($0) && counting[$0.fingerprint]?.id == $0.id
+        (0..<order.count).compactMap { index in
+            let entry = order[index]
+            guard now - entry.at <= age, isMeant(entry), let current = counting[entry.fingerprint] else { return nil }
+            return current.id == entry.id ? current : nil
         }
     }
 
@@ -148,6 +152,9 @@ struct RecentAccepts: Sendable {
         {
             _ = order.popFirst()
             if counting[oldest.fingerprint]?.id == oldest.id { counting[oldest.fingerprint] = nil }
+        }
+        if entry.isKnownCommitted, counting[entry.fingerprint]?.id == entry.id {
+            counting[entry.fingerprint]?.isKnownCommitted = true
         }
         // The first is the one that the client is told of.
         guard counting[entry.fingerprint] == nil else { return }

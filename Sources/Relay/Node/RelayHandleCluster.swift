@@ -16,6 +16,10 @@ extension RelayHandle {
         await onLoopAsync { await $0.questions.ask(peer, what, timeout: timeout) }
     }
 
+    package func holders(ofKeyWithHash hash: UInt64) async -> KeyHolders? {
+        await onLoop { [host] in host.borrow { $0.holders(ofKeyWithHash: hash) } }
+    }
+
     /// Who answers the questions of other nodes from now on. The same question twice is answered once.
     package func answerPeers(with answerer: @escaping @Sendable ([UInt8], ReplicaID) async -> [UInt8]) async {
         await onLoop { [host] in host.questions.answer(with: answerer) }

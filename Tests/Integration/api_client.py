@@ -7,17 +7,15 @@ from contextlib import closing
 from support import BATON, command, equal, free_port, until
 
 MESSAGE = {"from": "shop@example.com", "to": "ann@example.net", "text": "hello"}
+KEY = "a-key-for-the-sending-api"
 
 
-class API:
-    def __init__(self, stage, upstream, key="a-key-for-the-sending-api", program=BATON, **settings):
-        self.port, self.key = free_port(), key
-        self.node = stage.node([upstream.port], api={"listen": f"127.0.0.1:{self.port}"}, **settings)
-        self.node.process = stage.spawn([program, "serve", "--config", self.node.path], self.node.log_path)
-        self.node.await_ready()
-        added = command(self.node, "key", "add", "shop", "--sender", "example.com", "--take-over", stdin=key)
-        equal(added.returncode, 0, added.stderr)
-        until(lambda: self.post("/api/v1/messages", {})[0] != 401, "the key is known")
+class APIClient:
+    def __init__(self, node, key=KEY):
+        """Enables the API of a node that has not started yet."""
+        self.node, self.port, self.key = node, free_port(), key
+        node.configuration["api"] = {"listen": f"127.0.0.1:{self.port}"}
+        node.write()
 
     def post(self, path, body, headers=None):
         """Sends a string as a form and anything else as JSON; returns the status and the response text."""
@@ -34,3 +32,13 @@ class API:
             connection.request("GET", path, headers={"Authorization": f"Bearer {key or self.key}"})
             response = connection.getresponse()
             return response.status, json.load(response)
+
+
+class API(APIClient):
+    def __init__(self, stage, upstream, key=KEY, program=BATON, **settings):
+        super().__init__(stage.node([upstream.port], **settings), key)
+        self.node.process = stage.spawn([program, "serve", "--config", self.node.path], self.node.log_path)
+        self.node.await_ready()
+        added = command(self.node, "key", "add", "shop", "--sender", "example.com", "--take-over", stdin=key)
+        equal(added.returncode, 0, added.stderr)
+        until(lambda: self.post("/api/v1/messages", {})[0] != 401, "the key is known")

@@ -298,7 +298,7 @@ class Cluster:
         self.nodes = [
             stage.node(ports, name, cluster={"name": "test", "replicas": min(3, count), "listen": peer, "peers": peers,
                                              "secretFiles": [secret]}, **changes)
-            for name, peer in zip("abcdefg", peers)]
+            for name, peer in zip("abcdefghijkl", peers)]
         self.ports = [node.port for node in self.nodes]
 
     def start(self, patience=30):

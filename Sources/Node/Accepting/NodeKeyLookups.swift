@@ -32,10 +32,11 @@ extension Node {
     private static let keyLookupTimeout = Duration.milliseconds(500)
 
     /// Announces the key of a message whose accept has just been committed.
-    func announce(_ key: Fingerprint, of message: MessageKey, _ effects: inout [NodeEffect]) {
+    mutating func announce(_ key: Fingerprint, of message: MessageKey, _ effects: inout [NodeEffect]) {
         let (taken, journal) = (
             TakenMessage(fingerprint: key, id: queue[message].id, age: .zero), queue[message].journal
         )
+        inbound.repeats.accepts.noteCommitted(taken.id, by: key)
         guard inbound.keys.isEnabled else { return send([taken], takenIn: journal, to: tellable, &effects) }
         send([taken], takenIn: journal, to: inbound.keys.subscribers, &effects)
         // Also a home with a copy of the journal, which may not know yet that the accept is committed.

@@ -16,7 +16,7 @@ struct RecentAccepts: Sendable {
         /// Where its accept frame ends.
         let end: UInt64
         let at: Instant
-        /// Another node has said so.
+        /// Whatever this node's copy of the journal says.
         var isKnownCommitted = false
     }
 
@@ -132,9 +132,10 @@ struct RecentAccepts: Sendable {
 
     // MARK: Forgetting
 
-    /// Frames beyond this place are gone: nobody was told that they were taken.
+    /// This node's copy has lost its frames beyond this offset. An accept among them counts only if it is known to be committed:
+    /// a copy is also cut when it is about to be replaced.
     mutating func cut(_ journal: JournalID, to end: UInt64) {
-        forget { $0.journal == journal && $0.end > end }
+        forget { $0.journal == journal && $0.end > end && !$0.isKnownCommitted }
     }
 
     /// It was cancelled before it was taken.
@@ -145,6 +146,10 @@ struct RecentAccepts: Sendable {
         counting = counting.filter { !isGone($0.value) }
     }
 
+    mutating func noteCommitted(_ id: MessageID, by fingerprint: Fingerprint) {
+        if counting[fingerprint]?.id == id { counting[fingerprint]?.isKnownCommitted = true }
+    }
+
     mutating func count(_ entry: Entry) {
         heard.remove(entry.fingerprint)
         while let oldest = order.first,
@@ -153,9 +158,7 @@ struct RecentAccepts: Sendable {
             _ = order.popFirst()
             if counting[oldest.fingerprint]?.id == oldest.id { counting[oldest.fingerprint] = nil }
         }
-        if entry.isKnownCommitted, counting[entry.fingerprint]?.id == entry.id {
-            counting[entry.fingerprint]?.isKnownCommitted = true
-        }
+        if entry.isKnownCommitted { noteCommitted(entry.id, by: entry.fingerprint) }
         // The first is the one that the client is told of.
         guard counting[entry.fingerprint] == nil else { return }
         counting[entry.fingerprint] = entry

@@ -55,7 +55,8 @@ def content():
                         client.starttls(context=context)
                     lines = [b"." * (line % 3) + os.urandom(32).hex().encode() for line in range(size // 66 + 1)]
                     bodies.append(b"\r\n".join(lines) + b"\r\n")
-                    client.sendmail("app@example.com", ["ann@example.net"], b"From: app@example.com\r\n\r\n" + bodies[-1])
+                    message = b"From: app@example.com\r\n\r\n" + bodies[-1]
+                    client.sendmail("app@example.com", ["ann@example.net"], message)
             return bodies
 
         with ThreadPoolExecutor(24) as pool:

@@ -29,7 +29,7 @@ let broadcastCommands = [
             waitOption, listKeyOption,
         ] + AdminClient.options,
         examples: [
-            "baton broadcast send --list news --template may --from news@example.com --test me@example.com",
+            "baton broadcast send --list news --template may --from me@example.com --test me@example.com",
             "baton broadcast send --list news --template may --from news@example.com --at 2h",
         ],
         details: """

@@ -68,7 +68,7 @@ let package = Package(
         // Without I/O: no socket, file, clock or randomness.
         part("Primitives", ["CChecksum", "CCrypto"]),
         part("SMTP", ["Primitives", "CByteScan", "CCrypto", "CIDN2"]),
-        part("Journal", ["Primitives"]),
+        part("Journal", ["Primitives", "CByteScan"]),
         part("Cluster", ["Primitives", "Journal"]),
         .target(
             name: "Routing", dependencies: ["Primitives", "SMTP", "CEmbeddedFiles"],

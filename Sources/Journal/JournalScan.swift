@@ -1,3 +1,4 @@
+internal import CByteScan
 package import Primitives
 
 /// One intact frame, as a scan found it. Message contents are not kept: an accept's content is a `range` (or `pieces`),
@@ -126,6 +127,19 @@ package func scanJournal(
     return progress.result
 }
 
+/// Skips up to `count` frames from the start of a file, reading only their headers. Stops at an invalid header.
+package func skipFrames(
+    _ count: UInt64, of journal: JournalID, length: UInt64, window: Int,
+    read: (_ offset: UInt64, _ count: Int) throws -> [UInt8]
+) throws -> (count: UInt64, end: UInt64) {
+    var scanner = Scanner(journal: journal, window: window, length: length, epoch: 0)
+    var skipped: (count: UInt64, end: UInt64) = (0, 0)
+    while skipped.count < count, let header = try scanner.header(at: skipped.end, read) {
+        skipped = (skipped.count + 1, skipped.end + UInt64(header.frameLength))
+    }
+    return skipped
+}
+
 /// The result so far, and what only the next intact frame settles.
 private struct Progress {
     var result: ScanResult
@@ -144,8 +158,10 @@ private struct Progress {
             result.gaps.append(gap)
             self.gap = nil
         }
-        for earlier in punched { try frame(earlier) }
-        punched = []
+        if !punched.isEmpty {
+            for earlier in punched { try frame(earlier) }
+            punched = []
+        }
         result.lastEnd = scanned.end
         if result.gaps.isEmpty {
             result.end = scanned.end
@@ -208,12 +224,19 @@ private struct Scanner {
         }
         switch FrameHeader.parse(bytes, at: index, journal: journal, offset: position) {
         case .zeros:
-            guard let next = try firstByte(from: position, read, where: { $0 != 0 }) else { return .end }
+            guard let next = try firstNonzero(from: position, read) else { return .end }
             return .bad(.bytesAfterEnd, kind: nil, next: next)
         case .bad: return .bad(.badHeader, kind: nil, next: nil)
         case .newerFormat(let format): return .bad(.newerFormat(format), kind: nil, next: nil)
         case .header(let header): return try examineBody(header, position, read)
         }
+    }
+
+    mutating func header(at position: UInt64, _ read: Read) throws -> FrameHeader? {
+        guard let index = try load(position, FrameHeader.size, read),
+            case .header(let header) = FrameHeader.parse(bytes, at: index, journal: journal, offset: position)
+        else { return nil }
+        return header
     }
 
     private mutating func examineBody(_ header: FrameHeader, _ position: UInt64, _ read: Read) throws -> Found {
@@ -288,6 +311,18 @@ private struct Scanner {
             end -= count
         }
         return end
+    }
+
+    /// Vectorised, because a journal ends with up to a megabyte of zeros.
+    private mutating func firstNonzero(from position: UInt64, _ read: Read) throws -> UInt64? {
+        var position = position
+        while let index = try load(position, 1, read) {
+            // The C function reads only within the count that it is given.
+            let offset = bytes.withUnsafeBytes { baton_first_outside($0.baseAddress, index, $0.count, 0, 0) }
+            position = start + UInt64(offset)
+            if offset < bytes.count { return position }
+        }
+        return nil
     }
 
     private mutating func firstByte(

@@ -30,6 +30,37 @@ struct ScanTests {
         }
     }
 
+    @Test("one byte anywhere in the zeros after the last frame is damage")
+    func byteInPadding() throws {
+        let recorded = RecordedJournal.ofAllKinds(seed: 1)
+        for position in 32..<200 {
+            var bytes = recorded.bytes + [UInt8](repeating: 0, count: 200)
+            bytes[recorded.bytes.count + position] = 1
+            for window in [70, 1 << 20] {
+                #expect(try scan(bytes, window: window).result.damage?.reason == .bytesAfterEnd)
+            }
+        }
+    }
+
+    @Test("skipping frames ends after the count, at the file's end, or before an invalid header")
+    func skipping() throws {
+        let journal = JournalID(ULID(high: 1, low: 1))
+        var (bytes, offsets): ([UInt8], [UInt64]) = ([], [0])
+        for length in 0..<5 {
+            let record = Record.body(StreamID(1), [UInt8](repeating: 1, count: 30 * length))
+            Frame.append(record, epoch: 1, journal: journal, offset: UInt64(bytes.count), to: &bytes)
+            offsets.append(UInt64(bytes.count))
+        }
+        func skip(_ count: UInt64) throws -> (count: UInt64, end: UInt64) {
+            try skipFrames(count, of: journal, length: UInt64(bytes.count), window: 50) {
+                Array(bytes[Int($0)...].prefix($1))
+            }
+        }
+        for count in 0...7 { #expect(try skip(UInt64(count)) == (UInt64(min(count, 5)), offsets[min(count, 5)])) }
+        bytes[Int(offsets[3]) + 9] ^= 1
+        #expect(try skip(5) == (3, offsets[3]))
+    }
+
     @Test("content lies where the scan says")
     func content() throws {
         let recorded = RecordedJournal.ofAllKinds(seed: 8, rounds: 6)

@@ -29,33 +29,15 @@ final class DayFile {
         var recipient: UInt32
     }
 
-    /// An object, so that its row is changed and written where it is.
-    private final class Entry {
-        var row: MailRow
-        var journal: Int64 = 0
-        /// The file does not have it yet.
-        var isNew: Bool
-        var isChanged = false
-
-        init(_ row: MailRow, isNew: Bool) {
-            self.row = row
-            self.isNew = isNew
-        }
-    }
+    private typealias Entry = RowWriter.Entry
 
     /// Rows that may still change are kept in memory up to so many, so that their outcomes need not look for them in the file.
     private static let keptRows = 4000
 
     let day: Int
     private let database: Database
-    private let insert: Database.Statement
-    private let update: Database.Statement
     private let select: Database.Statement
-    private let insertName: Database.Statement
-    private var messageHashes: IndexedHashes
-    private var queueHashes: IndexedHashes
-    /// Cache of the table `names`: a text that many rows share is stored once, and the rows have its key.
-    private var names: [String: Int64] = [:]
+    private var writer: RowWriter
     private var journals: [JournalID: JournalEntry] = [:]
     /// The journal whose frame is being read.
     private var present: (id: JournalID, entry: JournalEntry)?
@@ -92,12 +74,8 @@ final class DayFile {
         try database.transaction { [database] () throws(DatabaseError) in
             try DayFile.createTables(in: database, withMessages: true)
         }
-        insert = try database.statement(DayFile.insertion)
-        update = try database.statement(DayFile.alteration)
         select = try database.statement("SELECT \(MailRow.columns) FROM mail WHERE key = ?")
-        insertName = try database.statement("INSERT OR IGNORE INTO names (text) VALUES (?)")
-        messageHashes = try IndexedHashes(.messageID, in: database)
-        queueHashes = try IndexedHashes(.queueID, in: database)
+        writer = try RowWriter(database)
         var newest: Int64?
         try database.run("SELECT max(key) FROM mail") { if !$0.isNull(0) { newest = $0.integer(0) } }
         self.newest = newest ?? .min
@@ -293,7 +271,8 @@ final class DayFile {
         idleCommits = 0
         // In the order of their keys, as the file has them.
         changed.sort { $0.key < $1.key }
-        for (_, entry) in changed { try write(entry) }
+        try writer.write(changed.map(\.entry))
+        for (_, entry) in changed { (entry.isNew, entry.isChanged) = (false, false) }
         if let last = changed.last { newest = max(newest, last.key) }
         for entry in journals.values where entry.isChanged {
             for (key, sums) in entry.sums { try database.add(sums, key, journal: entry.key) }
@@ -307,7 +286,6 @@ final class DayFile {
         isInTransaction = false
         changed = []
         keepUnfinished()
-        if names.count > 50_000 { names = [:] }
     }
 
     private func keepUnfinished() {
@@ -315,76 +293,6 @@ final class DayFile {
         rows.removeAll(keepingCapacity: true)
         if unfinished.count <= DayFile.keptRows { for (id, entry) in unfinished { rows[id] = entry } }
     }
-
-    private func write(_ entry: Entry) throws(DatabaseError) {
-        defer { (entry.isNew, entry.isChanged) = (false, false) }
-        if entry.row.isErased, entry.row.state.isFinal { return try delete(entry.row) }
-        let statement = entry.isNew ? insert : update
-        // As both statements number them.
-        statement.bind(2, .blob(entry.row.id.ulid.bytes))
-        statement.bind(3, .integer(entry.journal))
-        let row = entry.row
-        try bindOutcome(of: row, to: statement)
-        if entry.isNew { try bindEnvelope(of: row, to: statement) }
-        // The row with such a key may belong to another message.
-        for place in 0..<RowKey.places {
-            let key = RowKey(entry.row.id, entry.row.recipient, place: place).value
-            statement.bind(1, .integer(key))
-            try database.run(statement)
-            guard database.changes > 0 else { continue }
-            if entry.isNew, !entry.row.subject.isEmpty {
-                try database.run(
-                    "INSERT INTO subjects (rowid, subject) VALUES (?, ?)", [.integer(key), .text(entry.row.subject)])
-            }
-            return
-        }
-    }
-
-    private func delete(_ row: MailRow) throws(DatabaseError) {
-        for place in 0..<RowKey.places {
-            try database.run(
-                "DELETE FROM mail WHERE key = ? AND id = ?",
-                [.integer(RowKey(row.id, row.recipient, place: place).value), .blob(row.id.ulid.bytes)])
-        }
-    }
-
-    private func bindOutcome(of row: MailRow, to statement: Database.Statement) throws(DatabaseError) {
-        statement.bind(4, .integer(Int64(row.state.rawValue)))
-        statement.bind(5, row.upstream.isEmpty ? .null : try key(of: row.upstream))
-        statement.bind(6, .integer(row.delay.milliseconds))
-        statement.bind(7, row.code == 0 ? .null : .integer(Int64(row.code)))
-        statement.bind(8, .optional(row.reply))
-        statement.bind(9, .integer(Int64(row.tries)))
-        statement.bind(10, row.wasDeferred ? .integer(1) : .null)
-        statement.bind(11, row.isComplaint ? .integer(1) : .null)
-        statement.bind(
-            21, row.state == .delivered ? .integer(row.queueID.map { queueHashes.next(for: $0) } ?? 0) : .null)
-    }
-
-    private func bindEnvelope(of row: MailRow, to statement: Database.Statement) throws(DatabaseError) {
-        statement.bind(12, try key(of: row.domain))
-        statement.bind(13, .text(row.local))
-        statement.bind(14, try key(of: row.sender))
-        statement.bind(15, row.user.isEmpty ? .null : try key(of: row.user))
-        statement.bind(16, .integer(Int64(row.size)))
-        statement.bind(17, .optional(row.messageID))
-        statement.bind(18, row.messageID.isEmpty ? .null : .integer(messageHashes.next(for: row.messageID)))
-        statement.bind(19, .optional(row.subject))
-        statement.bind(20, row.isReport ? .integer(1) : .null)
-    }
-
-    private static let insertion = """
-        INSERT INTO mail (key, id, journal, state, upstream, delay, code, reply, tries, was_deferred, is_complaint,
-            domain, local, sender, user, size, message_id, message_hash, subject, is_report, queue_hash)
-        VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
-        ON CONFLICT (key) DO NOTHING
-        """
-
-    private static let alteration = """
-        UPDATE mail SET journal = ?3, state = ?4, upstream = ?5, delay = ?6, code = ?7, reply = ?8, tries = ?9,
-            was_deferred = ?10, is_complaint = ?11, queue_hash = ?21
-        WHERE key = ?1 AND id = ?2
-        """
 
     /// A recipient complained. Only one node gets the report, so it is not counted under a journal.
     func complained(_ message: MessageID, _ address: String, provider: (String) -> String) throws(DatabaseError) {
@@ -412,21 +320,6 @@ final class DayFile {
             }
             return
         }
-    }
-
-    // MARK: Names
-
-    private func key(of text: String) throws(DatabaseError) -> Database.Value {
-        if let known = names[text] { return .integer(known) }
-        // Most that are not in the cache are new.
-        insertName.bind(1, .text(text))
-        try database.run(insertName)
-        var key = database.lastKey
-        if database.changes == 0 {
-            try database.run("SELECT key FROM names WHERE text = ?", [.text(text)]) { key = $0.integer(0) }
-        }
-        names[text] = key
-        return .integer(key)
     }
 }
 

@@ -303,6 +303,25 @@ struct HistoryTests {
         #expect(states == [.bounced, .delivered])
     }
 
+    @Test("rows that are inserted in batches are all found, also those with the same key")
+    func batches() throws {
+        let bench = try Bench()
+        // Two batches and a few single rows. The last two share the keys of rows in the first and the second batch.
+        let numbers: [UInt64] = (1...UInt64(RowWriter.batchSize) * 2 + 3).map { $0 << 4 } + [5 << 24, 45 << 24]
+        #expect(Set(numbers.map { RowKey(bench.id($0), 0) }).count == numbers.count - 2)
+        for number in numbers {
+            bench.accept(bench.id(number), from: "from\(number)@example.com", to: ["to\(number)@example.net"])
+            bench.end(bench.id(number), 0, .delivered, "queued as Q\(number)")
+        }
+        try bench.read(subject: "Your invoice")
+        let rows = try bench.find { $0.subject = "invoice" }
+        #expect(rows.map(\.id.ulid.low).sorted() == numbers)
+        for row in rows {
+            let number = row.id.ulid.low
+            #expect(row.sender == "from\(number)@example.com" && row.local == "to\(number)" && row.state == .delivered)
+        }
+    }
+
     @Test("a complaint is counted, once")
     func complaint() throws {
         let bench = try bench()

@@ -15,6 +15,7 @@ package final class History: Sendable {
         package init() {}
     }
 
+    private let drafts: TraceDrafts
     private let directory: DataDirectory
     private let limits: Limits
     private let erasures: Erasures
@@ -22,12 +23,13 @@ package final class History: Sendable {
     private let log: LogWriter
 
     init(
-        directory: DataDirectory, limits: Limits, erasures: Erasures, log: LogWriter,
+        directory: DataDirectory, limits: Limits, erasures: Erasures, drafts: TraceDrafts, log: LogWriter,
         keepsSubjects: @escaping @Sendable () -> Bool
     ) {
         self.directory = directory
         self.limits = limits
         self.erasures = erasures
+        self.drafts = drafts
         self.keepsSubjects = keepsSubjects
         self.log = log
     }
@@ -50,17 +52,23 @@ package final class History: Sendable {
 
     /// Writes the trace file of a journal that is about to be deleted.
     func keep(_ journal: JournalID, _ file: OpenJournal) {
+        let draft = drafts.take(journal)
         logFailure {
             let hasParts = try file.layout.tail > 0 || files().contains { $0.hasPrefix("\(journal).0") }
-            if try hasParts || !keepExtract(journal, file) { try keepLastPart(journal, file) }
+            if try hasParts || !keepExtract(journal, file, continuing: draft) { try keepLastPart(journal, file) }
         }
         bound()
     }
 
     /// False if the journal has a checkpoint: its frames then need their offsets, which only parts keep.
-    private func keepExtract(_ journal: JournalID, _ file: OpenJournal) throws -> Bool {
+    private func keepExtract(_ journal: JournalID, _ file: OpenJournal, continuing draft: TraceDraft?) throws -> Bool {
         var (extract, filter, hasCheckpoint) = (Extract(journal: journal), filter(for: file), false)
-        try scanHistory(of: journal, in: file.file) { frame in
+        var start: (offset: UInt64, epoch: UInt64) = (0, 0)
+        // A draft is not redacted.
+        if let draft, draft.hasSubjects == keepsSubjects(), !erasures.mayCover(draft.oldestMessage) {
+            (extract, start) = (draft.extract, (draft.end, draft.epoch))
+        }
+        try scanHistory(of: journal, in: file.file, from: start.offset, epoch: start.epoch) { frame in
             if case .checkpoint = frame.record { hasCheckpoint = true }
             if !hasCheckpoint, let record = try filter.record(of: frame) { extract.add(record, of: frame) }
         }
@@ -193,17 +201,5 @@ package final class History: Sendable {
             if let id = ULID(text: name.dropLast(8)) { paths[JournalID(id)] = [directory.historyPath + "/" + name] }
         }
         return paths.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
-    }
-}
-
-/// The frames of a journal without contents.
-private struct Extract {
-    let journal: JournalID
-    var bytes: [UInt8] = []
-
-    init(journal: JournalID) { self.journal = journal }
-
-    mutating func add(_ record: Record, of frame: ScannedFrame) {
-        Frame.append(record, epoch: frame.header.epoch, journal: journal, offset: UInt64(bytes.count), to: &bytes)
     }
 }

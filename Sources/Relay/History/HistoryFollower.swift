@@ -46,6 +46,7 @@ package final class HistoryFollower: Sendable {
     let directory: DataDirectory
     let history: MailHistory
     let upkeep: HistoryUpkeep
+    let drafts = TraceDrafts()
     let exports = WorkThread("history-export")
     private let classifier: ReplyClassifier
     private let log: LogWriter
@@ -279,6 +280,8 @@ package final class HistoryFollower: Sendable {
         _ marks: [Mark], _ writer: HistoryWriter, _ positions: inout [JournalID: HistoryWriter.Position]
     ) throws(DatabaseError) {
         var read: [JournalID: HistoryWriter.Position] = [:]
+        let live = Set(marks.map(\.journal))
+        drafts.discardAll(but: live)
         let names = try history.fileNames()
         let parts = HistoryPart.all(among: names, in: directory)
         for part in parts { try readPart(part, writer, &positions) }
@@ -289,16 +292,13 @@ package final class HistoryFollower: Sendable {
             try self.read(mark.journal, path, upTo: mark.committed, from: known, writer, &read)
             positions[mark.journal] = read[mark.journal] ?? positions[mark.journal]
         }
-        let live = Set(marks.map(\.journal))
         // What finished journals leave behind, without the contents.
         var kept = Set(parts.map(\.journal))
         for name in names where name.hasSuffix(".journal") {
             guard let id = ULID(text: name.dropLast(8)).map(JournalID.init), !live.contains(id) else { continue }
             kept.insert(id)
-            var position = try position(of: id, writer, &positions)
+            let position = try position(of: id, writer, &positions)
             guard !position.isDone else { continue }
-            position.offset = 0
-            position.epoch = 0
             try self.read(id, "\(directory.historyPath)/\(name)", upTo: nil, from: position, writer, &read)
             read[id, default: position].isDone = true
             positions[id] = read[id]
@@ -326,6 +326,7 @@ package final class HistoryFollower: Sendable {
     ) throws(DatabaseError) {
         var position = try position(of: part.journal, writer, &positions)
         guard part.end > position.offset else { return }
+        drafts.discard(part.journal)
         let wantsSubjects = keepsSubjects
         do {
             try scanHistory(of: part.journal, in: try OpenFile.waitingForDescriptor(part.path, .read)) { frame in
@@ -351,7 +352,7 @@ package final class HistoryFollower: Sendable {
             .contains { $0.journal == journal && $0.end > offset }
     }
 
-    /// - Parameter end: What is committed; nil for what is kept of a finished journal, of which all is.
+    /// - Parameter end: The journal's commit offset; nil for a trace file, which is read to its end.
     private func read(
         _ journal: JournalID, _ path: String, upTo end: UInt64?, from start: HistoryWriter.Position,
         _ writer: HistoryWriter, _ read: inout [JournalID: HistoryWriter.Position]
@@ -376,23 +377,24 @@ package final class HistoryFollower: Sendable {
     ) throws {
         let size = try file.size
         var position = start
-        if position.offset < file.layout.tail {
+        if end == nil {
+            // A trace file has the same frames as its journal, at other offsets.
+            (position.frames, position.offset) = try skipFrames(
+                start.frames, of: journal, length: size, window: HistoryFollower.window,
+                read: { offset, count in try file.read(at: offset, count: count) })
+            position.epoch = 0
+        } else if position.offset < file.layout.tail {
             guard try !hasUnreadPart(journal, after: position.offset) else { return }
             // The part has expired. Reading continues with the next frame that is left.
             position.offset = file.layout.stored(position.offset..<file.layout.tail + 1)[0].range.lowerBound
         }
-        // Of the kept frames those were read that were read in the journal itself.
-        let known = end == nil ? start.frames : 0
-        if end == nil { position.frames = 0 }
         let wantsSubjects = keepsSubjects
         func visit(_ frame: ScannedFrame) throws {
+            let subject = !wantsSubjects ? nil : end == nil ? frame.keptSubject : try file.subject(of: frame)
+            if end != nil { drafts.add(frame, subject: subject, of: journal) }
             var next = position
-            if next.advance(to: frame), next.frames > known {
-                var subject = ""
-                if wantsSubjects, case .accept = frame.record {
-                    subject = end == nil ? frame.keptSubject : try file.subject(of: frame)
-                }
-                try writer.read(frame, next.frames, of: journal, nodes: next.nodes) { _ in subject }
+            if next.advance(to: frame), end != nil || next.frames > start.frames {
+                try writer.read(frame, next.frames, of: journal, nodes: next.nodes) { _ in subject ?? "" }
             }
             (next.offset, next.epoch) = (frame.end, frame.header.epoch)
             position = next

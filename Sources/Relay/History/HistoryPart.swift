@@ -71,12 +71,15 @@ struct HistoryPart: Sendable {
 }
 
 /// Visits the intact frames of a journal or of a history file. Those of a part get the offsets that they had in their journal.
-func scanHistory(of journal: JournalID, in file: OpenFile, _ visit: (ScannedFrame) throws -> Void) throws {
+func scanHistory(
+    of journal: JournalID, in file: OpenFile, from start: UInt64 = 0, epoch: UInt64 = 0,
+    _ visit: (ScannedFrame) throws -> Void
+) throws {
     let source = try OpenJournal(journal, file)
     var shift: UInt64 = 0
-    // History is never in a hurry, and shares the memory with the mail.
+    // A small window, to leave the memory to the queue.
     _ = try scanJournal(
-        journal, length: try source.size, afterDamage: .resynchronize, window: 256 << 10,
+        journal, from: start, epoch: epoch, length: try source.size, afterDamage: .resynchronize, window: 256 << 10,
         read: { try source.read(at: $0, count: $1) },
         frame: { frame in
             if case .position(let offset) = frame.record { return shift = offset &- frame.end }

@@ -16,22 +16,7 @@ struct TraceFilter {
 
     /// Nil if nothing of the frame is kept.
     mutating func record(of frame: ScannedFrame) throws -> Record? {
-        var record = frame.record
-        switch record {
-        case .accept(var accept):
-            if let subject = try source?.subject(of: frame), !subject.isEmpty {
-                accept.headerFields.append(AcceptRecord.subjectField + subject.utf8)
-            }
-            (accept.content, accept.cursor) = (.inline([]), [])
-            record = .accept(accept)
-        case .outcome(var outcome):
-            outcome.notice?.content = .inline([])
-            record = .outcome(outcome)
-        // Its place decides how later frames are numbered (`HistoryWriter.Position.advance`).
-        case .checkpoint: return .checkpoint(retained: [])
-        case .body, .abort, .gap, .position, .cursor, .unknown: return nil
-        default: break
-        }
+        guard let record = frame.traceRecord(subject: try source?.subject(of: frame) ?? "") else { return nil }
         return redaction?.redacted(record) ?? record
     }
 }
@@ -42,6 +27,23 @@ extension AcceptRecord {
 }
 
 extension ScannedFrame {
+    /// The record without content; nil if a trace file keeps nothing of it.
+    func traceRecord(subject: String) -> Record? {
+        switch record {
+        case .accept(var accept):
+            if !subject.isEmpty { accept.headerFields.append(AcceptRecord.subjectField + subject.utf8) }
+            (accept.content, accept.cursor) = (.inline([]), [])
+            return .accept(accept)
+        case .outcome(var outcome) where outcome.notice != nil:
+            outcome.notice?.content = .inline([])
+            return .outcome(outcome)
+        // Its place decides how later frames are numbered (`HistoryWriter.Position.advance`).
+        case .checkpoint: return .checkpoint(retained: [])
+        case .body, .abort, .gap, .position, .cursor, .unknown: return nil
+        default: return record
+        }
+    }
+
     /// The subject of an `accept` frame in a trace file; empty if it was not kept.
     var keptSubject: String {
         guard case .accept(let accept) = record,
@@ -55,8 +57,11 @@ extension OpenJournal {
     /// The subject is in the first bytes of a message.
     private static let headerLimit = 16 << 10
 
-    /// The decoded subject of one of this journal's `accept` frames.
-    func subject(of frame: ScannedFrame) throws -> String { DecodedText.subject(of: try start(of: frame)) }
+    /// The decoded subject of one of this journal's frames; empty unless it is an `accept`.
+    func subject(of frame: ScannedFrame) throws -> String {
+        guard case .accept = frame.record else { return "" }
+        return DecodedText.subject(of: try start(of: frame))
+    }
 
     /// The first bytes of the content of one of this journal's `accept` frames.
     func start(of frame: ScannedFrame) throws -> [UInt8] {

@@ -68,9 +68,9 @@ package final class NodeRunner: Sendable {
         let tracer = WorkThread("traces")
         workers = [reader, background, loginWorker, tracer]
         mail = HistoryFollower(configuration, directory, log)
-        let history = History(directory: directory, limits: options.history, erasures: mail.erasures, log: log) {
-            [mail] in mail.keepsSubjects
-        }
+        let history = History(
+            directory: directory, limits: options.history, erasures: mail.erasures, drafts: mail.drafts, log: log,
+            keepsSubjects: { [mail] in mail.keepsSubjects })
         var node = Node(configuration: configuration.nodeConfiguration(in: directory), at: Clock.now())
         let found = try NodeRunner.recover(directory, into: &node, log)
         let relay = Deferred<NodeHost>()

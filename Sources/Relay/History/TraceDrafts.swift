@@ -1,0 +1,80 @@
+internal import Journal
+internal import Primitives
+internal import Synchronization
+
+/// The content of a deleted journal's trace file: its frames without messages' content.
+struct Extract {
+    let journal: JournalID
+    private(set) var bytes: [UInt8] = []
+
+    init(journal: JournalID) { self.journal = journal }
+
+    mutating func add(_ record: Record, of frame: ScannedFrame) {
+        Frame.append(record, epoch: frame.header.epoch, journal: journal, offset: UInt64(bytes.count), to: &bytes)
+    }
+}
+
+/// The extract of a live journal's first frames.
+struct TraceDraft {
+    fileprivate(set) var extract: Extract
+    let hasSubjects: Bool
+    /// The end and the epoch of the last frame that was added.
+    fileprivate(set) var end: UInt64 = 0
+    fileprivate(set) var epoch: UInt64 = 0
+    /// Decides which erasures can apply. A message that was moved from a damaged journal is older than this one.
+    fileprivate(set) var oldestMessage: WallTime
+
+    /// Ignores all but the next frame. Returns how many bytes were added.
+    fileprivate mutating func add(_ frame: ScannedFrame, subject: String?) -> Int {
+        guard frame.offset == end, hasSubjects == (subject != nil) else { return 0 }
+        (end, epoch) = (frame.end, frame.header.epoch)
+        if case .accept(let accept) = frame.record { oldestMessage = min(oldestMessage, accept.id.ulid.time) }
+        let before = extract.bytes.count
+        if let record = frame.traceRecord(subject: subject ?? "") { extract.add(record, of: frame) }
+        return extract.bytes.count - before
+    }
+}
+
+/// Builds trace files in memory from the frames that the history reads anyway. When a journal is deleted, only the frames after
+/// its draft have to be read. Without a draft, all are.
+final class TraceDrafts: Sendable {
+    private struct State {
+        var drafts: [JournalID: TraceDraft] = [:]
+        var size = 0
+    }
+
+    private let limit: Int
+    private let state = Mutex(State())
+
+    /// - Parameter limit: Drafts stop growing at so many bytes in total. A full journal of 4 KiB messages needs about 6 MiB.
+    init(limit: Int = 16 << 20) { self.limit = limit }
+
+    /// - Parameter subject: Nil if subjects are not kept.
+    func add(_ frame: ScannedFrame, subject: String?, of journal: JournalID) {
+        // Compaction writes this journal's trace files.
+        if case .checkpoint = frame.record { return discard(journal) }
+        state.withLock { state in
+            guard state.size < limit else { return }
+            if frame.offset == 0, state.drafts[journal] == nil {
+                state.drafts[journal] = TraceDraft(
+                    extract: Extract(journal: journal), hasSubjects: subject != nil, oldestMessage: journal.ulid.time)
+            }
+            let added = state.drafts[journal]?.add(frame, subject: subject) ?? 0
+            state.size += added
+        }
+    }
+
+    func take(_ journal: JournalID) -> TraceDraft? {
+        state.withLock { state in
+            let draft = state.drafts.removeValue(forKey: journal)
+            state.size -= draft?.extract.bytes.count ?? 0
+            return draft
+        }
+    }
+
+    func discard(_ journal: JournalID) { _ = take(journal) }
+
+    func discardAll(but live: Set<JournalID>) {
+        for journal in state.withLock({ Array($0.drafts.keys) }) where !live.contains(journal) { discard(journal) }
+    }
+}

@@ -3,7 +3,7 @@ internal import Primitives
 internal import Submission
 
 /// Reads from a session's client, within the client's time limits.
-// Sendable: the session lends it to its socket's loop only while it waits for `receive`.
+// Sendable: an I/O thread uses it only during `receive`, while the session is suspended and does not touch it.
 final class ClientReader: @unchecked Sendable {
     /// A client that has so many bytes of replies to read is not read from until it has.
     static let unreadReplies = 4 << 10
@@ -11,6 +11,8 @@ final class ClientReader: @unchecked Sendable {
     var pace = ClientPace()
     /// The message that `receive` fills.
     var message: ArrivingMessage?
+    /// The bytes of a BDAT chunk that `receive` has yet to read; nil after DATA.
+    var restOfChunk: UInt64?
 
     func read(from connection: Connection, until end: Instant) async throws(ConnectionError) {
         let deadline = min(pace.wait(from: Clock.instant()), end)
@@ -30,7 +32,7 @@ final class ClientReader: @unchecked Sendable {
         try await read(from: connection, until: end)
     }
 
-    /// Feeds what follows DATA to `message`. Returns true when that is complete, and false when it needs room.
+    /// Feeds content to `message`. Returns true at the final dot or the chunk's end, and false when the message needs room.
     func receive(
         from connection: Connection, until end: Instant, _ pipeline: Pipeline
     ) async throws(ConnectionError) -> Bool {
@@ -38,11 +40,21 @@ final class ClientReader: @unchecked Sendable {
         repeat {
             if connection.input.isEmpty { try await readContent(from: connection, until: end, pipeline) }
             let (consumed, isComplete) = connection.input.withUnreadBytes { bytes in
-                message.feed(UnsafeRawBufferPointer(rebasing: bytes.prefix(ArrivingMessage.slice)))
+                feed(bytes.prefix(ArrivingMessage.slice), to: message)
             }
             connection.input.consume(consumed)
             if isComplete { return true }
         } while message.hasRoom()
         return false
+    }
+
+    private func feed(
+        _ bytes: Slice<UnsafeRawBufferPointer>, to message: ArrivingMessage
+    ) -> (consumed: Int, isComplete: Bool) {
+        guard let rest = restOfChunk else { return message.feed(UnsafeRawBufferPointer(rebasing: bytes)) }
+        let part = bytes.prefix(Int(clamping: rest))
+        message.feed(chunk: UnsafeRawBufferPointer(rebasing: part))
+        restOfChunk = rest - UInt64(part.count)
+        return (part.count, restOfChunk == 0)
     }
 }

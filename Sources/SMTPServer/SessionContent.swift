@@ -29,20 +29,8 @@ extension SMTPSession {
     /// Receives the message after DATA.
     func collect(_ envelope: Envelope) async throws -> Reply {
         let message = arriving(envelope)
-        let (reader, end, pipeline) = (reader, readLimit, server.pipeline)
-        reader.message = message
-        defer { reader.message.take()?.release() }
-        @Sendable func receive(_ connection: Connection) async throws(ConnectionError) -> Bool {
-            try await reader.receive(from: connection, until: end, pipeline)
-        }
-        do throws(ConnectionError) {
-            // The pace of untrusted clients has to stay visible on this loop (`endIfTooSlowForCrowd`).
-            while try await !(isUntrusted ? receive(connection) : connection.withSocket(receive)) {
-                await message.makeRoom()
-            }
-        } catch {
-            try endContent(after: error)
-        }
+        defer { message.release() }
+        try await receive(message, chunk: nil)
         return await accept(message, envelope)
     }
 
@@ -51,7 +39,11 @@ extension SMTPSession {
         let message = chunked.take() ?? arriving(envelope)
         let answer: Reply?
         do {
-            try await read(chunk, into: message)
+            if chunk.count > 0 {
+                try await receive(message, chunk: chunk.count)
+                await message.makeRoom()
+            }
+            if chunk.isLast { message.endChunks() }
             answer = chunk.isLast ? await accept(message, envelope) : message.refusal
         } catch {
             message.release()
@@ -65,14 +57,22 @@ extension SMTPSession {
         return answer
     }
 
-    private func read(_ chunk: Chunk, into message: ArrivingMessage) async throws {
-        var rest = chunk.count
-        while rest > 0 {
-            if connection.input.isEmpty { try await readContent() }
-            rest -= UInt64(receive(message, upTo: rest))
-            await message.makeRoom()
+    /// Reads a BDAT chunk of this size or, without one, the content after DATA.
+    private func receive(_ message: ArrivingMessage, chunk: UInt64?) async throws {
+        let (reader, end, pipeline) = (reader, readLimit, server.pipeline)
+        (reader.message, reader.restOfChunk) = (message, chunk)
+        defer { reader.message = nil }
+        @Sendable func receive(_ connection: Connection) async throws(ConnectionError) -> Bool {
+            try await reader.receive(from: connection, until: end, pipeline)
         }
-        if chunk.isLast { message.endChunks() }
+        do throws(ConnectionError) {
+            // The pace of untrusted clients has to stay visible on this loop (`endIfTooSlowForCrowd`).
+            while try await !(isUntrusted ? receive(connection) : connection.withSocket(receive)) {
+                await message.makeRoom()
+            }
+        } catch {
+            try endContent(after: error)
+        }
     }
 
     /// Discards a message whose last chunk will not arrive.
@@ -101,17 +101,6 @@ extension SMTPSession {
     private func endContent(after error: ConnectionError) throws {
         if error == .timedOut { try refuseSlowness(at: "content") }
         throw error
-    }
-
-    /// Feeds what has arrived of a chunk with `rest` bytes left. Returns the number consumed.
-    private func receive(_ message: ArrivingMessage, upTo rest: UInt64) -> Int {
-        let consumed = connection.input.withUnreadBytes { bytes in
-            let count = Int(min(rest, UInt64(min(bytes.count, ArrivingMessage.slice))))
-            message.feed(chunk: UnsafeRawBufferPointer(rebasing: bytes[..<count]))
-            return count
-        }
-        connection.input.consume(consumed)
-        return consumed
     }
 
     private func accept(_ message: ArrivingMessage, _ envelope: Envelope) async -> Reply {

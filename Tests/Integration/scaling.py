@@ -36,8 +36,18 @@ def io_thread_wakeups(node):
     return [int((task / "status").read_text().split("\nvoluntary_ctxt_switches:")[1].split()[0]) for task in tasks]
 
 
+def send_chunks(client, message, size):
+    """Sends a message in pipelined BDAT chunks, which smtplib does not support."""
+    client.ehlo_or_helo_if_needed()
+    client.mail("app@example.com")
+    client.rcpt("ann@example.net")
+    chunks = [message[start:start + size] for start in range(0, len(message), size)]
+    client.send(b"".join(b"BDAT %d\r\n" % len(chunk) + chunk for chunk in chunks) + b"BDAT 0 LAST\r\n")
+    equal({client.getreply()[0] for _ in range(len(chunks) + 1)}, {250}, "the replies to BDAT")
+
+
 def content():
-    """messages of all sizes pass through eight threads unchanged, over STARTTLS, implicit TLS and plaintext"""
+    """messages of all sizes pass through eight threads unchanged, with DATA and BDAT, over TLS and plaintext"""
     with Stage() as stage:
         node, implicit, upstream, context = start(stage)
         before = io_thread_wakeups(node)
@@ -56,7 +66,10 @@ def content():
                     lines = [b"." * (line % 3) + os.urandom(32).hex().encode() for line in range(size // 66 + 1)]
                     bodies.append(b"\r\n".join(lines) + b"\r\n")
                     message = b"From: app@example.com\r\n\r\n" + bodies[-1]
-                    client.sendmail("app@example.com", ["ann@example.net"], message)
+                    if number % 2:
+                        send_chunks(client, message, size // number + 7)
+                    else:
+                        client.sendmail("app@example.com", ["ann@example.net"], message)
             return bodies
 
         with ThreadPoolExecutor(24) as pool:

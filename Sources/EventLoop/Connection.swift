@@ -54,7 +54,7 @@ package final class Connection {
     /// Whether the queued output may be written to the socket at an instant. It applies to each write until that output has been
     /// sent. If it is false, the output is discarded and the connection ends.
     package var sendCondition: ((Instant) -> Bool)?
-    /// If set, it is called instead, and the output stays queued.
+    /// If set, a false `sendCondition` calls this and keeps the output queued, instead of ending the connection.
     var whenConditionFails: (() -> Void)?
     var readsLarge = false
     var isNotedWritten = false

@@ -45,7 +45,7 @@ final class PooledSocket: @unchecked Sendable {
     func open(_ raw: Int32, peer: SocketAddress) {
         do {
             let connection = try Connection(borrowing: raw, peer: peer, on: loop)
-            // A wrong guess costs one system call; waiting for epoll would cost a turn.
+            // Try the socket at once instead of waiting for epoll. If it is not ready, that wastes only one system call.
             (connection.readable, connection.writable) = (true, true)
             connection.heedsCancellation = false
             connection.whenPeerEnds = { [unowned self] in report { $0.peerEnded() } }

@@ -105,20 +105,20 @@ extension NodeServices {
     }
 
     func askPeers(_ request: HTTPRequest, _ members: [Membership.Member], _ timeout: Duration) async -> PeerAnswers {
-        let what = PeerQuestion.encode(request)
+        var all = await askPeers(request, members.filter(\.status.isAlive).map(\.status.replica), timeout)
+        all.silent = (all.silent + members.filter { !$0.status.isAlive }.map(\.name)).sorted()
+        return all
+    }
+
+    func askPeers(_ request: HTTPRequest, _ replicas: [ReplicaID], _ timeout: Duration) async -> PeerAnswers {
+        let question = PeerQuestion.encode(request)
         var all = PeerAnswers()
         await withTaskGroup(of: (String, HTTPResponse?, Duration).self) { group in
-            for member in members {
-                guard member.status.isAlive else {
-                    all.silent.append(member.name)
-                    continue
-                }
+            for replica in replicas {
                 group.addTask {
                     let began = Clock.instant()
-                    let answer = await peers.ask(member.status.replica, what, timeout: timeout)
-                    return (
-                        member.name, answer.flatMap { PeerQuestion.decode(response: $0) }, Clock.instant() - began
-                    )
+                    let answer = await peers.ask(replica, question, timeout: timeout)
+                    return (replica.node, answer.flatMap { PeerQuestion.decode(response: $0) }, Clock.instant() - began)
                 }
             }
             for await (node, response, took) in group {

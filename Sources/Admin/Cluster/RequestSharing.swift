@@ -16,7 +16,7 @@ extension NodeServices {
     package func replicate(_ entry: RequestLog.Entry) async {
         let request = HTTPRequest(method: "POST", path: NodeServices.path, body: HTTPResponse.json([entry]).body)
         if let holders = await holders(of: entry.name) {
-            _ = await ask(holders.homes + holders.subscribers, request, timeout: PeerTimeout.listing)
+            _ = await askPeers(request, holders.homes + holders.subscribers, PeerTimeout.listing)
         } else {
             _ = await askPeers(request, timeout: PeerTimeout.listing)
         }
@@ -26,7 +26,8 @@ extension NodeServices {
         if let entry = await idempotencyLog.find(name) { return entry }
         guard let homes = await holders(of: name)?.homes else { return nil }
         let request = HTTPRequest(method: "GET", path: "\(NodeServices.path)/\(name)")
-        return await ask(homes, request, timeout: PeerTimeout.glance).first { $0.status == 200 }?.decode()
+        var answers = await askPeers(request, homes, PeerTimeout.glance)
+        return answers.decoded(as: RequestLog.Entry.self).first?.answer
     }
 
     func findEntryHere(_ request: HTTPRequest) async -> HTTPResponse {
@@ -36,17 +37,6 @@ extension NodeServices {
     /// - Parameter name: A hexadecimal hash.
     private func holders(of name: String) async -> KeyHolders? {
         await peers.holders(ofKeyWithHash: UInt64(name.prefix(8), radix: 16) ?? 0)
-    }
-
-    /// The responses that arrive in time.
-    private func ask(_ nodes: [ReplicaID], _ request: HTTPRequest, timeout: Duration) async -> [HTTPResponse] {
-        let question = PeerQuestion.encode(request)
-        return await withTaskGroup { group in
-            for node in nodes { group.addTask { await peers.ask(node, question, timeout: timeout) } }
-            return await group.reduce(into: []) { responses, bytes in
-                if let response = bytes.flatMap(PeerQuestion.decode(response:)) { responses.append(response) }
-            }
-        }
     }
 
     func storeRequests(_ request: HTTPRequest) async throws -> HTTPResponse {

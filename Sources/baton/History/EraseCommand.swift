@@ -37,7 +37,7 @@ private func erase(_ arguments: Arguments) async throws -> Int32 {
     var answer: EraseAnswer = try client.decode(bytes)
     let isJSON = arguments.has("json")
     if !isJSON {
-        Output.line("removed from the history: \(counted(answer.removed, "message"))")
+        Output.line("removed from the history: \(counted(answer.removed, "entry", "entries")), one for each recipient")
         for place in answer.remains { Output.line("  still in  \(place)") }
     }
     guard arguments.has("wait") else {

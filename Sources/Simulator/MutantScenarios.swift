@@ -10,6 +10,7 @@ extension Simulation {
         case .dotWithoutLease:
             stops.lazy.map { wokenOwner([.dotWithoutLease], stoppedAfter: $0) }.first { $0.violation != nil }
         case .changeInTakeover: twoChanges([.changeInTakeover])
+        case .joiningVotes: interruptedCopy([.joiningVotes])
         case .halfWithoutRemoved: halfLostDuringRemoval([.halfWithoutRemoved])
         case .lateOutcomeIgnored: lateOutcome([.lateOutcomeIgnored])
         case .lateOutcomeWrongEpoch: lateRefusal([.lateOutcomeWrongEpoch])
@@ -103,6 +104,32 @@ extension Simulation {
         simulation.wipe(members[1], keepsFormer: true)
         simulation.run(for: .seconds(5))
         simulation.start(members[0].index)
+        simulation.run(for: .seconds(20))
+        return simulation
+    }
+
+    /// The owner loses its connection to a replaced node just as it starts to copy a journal there. That node must not become a
+    /// member yet, or `baton status` would count a copy that does not exist.
+    package static func interruptedCopy() -> Simulation? { interruptedCopy([]) }
+
+    private static func interruptedCopy(_ mutations: Set<Mutation>) -> Simulation? {
+        let simulation = threeNodes(mutations)
+        simulation.network.delay = .milliseconds(5)...(.milliseconds(6))
+        simulation.set("up1", [.refuseConnect: 1])
+        guard let id = simulation.send(to: ["r@example.net"]) else { return nil }
+        simulation.run(for: .seconds(1))
+        guard let journal = simulation.books.messages[id]?.journals.last,
+            let chronicle = simulation.chronicles[journal]
+        else { return nil }
+        let (owner, replaced) = (simulation.machines[0], simulation.machines[2])
+        simulation.wipe(replaced.index)
+        guard simulation.run(until: { owner.node?.owner(of: journal)?.joining != nil }) else { return nil }
+        simulation.network.isCut[owner.index][replaced.index] = true
+        simulation.run(for: .seconds(1))
+        if chronicle.ownersSet.contains(replaced.replica), replaced.disk.files[journal]?.frames.isEmpty != false {
+            simulation.fail("\(replaced.name) is a member of \(journal.short) without a copy")
+        }
+        simulation.cutOff([])
         simulation.run(for: .seconds(20))
         return simulation
     }

@@ -120,6 +120,13 @@ struct HealingTests {
         #expect(Simulation.scenario(without: "half-without-removed")?.violation != nil)
     }
 
+    @Test("a replaced node becomes a member only once it has its copy")
+    func interruptedCopy() throws {
+        let simulation = try #require(Simulation.interruptedCopy())
+        #expect(simulation.violation == nil && isWhole(simulation))
+        #expect(Simulation.scenario(without: "joining-votes")?.violation?.contains("without a copy") == true)
+    }
+
     @Test("a spare takes the place of a node that stays silent, and not before its time")
     func spare() {
         let simulation = simulation(nodes: 4) { $0.healAfter = .seconds(30) }

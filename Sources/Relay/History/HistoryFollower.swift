@@ -2,7 +2,6 @@ internal import CLinux
 internal import Configuration
 internal import EventLoop
 internal import Glibc
-internal import Journal
 internal import Logging
 package import MailHistory
 internal import Node
@@ -11,21 +10,13 @@ package import Primitives
 internal import Routing
 internal import Synchronization
 
-/// Keeps the history of mail up to date: a thread of low priority reads what is committed from the journals' files, long after
-/// the message has gone on (`architecture.md`, 'History'). Losing all of it changes nothing for the queue.
+/// Runs the message history's threads: one of the lowest priority that records committed frames, and one for searches
+/// (`architecture.md`, 'History'). The queue does not depend on either.
 package final class HistoryFollower: Sendable {
-    /// Read at once.
-    private static let window = 1 << 20
-    /// Rows that are written in one transaction.
-    private static let batch = 4000
+    /// Seconds between reads.
     private static let pause = 1.0
 
-    private struct Mark: Sendable {
-        var journal: JournalID
-        var committed: UInt64
-    }
-
-    /// Who waits until all is read.
+    /// A search that waits until the history is up to date.
     private final class Waiter: Sendable {
         private let continuation: Mutex<UnsafeContinuation<Void, Never>?>
 
@@ -35,7 +26,7 @@ package final class HistoryFollower: Sendable {
     }
 
     private enum Work: Sendable {
-        case look(Waiter)
+        case wake(Waiter)
         case run(@Sendable (HistoryWriter?) -> Void)
     }
 
@@ -51,8 +42,6 @@ package final class HistoryFollower: Sendable {
     private let classifier: ReplyClassifier
     private let log: LogWriter
     private let limits: Mutex<MailHistory.Limits>
-    /// The journals whose failure to be read was logged.
-    private let unreadable = Mutex<Set<JournalID>>([])
     private let inbox = Mailbox<Work>()
     private let searches = WorkThread("searches")
     private let thread = Mutex<SystemThread?>(nil)
@@ -78,13 +67,11 @@ package final class HistoryFollower: Sendable {
     /// - Parameter traces: Their limits are enforced from this thread too, since an idle node writes no trace files.
     func start(with host: NodeHost, traces: History) {
         let loop = host.loop
-        let marks: @Sendable () -> [Mark] = {
-            let answer = Mailbox<[Mark]>()
-            loop.post { _ in
-                answer.put(host.borrow { $0.committedJournals.map { Mark(journal: $0, committed: $1) } })
-            }
-            var batch: [[Mark]] = []
-            // A loop that has ended answers nobody.
+        let journals: @Sendable () -> HistoryReader.Journals = {
+            let answer = Mailbox<HistoryReader.Journals>()
+            loop.post { _ in answer.put(host.borrow { $0.committedJournals.map { (id: $0, committed: $1) } }) }
+            var batch: [HistoryReader.Journals] = []
+            // The loop may have stopped.
             _ = answer.receive(into: &batch, within: 2)
             return batch.first ?? []
         }
@@ -95,7 +82,7 @@ package final class HistoryFollower: Sendable {
                 } catch {
                     log.log("history-failed", .warning, [.init("reason", error.description)])
                 }
-                run(marks, traces)
+                run(journals, traces)
             }
         }
     }
@@ -109,7 +96,7 @@ package final class HistoryFollower: Sendable {
         exports.stop()
     }
 
-    // MARK: Questions
+    // MARK: Queries
 
     package var isKept: Bool { limits.withLock { $0.retention != nil } }
 
@@ -207,7 +194,7 @@ package final class HistoryFollower: Sendable {
     private func catchUp() async {
         await withUnsafeContinuation { continuation in
             let waiter = Waiter(continuation)
-            inbox.put(.look(waiter))
+            inbox.put(.wake(waiter))
             searches.begin {}
             Task(executorPreference: TaskPool.shared) {
                 // Only cancellation throws, and nobody cancels this task.
@@ -219,11 +206,10 @@ package final class HistoryFollower: Sendable {
 
     // MARK: The thread
 
-    private func run(_ marks: () -> [Mark], _ traces: History) {
-        // Whatever else has to be done comes first. The system takes this for one thread alone.
+    private func run(_ journals: () -> HistoryReader.Journals, _ traces: History) {
+        // Lowers the priority of this thread only.
         _ = baton_yield_to_others()
-        var writer: HistoryWriter?
-        var positions: [JournalID: HistoryWriter.Position] = [:]
+        var reader: HistoryReader?
         var retryAt = Instant(nanoseconds: 0)
         var boundAt = Clock.instant() + .minutes(1)
         var quarantines = 0
@@ -232,181 +218,43 @@ package final class HistoryFollower: Sendable {
             let now = Clock.instant()
             let limits = currentLimits
             do throws(DatabaseError) {
-                if now >= retryAt { try upkeep.quarantine(writer) }
+                if now >= retryAt { try upkeep.quarantine(reader?.writer) }
                 if quarantines != condition.quarantines {
-                    (writer, positions, quarantines) = (nil, [:], condition.quarantines)
+                    (reader, quarantines) = (nil, condition.quarantines)
                     for health in [writerHealth, upkeepHealth, searchHealth] { health.reset() }
                 }
                 if limits.retention == nil {
-                    (writer, positions) = (nil, [:])
+                    reader = nil
                 } else if now >= retryAt, !upkeep.isDiskFull {
                     try writerHealth.observe { () throws(DatabaseError) in
-                        if writer == nil { writer = try makeWriter() }
-                        writer?.firstDay = firstDay
-                        if let writer { try readOn(marks(), writer, &positions) }
+                        if reader == nil {
+                            reader = try HistoryReader(
+                                history, classifier: classifier, directory: directory, drafts: drafts, log: log)
+                        }
+                        reader?.writer.firstDay = firstDay
+                        reader?.keepsSubjects = keepsSubjects
+                        try reader?.readNewFrames(of: journals())
                     }.get()
                 }
             } catch {
                 // What was not written is read again: at once if quarantining a file can help.
-                (writer, positions) = (nil, [:])
+                reader = nil
                 log.log("history-failed", .warning, [.init("reason", error.description)])
                 history.noteDamage(error)
                 if !error.isDamaged || !history.hasDamage { retryAt = now + .minutes(1) }
             }
-            upkeep.run(limits, writer, health: upkeepHealth)
+            upkeep.run(limits, reader?.writer, health: upkeepHealth)
             if now >= boundAt {
                 traces.bound()
                 boundAt = now + .minutes(1)
             }
             for work in batch {
                 switch work {
-                case .look(let waiter): waiter.resume()
-                case .run(let work): work(writer)
+                case .wake(let waiter): waiter.resume()
+                case .run(let work): work(reader?.writer)
                 }
             }
         }
-        for case .look(let waiter) in batch { waiter.resume() }
-    }
-
-    private func makeWriter() throws(DatabaseError) -> HistoryWriter {
-        let writer = try HistoryWriter(history, classifier: classifier)
-        try writer.begin(at: Clock.wall())
-        return writer
-    }
-
-    // MARK: Reading
-
-    private func readOn(
-        _ marks: [Mark], _ writer: HistoryWriter, _ positions: inout [JournalID: HistoryWriter.Position]
-    ) throws(DatabaseError) {
-        var read: [JournalID: HistoryWriter.Position] = [:]
-        let live = Set(marks.map(\.journal))
-        drafts.discardAll(but: live)
-        let names = try history.fileNames()
-        let parts = HistoryPart.all(among: names, in: directory)
-        for part in parts { try readPart(part, writer, &positions) }
-        for mark in marks {
-            let known = try position(of: mark.journal, writer, &positions)
-            guard mark.committed > known.offset else { continue }
-            let path = directory.journalPath(mark.journal)
-            try self.read(mark.journal, path, upTo: mark.committed, from: known, writer, &read)
-            positions[mark.journal] = read[mark.journal] ?? positions[mark.journal]
-        }
-        // What finished journals leave behind, without the contents.
-        var kept = Set(parts.map(\.journal))
-        for name in names where name.hasSuffix(".journal") {
-            guard let id = ULID(text: name.dropLast(8)).map(JournalID.init), !live.contains(id) else { continue }
-            kept.insert(id)
-            let position = try position(of: id, writer, &positions)
-            guard !position.isDone else { continue }
-            try self.read(id, "\(directory.historyPath)/\(name)", upTo: nil, from: position, writer, &read)
-            read[id, default: position].isDone = true
-            positions[id] = read[id]
-        }
-        try writer.commit(read)
-        let gone = positions.keys.filter { !live.contains($0) && !kept.contains($0) }
-        guard !gone.isEmpty, !marks.isEmpty else { return }
-        for id in gone { positions[id] = nil }
-        unreadable.withLock { $0.subtract(gone) }
-        try writer.forget(journalsBut: live.union(kept))
-    }
-
-    private func position(
-        of journal: JournalID, _ writer: HistoryWriter, _ positions: inout [JournalID: HistoryWriter.Position]
-    ) throws(DatabaseError) -> HistoryWriter.Position {
-        if let known = positions[journal] { return known }
-        let position = try writer.position(of: journal)
-        positions[journal] = position
-        return position
-    }
-
-    /// Reads the frames that were compacted before they were read here.
-    private func readPart(
-        _ part: HistoryPart, _ writer: HistoryWriter, _ positions: inout [JournalID: HistoryWriter.Position]
-    ) throws(DatabaseError) {
-        var position = try position(of: part.journal, writer, &positions)
-        guard part.end > position.offset else { return }
-        drafts.discard(part.journal)
-        let wantsSubjects = keepsSubjects
-        do {
-            try scanHistory(of: part.journal, in: try OpenFile.waitingForDescriptor(part.path, .read)) { frame in
-                guard frame.offset >= position.offset, position.advance(to: frame) else { return }
-                try writer.read(frame, position.frames, of: part.journal, nodes: position.nodes) {
-                    wantsSubjects ? $0.keptSubject : ""
-                }
-                if writer.pendingRows >= HistoryFollower.batch { try writer.commit([:]) }
-            }
-        } catch let error as DatabaseError {
-            throw error
-        } catch {
-            log.log("history-failed", .warning, [.init("reason", "\(error)")])
-        }
-        position.offset = part.end
-        try writer.commit([part.journal: position])
-        positions[part.journal] = position
-    }
-
-    /// Whether a compaction has happened since the parts were listed.
-    private func hasUnreadPart(_ journal: JournalID, after offset: UInt64) throws(DatabaseError) -> Bool {
-        HistoryPart.all(among: try history.fileNames(), in: directory)
-            .contains { $0.journal == journal && $0.end > offset }
-    }
-
-    /// - Parameter end: The journal's commit offset; nil for a trace file, which is read to its end.
-    private func read(
-        _ journal: JournalID, _ path: String, upTo end: UInt64?, from start: HistoryWriter.Position,
-        _ writer: HistoryWriter, _ read: inout [JournalID: HistoryWriter.Position]
-    ) throws(DatabaseError) {
-        do {
-            // A journal that has just been retired is among the trace files next time.
-            guard let file = try History.open(path) else { return }
-            try self.read(journal, OpenJournal(journal, file), upTo: end, from: start, writer, &read)
-        } catch let error as DatabaseError {
-            throw error
-        } catch {
-            // One unreadable file must not stop the history of the others. A journal is tried again each second.
-            if unreadable.withLock({ $0.insert(journal).inserted }) {
-                log.log("history-failed", .warning, [.init("reason", "\(error)")])
-            }
-        }
-    }
-
-    private func read(
-        _ journal: JournalID, _ file: OpenJournal, upTo end: UInt64?, from start: HistoryWriter.Position,
-        _ writer: HistoryWriter, _ read: inout [JournalID: HistoryWriter.Position]
-    ) throws {
-        let size = try file.size
-        var position = start
-        if end == nil {
-            // A trace file has the same frames as its journal, at other offsets.
-            (position.frames, position.offset) = try skipFrames(
-                start.frames, of: journal, length: size, window: HistoryFollower.window,
-                read: { offset, count in try file.read(at: offset, count: count) })
-            position.epoch = 0
-        } else if position.offset < file.layout.tail {
-            guard try !hasUnreadPart(journal, after: position.offset) else { return }
-            // The part has expired. Reading continues with the next frame that is left.
-            position.offset = file.layout.stored(position.offset..<file.layout.tail + 1)[0].range.lowerBound
-        }
-        let wantsSubjects = keepsSubjects
-        func visit(_ frame: ScannedFrame) throws {
-            let subject = !wantsSubjects ? nil : end == nil ? frame.keptSubject : try file.subject(of: frame)
-            if end != nil { drafts.add(frame, subject: subject, of: journal) }
-            var next = position
-            if next.advance(to: frame), end != nil || next.frames > start.frames {
-                try writer.read(frame, next.frames, of: journal, nodes: next.nodes) { _ in subject ?? "" }
-            }
-            (next.offset, next.epoch) = (frame.end, frame.header.epoch)
-            position = next
-            guard writer.pendingRows >= HistoryFollower.batch else { return }
-            read[journal] = position
-            try writer.commit(read)
-            read = [:]
-        }
-        defer { read[journal] = position }
-        _ = try scanJournal(
-            journal, from: position.offset, epoch: position.epoch, length: min(size, end ?? size),
-            afterDamage: end == nil ? .resynchronize : .stop, window: HistoryFollower.window,
-            read: { offset, count in try file.read(at: offset, count: count) }, frame: visit)
+        for case .wake(let waiter) in batch { waiter.resume() }
     }
 }

@@ -2,7 +2,7 @@ internal import Journal
 internal import Primitives
 internal import Synchronization
 
-/// The content of a deleted journal's trace file: its frames without messages' content.
+/// The bytes of a deleted journal's trace file: its frames, with the message content removed.
 struct Extract {
     let journal: JournalID
     private(set) var bytes: [UInt8] = []
@@ -46,7 +46,7 @@ final class TraceDrafts: Sendable {
     private let limit: Int
     private let state = Mutex(State())
 
-    /// - Parameter limit: Drafts stop growing at so many bytes in total. A full journal of 4 KiB messages needs about 6 MiB.
+    /// - Parameter limit: Drafts stop growing at so many bytes in total.
     init(limit: Int = 16 << 20) { self.limit = limit }
 
     /// - Parameter subject: Nil if subjects are not kept.

@@ -2,9 +2,9 @@ import Cluster
 import Node
 import Primitives
 
-/// Ways straight to the place where a guard stands, for those that chance reaches too seldom.
+/// Scripted runs for the mutants that random seeds reach too rarely.
 extension Simulation {
-    /// A run in which this guard is needed, with it left out; nil when seeds are enough.
+    /// The run that detects a mutant; nil if random seeds are enough.
     package static func scenario(without mutant: String) -> Simulation? {
         switch Mutation(rawValue: mutant) {
         case .dotWithoutLease:
@@ -54,12 +54,7 @@ extension Simulation {
             plan.nodes = 6
             plan.configuration.replicas = 5
         }
-        simulation.network.delay = .milliseconds(5)...(.milliseconds(6))
-        simulation.set("up1", [.refuseConnect: 1])
-        guard let id = simulation.send(to: ["r@example.net"]) else { return nil }
-        simulation.run(for: .seconds(1))
-        guard let journal = simulation.books.messages[id]?.journals.last,
-            let chronicle = simulation.chronicles[journal],
+        guard let (journal, chronicle) = simulation.queueOneMessage(),
             let lost = simulation.machines.last(where: { chronicle.replicas.contains($0.replica) })
         else { return nil }
         simulation.wipe(lost.index)
@@ -91,13 +86,7 @@ extension Simulation {
             plan.nodes = 4
             plan.configuration.healAfter = .seconds(5)
         }
-        simulation.network.delay = .milliseconds(5)...(.milliseconds(6))
-        simulation.set("up1", [.refuseConnect: 1])
-        guard let id = simulation.send(to: ["r@example.net"]) else { return nil }
-        simulation.run(for: .seconds(1))
-        guard let journal = simulation.books.messages[id]?.journals.last,
-            let chronicle = simulation.chronicles[journal]
-        else { return nil }
+        guard let (_, chronicle) = simulation.queueOneMessage() else { return nil }
         let members = simulation.machines.dropFirst().filter { chronicle.replicas.contains($0.replica) }
         simulation.kill(members[0].index)
         guard simulation.run(until: { chronicle.ownersSet.count == 2 }) else { return nil }
@@ -114,13 +103,7 @@ extension Simulation {
 
     private static func interruptedCopy(_ mutations: Set<Mutation>) -> Simulation? {
         let simulation = threeNodes(mutations)
-        simulation.network.delay = .milliseconds(5)...(.milliseconds(6))
-        simulation.set("up1", [.refuseConnect: 1])
-        guard let id = simulation.send(to: ["r@example.net"]) else { return nil }
-        simulation.run(for: .seconds(1))
-        guard let journal = simulation.books.messages[id]?.journals.last,
-            let chronicle = simulation.chronicles[journal]
-        else { return nil }
+        guard let (journal, chronicle) = simulation.queueOneMessage() else { return nil }
         let (owner, replaced) = (simulation.machines[0], simulation.machines[2])
         simulation.wipe(replaced.index)
         guard simulation.run(until: { owner.node?.owner(of: journal)?.joining != nil }) else { return nil }
@@ -134,10 +117,20 @@ extension Simulation {
         return simulation
     }
 
-    /// Until this is so; false when it is not after a minute.
-    private func run(until isSo: () -> Bool) -> Bool {
-        for _ in 0..<60_000 where !isSo() { run(for: .milliseconds(1)) }
-        return isSo()
+    /// Queues a message that cannot be delivered, and slows the network so that a scenario can act between two protocol steps.
+    private func queueOneMessage() -> (JournalID, Chronicle)? {
+        network.delay = .milliseconds(5)...(.milliseconds(6))
+        set("up1", [.refuseConnect: 1])
+        guard let id = send(to: ["r@example.net"]) else { return nil }
+        run(for: .seconds(1))
+        guard let journal = books.messages[id]?.journals.last, let chronicle = chronicles[journal] else { return nil }
+        return (journal, chronicle)
+    }
+
+    /// Returns false if the condition does not hold within a minute.
+    private func run(until condition: () -> Bool) -> Bool {
+        for _ in 0..<60_000 where !condition() { run(for: .milliseconds(1)) }
+        return condition()
     }
 
     /// When in its dialogue with an upstream an owner is stopped.

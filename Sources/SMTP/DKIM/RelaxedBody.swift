@@ -1,8 +1,9 @@
-/// The body of a message in the form that its hash is taken of: 'relaxed' (RFC 6376 §3.4.4), in which a receiver still knows
-/// it after white space has been changed on the way.
+internal import CByteScan
+
+/// Converts a body to DKIM's "relaxed" canonical form (RFC 6376 §3.4.4), whose hash survives changes to white space.
 ///
-/// Takes the dot-stuffed wire form, in pieces of any size. White space and line ends wait until something follows them: at
-/// the end of a line the one is dropped, at the end of the body the other.
+/// The input is dot-stuffed, in pieces of any size. White space and line ends are held back until text follows, because they are
+/// dropped at the end of a line and of the body, respectively.
 struct RelaxedBody: Hashable, Sendable {
     /// The next byte begins a line, where a dot is a stuffed one.
     private var beginsLine = true
@@ -11,7 +12,7 @@ struct RelaxedBody: Hashable, Sendable {
     private var lineEnds = 0
     private var isEmpty = true
 
-    /// Hands what is certain to `sink`, in pieces; long runs of empty lines, which count only once text follows them, in many.
+    /// Passes the output that later input cannot change to `sink`. A long run of empty lines is passed in several pieces.
     mutating func append(_ wire: UnsafeRawBufferPointer, to sink: Sink) {
         withUnsafeTemporaryAllocation(byteCount: 4096, alignment: 1) { room in
             var output = Output(room: room)
@@ -35,30 +36,13 @@ struct RelaxedBody: Hashable, Sendable {
 
     /// Most of a body is already in canonical form. Returns the end of such a run, which never ends in white space.
     private static func endOfUnchanged(_ wire: UnsafeRawBufferPointer, from start: Int) -> Int {
-        // Unchecked for speed: both loops read at most one byte ahead, and stop before the last one.
-        guard let bytes = wire.baseAddress?.assumingMemoryBound(to: UInt8.self) else { return start }
-        var end = start
-        // The compiler turns a block of fixed size into vector instructions.
-        while end + 32 < wire.count {
-            var found: UInt8 = 0
-            for index in 0..<32 { found |= changes(bytes[end &+ index], before: bytes[end &+ index &+ 1]) }
-            if found != 0 { break }
-            end += 32
-        }
-        while end + 1 < wire.count, changes(bytes[end], before: bytes[end + 1]) == 0 { end += 1 }
+        var end = baton_first_not_relaxed(wire.baseAddress, start, wire.count)
         while end > start {
-            let isLineEnd = end - start >= 2 && bytes[end - 2] == 0x0d && bytes[end - 1] == 0x0a
-            guard isLineEnd || bytes[end - 1] == 0x0d || bytes[end - 1] == 0x20 else { break }
+            let isLineEnd = end - start >= 2 && wire[end - 2] == 0x0d && wire[end - 1] == 0x0a
+            guard isLineEnd || wire[end - 1] == 0x0d || wire[end - 1] == 0x20 else { break }
             end -= 1
         }
         return end
-    }
-
-    /// 1 for a tab, a space before white space, and a line end before a stuffed dot. It has no branches.
-    @inline(__always)
-    private static func changes(_ byte: UInt8, before next: UInt8) -> UInt8 {
-        func bit(_ condition: Bool) -> UInt8 { condition ? 1 : 0 }
-        return bit(byte == 0x09) | bit(byte == 0x20) & bit(next <= 0x20) | bit(byte == 0x0a) & bit(next == 0x2e)
     }
 
     /// The body has ended; its last line gets a line end if it had none.

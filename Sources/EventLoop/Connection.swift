@@ -54,7 +54,7 @@ package final class Connection {
     /// Whether the queued output may be written to the socket at an instant. It applies to each write until that output has been
     /// sent. If it is false, the output is discarded and the connection ends.
     package var sendCondition: ((Instant) -> Bool)?
-    /// If set, a false `sendCondition` calls this and keeps the output queued, instead of ending the connection.
+    /// Called when `sendCondition` returns false. If it is set, the output stays queued and the connection stays open.
     var whenConditionFails: (() -> Void)?
     var readsLarge = false
     var isNotedWritten = false

@@ -17,7 +17,7 @@ struct RowWriter {
         }
     }
 
-    /// New rows per statement. SQLite opens every index for each statement, which is a fifth of the cost of a single row.
+    /// New rows per statement. SQLite opens every index once per statement, so rows in a batch share that cost.
     static let batchSize = 32
     private static let cachedNames = 50_000
 

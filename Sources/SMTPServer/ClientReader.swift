@@ -11,7 +11,7 @@ final class ClientReader: @unchecked Sendable {
     var pace = ClientPace()
     /// The message that `receive` fills.
     var message: ArrivingMessage?
-    /// The bytes of a BDAT chunk that `receive` has yet to read; nil after DATA.
+    /// The bytes of a BDAT chunk that `receive` has yet to read. Nil if the message is sent with DATA.
     var restOfChunk: UInt64?
 
     func read(from connection: Connection, until end: Instant) async throws(ConnectionError) {

@@ -66,7 +66,7 @@ extension SMTPSession {
             try await reader.receive(from: connection, until: end, pipeline)
         }
         do throws(ConnectionError) {
-            // The pace of untrusted clients has to stay visible on this loop (`endIfTooSlowForCrowd`).
+            // Untrusted clients are read on this loop, because `endIfTooSlowForCrowd` checks their data rate from here.
             while try await !(isUntrusted ? receive(connection) : connection.withSocket(receive)) {
                 await message.makeRoom()
             }

@@ -9,9 +9,9 @@ let traceCommands = [
         ], examples: ["baton trace 01JD9Q4X7M2TB3W1YFZK5S0ACD"],
         details: """
             Collects the events from all nodes; the NODE column shows where each one happened. A message that has left
-            the queue can be traced for 7 days. Any unique prefix of the ID is enough while the message is in the queue
-            or in the message history. Each node keeps the latest SMTP transcripts in memory: 4 MiB for failed attempts
-            and 4 MiB for the rest.
+            the queue can be traced for 7 days, or until a node's traces exceed 1 GiB (about two million messages). Any
+            unique prefix of the ID is enough while the message is in the queue or in the message history. Each node
+            keeps the latest SMTP transcripts in memory: 4 MiB for failed attempts and 4 MiB for the rest.
             JSON: id, accepted, sender, recipients[], bytes, messageId, delivered (recipients accepted by an upstream),
             finished (all have a final result), takeovers (moves to another node), uncertain (may have arrived twice),
             feedback{delivered, deferred, bounced, complained} (recipient counts, if feedback arrived after the 250),

@@ -69,7 +69,7 @@ package struct Hello: Hashable, Sendable {
             writer.write(number)
         }
         writer.write(wall.milliseconds)
-        writer.writeString(refusal.utf8.prefix(Hello.maximumText))
+        writer.writeString(refusal.utf8.characterSafePrefix(Hello.maximumText))
         writer.write(refusalCause.rawValue)
     }
 

@@ -83,7 +83,8 @@ package struct FilterMatcher {
 
     private mutating func holds(_ test: Filter.Test, forAttribute index: Int) -> Bool {
         if let result = holds(test, forTextIn: values[index]) { return result }
-        unreadable[index] = unreadable[index] ?? String(decoding: bytes[values[index]].prefix(100), as: UTF8.self)
+        unreadable[index] =
+            unreadable[index] ?? String(decoding: bytes[values[index]].characterSafePrefix(100), as: UTF8.self)
         return false
     }
 

@@ -33,7 +33,7 @@ package struct FeedbackRecord: Hashable, Sendable {
         self.heard = heard
         code = event.code
         enhanced = event.enhanced
-        text = Array(event.text.utf8.prefix(ReportedEvent.textLimit))
+        text = Array(event.text.utf8.characterSafePrefix(ReportedEvent.textLimit))
         remoteHost = String(event.remoteHost.prefix(255))
         eventID = String(event.eventID.prefix(255))
         self.source = source

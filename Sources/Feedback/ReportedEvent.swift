@@ -40,7 +40,7 @@ package struct ReportedEvent: Hashable, Sendable {
 
     /// The reply as it was quoted, with or without its codes, and a status that stands beside it.
     mutating func set(reply: String, status: String = "") {
-        var words = Array(reply.utf8.prefix(ReportedEvent.textLimit))[...]
+        var words = Array(reply.utf8.characterSafePrefix(ReportedEvent.textLimit))[...]
         if words.starts(with: Array("smtp;".utf8)) { words = words.dropFirst(5) }
         enhanced = EnhancedCode(leading: Array(status.utf8))
         if let spoken = SpokenReply(words) {

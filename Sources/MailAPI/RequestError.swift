@@ -1,3 +1,5 @@
+internal import Primitives
+
 /// Why a request is rejected. Each API formats it in its own way.
 package struct RequestError: Error, Codable, Hashable, Sendable {
     package enum Kind: Codable, Hashable, Sendable {
@@ -36,8 +38,8 @@ package struct RequestError: Error, Codable, Hashable, Sendable {
     package init(_ kind: Kind, _ field: String, _ text: String) {
         func shortened(_ text: String, to count: Int) -> String {
             guard text.utf8.count > count else { return text }
-            return String(decoding: text.utf8.prefix(count / 2), as: UTF8.self) + "…"
-                + String(decoding: text.utf8.suffix(count / 2), as: UTF8.self)
+            return String(decoding: text.utf8.characterSafePrefix(count / 2), as: UTF8.self) + "…"
+                + String(decoding: text.utf8.suffix(count / 2).drop(while: UTF8.isContinuation), as: UTF8.self)
         }
         self.kind = kind
         self.field = field.isEmpty ? nil : shortened(field, to: 200)
@@ -50,7 +52,7 @@ package struct RequestError: Error, Codable, Hashable, Sendable {
 
     static func invalidAddress(_ text: String, _ field: String) -> RequestError {
         var error = RequestError(.malformed, field, "\"\(text)\" is not a valid mail address")
-        error.addresses = [String(decoding: text.utf8.prefix(320), as: UTF8.self).trimmingBlanks]
+        error.addresses = [String(decoding: text.utf8.characterSafePrefix(320), as: UTF8.self).trimmingBlanks]
         return error
     }
 

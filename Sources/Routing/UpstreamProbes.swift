@@ -175,7 +175,7 @@ extension UpstreamProbes.View {
             writer.writeVariable(instant.map { UInt64(max(0, (now - $0).milliseconds)) + 1 } ?? 0)
         }
         writer.write(stage?.rawValue ?? .max)
-        writer.writeString(reason.utf8.prefix(UpstreamProbes.maximumReason))
+        writer.writeString(reason.utf8.characterSafePrefix(UpstreamProbes.maximumReason))
         return writer.bytes
     }
 

@@ -1,5 +1,6 @@
 internal import Logging
 internal import MailAPI
+internal import Primitives
 internal import SMTP
 
 /// Logs what is rejected of one request to send, with as much as is known about the request by then.
@@ -23,7 +24,7 @@ struct RejectionLog {
 
     private func add(_ error: RequestError, of mail: MailRequest?) {
         // An error can quote a field of any length.
-        let reason = String(decoding: error.sentence.utf8.prefix(512), as: UTF8.self)
+        let reason = String(decoding: error.sentence.utf8.characterSafePrefix(512), as: UTF8.self)
         var rejection = Rejection(client: request.client, stage: "http", code: api.answer(error).status, reason: reason)
         rejection.user = user
         rejection.sender = mail?.sender?.description

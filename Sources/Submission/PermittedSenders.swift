@@ -48,7 +48,7 @@ package struct PermittedSenders {
 
 extension Address {
     /// For replies and logs: an address from a header can have any length.
-    package var abbreviated: String { String(decoding: bytes.prefix(Limit.path), as: UTF8.self) }
+    package var abbreviated: String { String(decoding: bytes.characterSafePrefix(Limit.path), as: UTF8.self) }
 }
 
 extension String {

@@ -140,7 +140,8 @@ private final class TrackingService: HTTPService {
             kind, of: MessageFacts(token.message, user: token.user, flags: .partial), to: token.recipient, at: now,
             serial: .random(in: 0 ... .max))
         event.detail = token.detail
-        event.userAgent = String(decoding: (request.header("User-Agent") ?? "").utf8.prefix(300), as: UTF8.self)
+        event.userAgent = String(
+            decoding: (request.header("User-Agent") ?? "").utf8.characterSafePrefix(300), as: UTF8.self)
         if token.kind != .unsubscribe { event.machine = Visitor(userAgent: event.userAgent).rawValue }
         if settings.withLock({ $0.storeAddresses }) {
             // The balancer appends the address that it saw.

@@ -163,7 +163,7 @@ extension NodeServices {
         }
         if response.status == 404 { return nil }
         guard response.status == 200, let body: Body = response.decode() else {
-            let text = String(decoding: response.body.prefix(300), as: UTF8.self)
+            let text = String(decoding: response.body.characterSafePrefix(300), as: UTF8.self)
             throw BadRequest("\(member.name) responded: \(text)", status: 502)
         }
         return body

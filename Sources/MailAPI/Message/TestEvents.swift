@@ -9,7 +9,7 @@ extension MailRequest {
     /// The `accepted` event of each recipient of a test message.
     package func testEvents(id: MessageID, user: String) -> [MailEvent] {
         func shortened(_ text: String) -> String {
-            String(decoding: text.utf8.prefix(MailRequest.maximumTestField), as: UTF8.self)
+            String(decoding: text.utf8.characterSafePrefix(MailRequest.maximumTestField), as: UTF8.self)
         }
         var facts = MessageFacts(id, user: user)
         (facts.sender, facts.messageID, facts.tags) = (sender?.description ?? "", "<test.\(id)@baton>", tags)

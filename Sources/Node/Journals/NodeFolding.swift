@@ -100,7 +100,7 @@ extension Node {
             case .expired: queue[key].finish(position, .expired)
             case .deferred, .notSent, .unanswered:
                 queue[key].recipients[position].lastReply = String(
-                    decoding: Array("\(result.code) \(result.enhanced) ".utf8) + result.reply.prefix(256),
+                    decoding: Array("\(result.code) \(result.enhanced) ".utf8) + result.reply.characterSafePrefix(256),
                     as: UTF8.self)
                 if result.status == .deferred, let lane = outbound.lanes.index(of: outcome.upstream) {
                     let greylisting = result.greylistedSource.map {

@@ -286,7 +286,8 @@ package struct Reputation: Sendable {
     }
 
     static func shortened(_ reply: String) -> String {
-        reply.utf8.count <= maximumReply ? reply : String(decoding: reply.utf8.prefix(maximumReply), as: UTF8.self)
+        reply.utf8.count <= maximumReply
+            ? reply : String(decoding: reply.utf8.characterSafePrefix(maximumReply), as: UTF8.self)
     }
 
     /// FNV-1a: the same on all nodes.

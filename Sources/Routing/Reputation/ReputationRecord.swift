@@ -61,7 +61,7 @@ struct ReputationRecord: Hashable, Sendable {
         writer.writeVariable(UInt64(block.story.results))
         writer.writeVariable(UInt64(block.story.refused))
         writer.writeVariable(UInt64(block.story.refusedLater))
-        writer.writeString(entry.reply.utf8.prefix(Reputation.maximumReply))
+        writer.writeString(entry.reply.utf8.characterSafePrefix(Reputation.maximumReply))
     }
 
     init() {}

@@ -1,3 +1,5 @@
+internal import Primitives
+
 /// A bounce or delay warning without a delivery-status part, as Exim, qmail, Yahoo and many gateways send them.
 ///
 /// No standard describes these, so only addresses and quoted SMTP replies are extracted. The rest is quoted to the
@@ -16,7 +18,7 @@ package struct PlainBounce: Hashable, Sendable {
     init(_ kind: FeedbackKind, _ text: BounceText, failedRecipients: [String], readsReplies: Bool) {
         let whole = Array(text.lines.joined(separator: [0x0a]))
         quote =
-            String(decoding: whole.prefix(Self.quoteLimit), as: UTF8.self)
+            String(decoding: whole.characterSafePrefix(Self.quoteLimit), as: UTF8.self)
             + (whole.count > Self.quoteLimit ? "\n[truncated]" : "")
         summary.kind = kind
         summary.text = Self.oneLine(text.lines[...])

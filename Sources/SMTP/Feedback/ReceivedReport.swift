@@ -1,3 +1,5 @@
+internal import Primitives
+
 /// Another mail system's report on a message that it accepted from us: a delivery status (RFC 3464) or a complaint
 /// (RFC 5965) in a `multipart/report` (RFC 6522), or a bounce in plain text.
 ///
@@ -141,7 +143,7 @@ package struct ReceivedReport: Hashable, Sendable {
     /// `smtp; 550 5.1.1 <x@example.com>: user unknown`, or words of another kind.
     private static func read(_ diagnostic: String, into recipient: inout Recipient) {
         let isSMTP = diagnostic.lowercased().hasPrefix("smtp")
-        let words = Array(untyped(diagnostic).utf8.prefix(1024))
+        let words = Array(untyped(diagnostic).utf8.characterSafePrefix(1024))
         recipient.text = words
         guard isSMTP, let spoken = SpokenReply(words) else { return }
         recipient.code = spoken.code

@@ -1,3 +1,5 @@
+internal import Primitives
+
 /// A header field's text as people read it: encoded words decoded (RFC 2047).
 package enum DecodedText {
     /// In bytes.
@@ -6,7 +8,7 @@ package enum DecodedText {
     /// Of a message that begins with these bytes; empty when it has none.
     package static func subject(of message: [UInt8]) -> String {
         let field = HeaderFields(message, in: 0..<message.count).value("subject") ?? ""
-        return String(decoding: Array(decoded(field).utf8.prefix(limit)), as: UTF8.self)
+        return String(decoding: decoded(field).utf8.characterSafePrefix(limit), as: UTF8.self)
     }
 
     package static func decoded(_ text: String) -> String {

@@ -1,0 +1,11 @@
+import SMTP
+import Testing
+
+@Suite("Decoded header text")
+struct DecodedTextTests {
+    @Test("a long subject is cut between two characters")
+    func longSubject() {
+        let message = "Subject: \(String(repeating: "é", count: 300))\r\n\r\n"
+        #expect(DecodedText.subject(of: Array(message.utf8)) == String(repeating: "é", count: 127))
+    }
+}

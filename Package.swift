@@ -19,27 +19,250 @@ let strict: [SwiftSetting] = [
 // Optimising takes most of a release build's time: what no message passes through goes without.
 let unoptimised = strict + [.unsafeFlags(["-Onone"], .when(configuration: .release))]
 
-// What `cluster/up` builds to try Baton out takes 0.6 of the time, and 1.7 times the instructions a message.
-let isTryout = Context.environment["BATON_TRYOUT"] != nil
-let optimised = isTryout ? strict + [.unsafeFlags(["-Osize"], .when(configuration: .release))] : strict
-/// Few instructions of a message are here.
-let lesser = isTryout ? unoptimised + [.define("TRYOUT")] : strict
+func part(_ name: String, _ dependencies: String, exclude: [String] = [], settings: [SwiftSetting] = strict) -> Target {
+    .target(name: name, dependencies: names(dependencies), exclude: exclude, swiftSettings: settings)
+}
 
-func part(_ name: String, _ dependencies: [Target.Dependency] = [], settings: [SwiftSetting] = optimised) -> Target {
-    .target(name: name, dependencies: dependencies, swiftSettings: settings)
+func program(_ name: String, _ dependencies: String, settings: [SwiftSetting] = strict) -> Target {
+    .executableTarget(name: name, dependencies: names(dependencies), swiftSettings: settings)
 }
 
 func cTarget(_ name: String, linking libraries: [String] = []) -> Target {
-    .target(name: name, path: "Sources/System/\(name)", linkerSettings: libraries.map { .linkedLibrary($0) })
+    .target(name: name, linkerSettings: libraries.map { .linkedLibrary($0) })
 }
 
 func library(_ name: String, pkgConfig: String? = nil, apt: String) -> Target {
-    .systemLibrary(name: name, path: "Sources/System/\(name)", pkgConfig: pkgConfig, providers: [.apt([apt])])
+    .systemLibrary(name: name, pkgConfig: pkgConfig, providers: [.apt([apt])])
 }
 
-func tests(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
-    .testTarget(name: name, dependencies: dependencies, swiftSettings: unoptimised)
+func tests(_ name: String, _ dependencies: String, exclude: [String] = []) -> Target {
+    .testTarget(name: name, dependencies: names(dependencies), exclude: exclude, swiftSettings: unoptimised)
 }
+
+func names(_ list: String) -> [Target.Dependency] {
+    list.split(whereSeparator: \.isWhitespace).map { .byName(name: String($0)) }
+}
+
+/// Places targets in a folder of Sources. `ops/imports` checks the direction of imports between the folders.
+func layer(_ folder: String, _ targets: Target...) -> [Target] {
+    for target in targets { target.path = "Sources/\(folder)/\(target.path ?? target.name)" }
+    return targets
+}
+
+/// Places a target in the folder that it shares with the other targets of its feature.
+func feature(_ folder: String, _ target: Target) -> Target {
+    target.path = "\(folder)/\(target.name)"
+    return target
+}
+
+let system = layer(
+    "Base/System",
+    cTarget("CChecksum", linking: ["m"]),
+    cTarget("CCrash"),
+    cTarget("CEmbeddedFiles"),
+    cTarget("CLinux"),
+    cTarget("CMicroHTTPD", linking: ["microhttpd", "gnutls"]),
+    cTarget("CReplyTables"),
+    .systemLibrary(name: "CByteScan"),
+    library("CTLS", pkgConfig: "libssl", apt: "libssl-dev"),
+    library("CCrypto", pkgConfig: "libcrypto", apt: "libssl-dev"),
+    library("CSASL", pkgConfig: "libgsasl", apt: "libgsasl-dev"),
+    library("CCurl", pkgConfig: "libcurl", apt: "libcurl4-openssl-dev"),
+    // Its pkg-config file requires packages that only a static library needs.
+    library("CUnbound", apt: "libunbound-dev"),
+    library("CSQLite", pkgConfig: "sqlite3", apt: "libsqlite3-dev"),
+    library("CZlib", pkgConfig: "zlib", apt: "zlib1g-dev"),
+    library("CJemalloc", apt: "libjemalloc-dev"),
+    library("CIDN2", apt: "libidn2-dev"))
+
+let base = layer(
+    "Base",
+    part("Primitives", "CChecksum CCrypto"),
+    part("Crashes", "Primitives CCrash"),
+    part("Platform", "Primitives Crashes CLinux"),
+    part("EventLoop", "Primitives Crashes CLinux CTLS CCrypto"),
+    part("DNS", "Primitives EventLoop CUnbound"),
+    part("HTTP", "Primitives Crashes Platform EventLoop CMicroHTTPD CCurl CZlib"),
+    part("SQLiteDatabase", "Primitives CSQLite"),
+    part("Authentication", "Primitives CSASL CCrypto"))
+
+let formats = layer(
+    "Formats",
+    part("SMTP", "Primitives CByteScan CCrypto CIDN2"),
+    part("Journal", "Primitives CByteScan"),
+    part("MailEvents", "Primitives Crashes SMTP Journal CCrypto"),
+    part("Tracking", "Primitives SMTP CCrypto"),
+    part("Templates", "Primitives"),
+    part("Contacts", "Primitives SMTP"),
+    part("Feedback", "Primitives SMTP CCrypto"),
+    part("MailAPI", "Primitives SMTP MailEvents Tracking Templates CEmbeddedFiles", exclude: ["openapi.json"]))
+
+let queue = layer(
+    "Queue",
+    part("Cluster", "Primitives Journal"),
+    part(
+        "Routing", "Primitives SMTP CReplyTables",
+        exclude: ["Replies/reply-rules.tsv", "Replies/reply-words.tsv", "Replies/providers.tsv"]),
+    part("Node", "Primitives Crashes SMTP Journal Cluster Routing CCrypto"))
+
+let simulation = layer(
+    "Simulation",
+    part("Simulator", "Primitives Crashes SMTP Journal Cluster Routing Node"),
+    program("simulate", "Simulator Cluster Primitives"))
+
+let service = layer(
+    "Service",
+    part("Store", "Primitives Platform SQLiteDatabase"),
+    feature("History", part("MailHistory", "Primitives SMTP Journal Routing Platform SQLiteDatabase")),
+    part(
+        "Configuration", "Primitives SMTP Routing Authentication Feedback MailHistory Platform EventLoop DNS HTTP",
+        settings: unoptimised),
+    feature(
+        "Events",
+        part(
+            "EventStore",
+            "Primitives Crashes Routing MailEvents MailHistory Platform EventLoop HTTP SQLiteDatabase Store")),
+    part("Logging", "Primitives SMTP Cluster Node Platform EventLoop Configuration"),
+
+    // Accepting mail. These targets reach the node only through `NodeGateway`: they must not depend on Relay or Admin.
+    part(
+        "Submission",
+        """
+        Primitives Crashes SMTP Journal Cluster Routing Node Authentication Platform EventLoop Configuration Logging
+        Tracking CLinux
+        """),
+    part(
+        "SMTPServer",
+        "Primitives Crashes SMTP Node Authentication Platform EventLoop Configuration Logging Submission Routing"),
+    part(
+        "SendingAPI",
+        """
+        Primitives Crashes SMTP Node MailAPI MailHistory Platform EventLoop HTTP Configuration Logging Submission
+        Journal Tracking Templates MailEvents
+        """),
+
+    part(
+        "Relay",
+        """
+        Primitives Crashes SMTP Journal Cluster Routing Node Authentication Feedback MailHistory Platform EventLoop DNS
+        HTTP Configuration Logging Submission SMTPServer SQLiteDatabase Store MailEvents EventStore Tracking CLinux
+        CCrash
+        """),
+
+    // The features, as services that both HTTP APIs call.
+    part(
+        "NodeServices",
+        """
+        Primitives Crashes Platform EventLoop HTTP SQLiteDatabase SMTP Feedback MailAPI Cluster Node Store MailHistory
+        Logging Submission SMTPServer SendingAPI Relay
+        """),
+    part("QueueControl", "Primitives HTTP SQLiteDatabase Feedback Cluster Node Submission Relay NodeServices"),
+    feature(
+        "History",
+        part(
+            "History",
+            "Primitives Platform EventLoop HTTP SQLiteDatabase SMTP MailHistory EventStore Logging Relay NodeServices")),
+    part(
+        "Campaigns",
+        """
+        Primitives Crashes Platform EventLoop HTTP SQLiteDatabase Journal MailEvents Templates Contacts MailAPI Node
+        Store MailHistory EventStore Submission SendingAPI Relay NodeServices History
+        """),
+    feature(
+        "Events",
+        part(
+            "Events",
+            """
+            Primitives Platform EventLoop HTTP SQLiteDatabase SMTP MailEvents Tracking Feedback Cluster Routing Node
+            MailHistory Configuration EventStore Logging Relay NodeServices History Campaigns
+            """)),
+    part(
+        "Accounts",
+        """
+        Primitives Platform EventLoop DNS HTTP SQLiteDatabase Authentication SMTP MailEvents Templates MailAPI Cluster
+        Routing Node MailHistory Configuration Submission SendingAPI Relay NodeServices QueueControl History Campaigns
+        Events
+        """),
+    part(
+        "Backup",
+        """
+        Primitives Platform EventLoop HTTP SQLiteDatabase SMTP Cluster Node MailHistory Submission Relay NodeServices
+        QueueControl History
+        """),
+    part("ClusterStatus", "Primitives Cluster Node EventStore SendingAPI Relay NodeServices History"),
+    part(
+        "Admin",
+        """
+        CEmbeddedFiles Primitives Crashes Platform EventLoop HTTP SMTP Feedback Cluster Routing Node MailHistory
+        Configuration Submission SendingAPI Relay NodeServices QueueControl History Campaigns Events Accounts Backup
+        ClusterStatus
+        """, exclude: ["Dashboard/Web"]))
+
+let programs = layer(
+    "Program",
+    part("PostfixImport", "Primitives SMTP Routing Configuration", settings: unoptimised),
+    part("CommandSupport", "Primitives"),
+    part("ListFiles", "Primitives SMTP Contacts CommandSupport"),
+    part("LoadGenerator", "Primitives Platform EventLoop CommandSupport CLinux"),
+    part("Sendmail", "Primitives SMTP Platform EventLoop CommandSupport CLinux"),
+    // Code that loops over bulk data belongs in the targets above.
+    program(
+        "baton",
+        """
+        Primitives SMTP Journal Cluster Node Routing Authentication Platform EventLoop DNS HTTP Configuration Logging
+        SendingAPI Relay CEmbeddedFiles MailHistory SQLiteDatabase EventStore Submission Templates PostfixImport
+        MailAPI MailEvents Contacts CommandSupport ListFiles LoadGenerator Sendmail CJemalloc CLinux NodeServices
+        QueueControl History Campaigns Events Accounts Backup ClusterStatus Admin
+        """, settings: unoptimised))
+
+let testTargets: [Target] = [
+    // The fuzz targets, which `ops/fuzz` runs under libFuzzer and FuzzingTests on the inputs that it found.
+    .target(
+        name: "Fuzzing",
+        dependencies: names(
+            """
+            MailAPI Configuration Store Node Cluster Journal SMTP Primitives MailHistory Routing MailEvents Tracking
+            Authentication Templates PostfixImport Contacts
+            """),
+        path: "Tests/Fuzzing", exclude: ["Corpora", "words.txt"], swiftSettings: strict),
+    tests("FuzzingTests", "Fuzzing Primitives"),
+    tests("PrimitivesTests", "Primitives"),
+    tests("SMTPTests", "SMTP Primitives"),
+    tests("JournalTests", "Journal Primitives"),
+    tests("ClusterTests", "Cluster Journal Primitives"),
+    // The tests read the replies from files: as arrays in the code they took half a minute to compile.
+    tests(
+        "RoutingTests", "Routing SMTP Primitives",
+        exclude: ["replies", "more-replies", "fresh-replies", "written-replies"].map { "Replies/\($0).tsv" }),
+    tests("NodeTests", "Crashes Node Routing Cluster Journal SMTP Primitives"),
+    tests("SimulatorTests", "Simulator Node Primitives"),
+    tests("AuthenticationTests", "Authentication Primitives"),
+    tests("MailAPITests", "MailAPI Primitives", exclude: ["Samples"]),
+    tests("PostfixImportTests", "PostfixImport Routing Primitives"),
+    tests("ContactsTests", "Contacts Primitives"),
+    tests("TrackingTests", "Tracking SMTP Primitives"),
+    tests("MailEventsTests", "MailEvents Primitives"),
+    tests("MailHistoryTests", "MailHistory Journal Routing Primitives"),
+    tests("StoreTests", "Store SQLiteDatabase Primitives"),
+    tests("FeedbackTests", "Feedback SMTP Primitives"),
+    tests("EventLoopTests", "EventLoop Primitives CLinux"),
+    tests("DNSTests", "DNS EventLoop Primitives"),
+    tests("RelayTests", "Relay"),
+    tests("HTTPTests", "HTTP"),
+    tests(
+        "AdminTests",
+        "Crashes Cluster Feedback Relay Node EventLoop Primitives NodeServices QueueControl Events ClusterStatus Admin"),
+    tests(
+        "BatonTests",
+        """
+        baton CommandSupport ListFiles LoadGenerator Sendmail DNS EventLoop HTTP Relay SMTP Primitives QueueControl
+        Backup ClusterStatus Admin
+        """),
+]
+
+// SwiftPM links all test targets into one program. `ops/test` names those it runs, so that the others are not built.
+let wantedTests = Context.environment["BATON_TESTS"]?.split(separator: " ").map(String.init)
+let chosenTests = testTargets.filter { !$0.isTest || wantedTests?.contains($0.name) != false }
 
 let package = Package(
     name: "baton",
@@ -47,166 +270,7 @@ let package = Package(
         .executable(name: "baton", targets: ["baton"]),
         .executable(name: "simulate", targets: ["simulate"]),
     ],
-    targets: [
-        // Sources/System: bindings to system libraries, and C helpers.
-        cTarget("CChecksum", linking: ["m"]),
-        cTarget("CEmbeddedFiles"),
-        cTarget("CLinux"),
-        cTarget("CMicroHTTPD", linking: ["microhttpd", "gnutls"]),
-        .systemLibrary(name: "CByteScan", path: "Sources/System/CByteScan"),
-        library("CTLS", pkgConfig: "libssl", apt: "libssl-dev"),
-        library("CCrypto", pkgConfig: "libcrypto", apt: "libssl-dev"),
-        library("CSASL", pkgConfig: "libgsasl", apt: "libgsasl-dev"),
-        library("CCurl", pkgConfig: "libcurl", apt: "libcurl4-openssl-dev"),
-        // Its pkg-config file requires packages that only a static library needs.
-        library("CUnbound", apt: "libunbound-dev"),
-        library("CSQLite", pkgConfig: "sqlite3", apt: "libsqlite3-dev"),
-        library("CZlib", pkgConfig: "zlib", apt: "zlib1g-dev"),
-        library("CJemalloc", apt: "libjemalloc-dev"),
-        library("CIDN2", apt: "libidn2-dev"),
-
-        // Without I/O: no socket, file, clock or randomness.
-        part("Primitives", ["CChecksum", "CCrypto"]),
-        part("SMTP", ["Primitives", "CByteScan", "CCrypto", "CIDN2"]),
-        part("Journal", ["Primitives", "CByteScan"]),
-        part("Cluster", ["Primitives", "Journal"]),
-        .target(
-            name: "Routing", dependencies: ["Primitives", "SMTP", "CEmbeddedFiles"],
-            exclude: ["Replies/reply-rules.tsv", "Replies/reply-words.tsv", "Replies/providers.tsv"],
-            swiftSettings: lesser),
-        part("Node", ["Primitives", "SMTP", "Journal", "Cluster", "Routing", "CCrypto"]),
-        part("MailEvents", ["Primitives", "SMTP", "Journal", "CCrypto"], settings: lesser),
-        part("Tracking", ["Primitives", "SMTP", "CCrypto"], settings: lesser),
-        part("Templates", ["Primitives"], settings: lesser),
-        part("Contacts", ["Primitives", "SMTP"], settings: lesser),
-        part("Simulator", ["Primitives", "SMTP", "Journal", "Cluster", "Routing", "Node"]),
-        .executableTarget(
-            name: "simulate", dependencies: ["Simulator", "Cluster", "Primitives"], swiftSettings: strict),
-
-        // With I/O.
-        part("Authentication", ["Primitives", "CSASL", "CCrypto"], settings: lesser),
-        .target(
-            name: "MailAPI",
-            dependencies: ["Primitives", "SMTP", "MailEvents", "Tracking", "Templates", "CEmbeddedFiles"],
-            exclude: ["openapi.json"], swiftSettings: lesser),
-        part("Feedback", ["Primitives", "SMTP", "CCrypto"], settings: lesser),
-        part("SQLiteDatabase", ["Primitives", "CSQLite"], settings: lesser),
-        part(
-            "MailHistory", ["Primitives", "SMTP", "Journal", "Routing", "Platform", "SQLiteDatabase"], settings: lesser),
-        part("Store", ["Primitives", "Platform", "SQLiteDatabase"], settings: lesser),
-        part("EventLoop", ["Primitives", "CLinux", "CTLS", "CCrypto"]),
-        part("DNS", ["Primitives", "EventLoop", "CUnbound"], settings: lesser),
-        part("Platform", ["Primitives", "CLinux"]),
-        part("HTTP", ["Primitives", "Platform", "EventLoop", "CMicroHTTPD", "CCurl", "CZlib"], settings: lesser),
-        part(
-            "Configuration",
-            [
-                "Primitives", "SMTP", "Routing", "Node", "Authentication", "Feedback", "MailHistory", "Platform",
-                "EventLoop", "DNS", "HTTP",
-            ], settings: unoptimised),
-        part("PostfixImport", ["Primitives", "SMTP", "Routing", "Configuration"], settings: unoptimised),
-        part(
-            "EventStore",
-            [
-                "Primitives", "Routing", "MailEvents", "MailHistory", "Platform", "EventLoop", "HTTP", "SQLiteDatabase",
-                "Store",
-            ],
-            settings: lesser),
-        part("Logging", ["Primitives", "SMTP", "Cluster", "Node", "Platform", "EventLoop", "Configuration"]),
-
-        // Accepting mail. These targets reach the node only through `NodeGateway`: they must not depend on Relay or Admin.
-        part(
-            "Submission",
-            [
-                "Primitives", "SMTP", "Journal", "Cluster", "Routing", "Node", "Authentication", "Platform",
-                "EventLoop",
-                "Configuration", "Logging", "Tracking", "CLinux",
-            ]),
-        part(
-            "SMTPServer",
-            [
-                "Primitives", "SMTP", "Node", "Authentication", "Platform", "EventLoop", "Configuration", "Logging",
-                "Submission", "Routing",
-            ]),
-        part(
-            "SendingAPI",
-            [
-                "Primitives", "SMTP", "Node", "MailAPI", "MailHistory", "Platform", "EventLoop", "HTTP",
-                "Configuration", "Logging", "Submission", "Journal", "Tracking", "Templates", "MailEvents",
-            ], settings: lesser),
-
-        // The running node, its admin API, and the program.
-        part(
-            "Relay",
-            [
-                "Primitives", "SMTP", "Journal", "Cluster", "Routing", "Node", "Authentication", "Feedback",
-                "MailHistory", "Platform", "EventLoop", "DNS", "HTTP", "Configuration", "Logging", "Submission",
-                "SMTPServer", "SQLiteDatabase", "Store", "MailEvents", "EventStore", "Tracking", "CLinux",
-            ]),
-        .target(
-            name: "Admin",
-            dependencies: [
-                "Primitives", "SMTP", "Cluster", "Routing", "Node", "Feedback", "MailHistory", "Platform",
-                "EventLoop", "HTTP", "Configuration", "Logging", "Submission", "SMTPServer", "SendingAPI", "Relay",
-                "MailAPI", "MailEvents", "EventStore", "Tracking", "SQLiteDatabase", "Authentication", "DNS", "Store",
-                "Templates", "Contacts", "Journal", "CEmbeddedFiles",
-            ],
-            exclude: ["Dashboard/Web"],
-            swiftSettings: lesser),
-        .executableTarget(
-            name: "baton",
-            dependencies: [
-                "Primitives", "SMTP", "Journal", "Cluster", "Node", "Routing", "Authentication", "Platform",
-                "EventLoop", "DNS", "HTTP", "Configuration", "Logging", "SendingAPI", "Relay", "Admin",
-                "CEmbeddedFiles", "MailHistory", "SQLiteDatabase", "EventStore", "Submission", "Templates",
-                "PostfixImport", "MailAPI", "MailEvents", "Contacts",
-                "CJemalloc", "CLinux",
-            ],
-            swiftSettings: lesser),
-
-        // What `ops/fuzz` feeds with hostile bytes, and the tests with what it found.
-        .target(
-            name: "Fuzzing",
-            dependencies: [
-                "MailAPI", "Configuration", "Relay", "Store", "Node", "Cluster", "Journal", "SMTP", "Primitives",
-                "MailHistory", "Routing", "MailEvents", "Tracking", "Authentication", "Templates", "PostfixImport",
-                "Contacts",
-            ],
-            path: "Tests/Fuzzing", exclude: ["Corpora", "words.txt"], swiftSettings: strict),
-        tests("FuzzingTests", ["Fuzzing", "Primitives"]),
-
-        tests("PrimitivesTests", ["Primitives"]),
-        tests("SMTPTests", ["SMTP", "Primitives"]),
-        tests("JournalTests", ["Journal", "Primitives"]),
-        tests("ClusterTests", ["Cluster", "Journal", "Primitives"]),
-        // Read from beside the tests: as arrays in the code they took half a minute to compile.
-        .testTarget(
-            name: "RoutingTests", dependencies: ["Routing", "SMTP", "Primitives"],
-            exclude: [
-                "Replies/replies.tsv", "Replies/more-replies.tsv", "Replies/fresh-replies.tsv",
-                "Replies/written-replies.tsv",
-            ],
-            swiftSettings: unoptimised),
-        tests("NodeTests", ["Node", "Routing", "Cluster", "Journal", "SMTP", "Primitives"]),
-        tests("SimulatorTests", ["Simulator", "Node", "Primitives"]),
-        tests("AuthenticationTests", ["Authentication", "Primitives"]),
-        .testTarget(
-            name: "MailAPITests", dependencies: ["MailAPI", "Primitives"], exclude: ["Samples"],
-            swiftSettings: unoptimised),
-        tests("PostfixImportTests", ["PostfixImport", "Routing", "Primitives"]),
-        tests("ContactsTests", ["Contacts", "Primitives"]),
-        tests("TrackingTests", ["Tracking", "SMTP", "Primitives"]),
-        tests("MailEventsTests", ["MailEvents", "Primitives"]),
-        tests("MailHistoryTests", ["MailHistory", "Journal", "Routing", "Primitives"]),
-        tests("StoreTests", ["Store", "SQLiteDatabase", "Primitives"]),
-        tests("FeedbackTests", ["Feedback", "SMTP", "Primitives"]),
-        tests("EventLoopTests", ["EventLoop", "Primitives", "CLinux"]),
-        tests("DNSTests", ["DNS", "EventLoop", "Primitives"]),
-        tests("RelayTests", ["Relay"]),
-        tests("HTTPTests", ["HTTP"]),
-        tests("AdminTests", ["Admin", "Cluster", "Feedback", "Relay", "Node", "EventLoop", "Primitives"]),
-        tests("BatonTests", ["baton", "Admin", "DNS", "EventLoop", "Relay", "SMTP", "Primitives"]),
-    ],
+    targets: Array([system, base, formats, queue, simulation, service, programs, chosenTests].joined()),
     swiftLanguageModes: [.v6]
 )
 

@@ -1,18 +1,22 @@
 import Cluster
-
-@testable import Admin
-@testable import Logging
-@testable import Node
-@testable import SendingAPI
-@testable import Submission
+import Crashes
+import Feedback
 import Primitives
-import Relay
-import Routing
 import SMTP
 import Synchronization
 
+@testable import Admin
+@testable import ClusterStatus
+@testable import Logging
+@testable import Node
+@testable import NodeServices
+@testable import Relay
+@testable import Routing
+@testable import SendingAPI
+@testable import Submission
+
 /// A node that always says the same, and remembers what it was told.
-final class FixedSource: NodeState, QueueService, RoutingService, RecordService, PeerTransport {
+final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, PeerTransport {
     struct State {
         var status = FixedSource.healthy
         var facts: NodeFacts
@@ -31,6 +35,7 @@ final class FixedSource: NodeState, QueueService, RoutingService, RecordService,
         /// The other nodes; who is missing here does not answer.
         var peers: [String: FixedSource] = [:]
         var asked = 0
+        var loopDelay = Duration.zero
     }
 
     let name: String
@@ -39,11 +44,14 @@ final class FixedSource: NodeState, QueueService, RoutingService, RecordService,
     private let idempotencyLog = IdempotencyLog(path: ":memory:", log: FixedSource.log)
     private static let log = LogWriter(level: .error, format: .text, node: "test")
 
-    var services: NodeServices {
-        NodeServices(
-            state: self, queue: self, routing: self, records: self, peers: self, audit: audit,
-            idempotencyLog: idempotencyLog)
+    var features: Features {
+        Features(NodeServices(self, self, audit: audit, idempotencyLog: idempotencyLog), node: self)
     }
+
+    var relay: RelayHandle { preconditionFailure("this needs a running node, as in LiveNodeTests") }
+    var history: HistoryFollower? { nil }
+    let quarantine = QuarantinedItems()
+    var loopDelay: Duration { state.withLock { $0.loopDelay } }
 
     /// - Parameter auditFile: By default, entries are discarded.
     init(_ name: String = "a", messages: [MessageStatus] = [], auditFile: String = ":memory:") {
@@ -57,6 +65,12 @@ final class FixedSource: NodeState, QueueService, RoutingService, RecordService,
     }
 
     func status() async -> NodeStatus { state.withLock { $0.status } }
+
+    func suppressionStore() async -> SuppressionStore? { nil }
+
+    func eventServices() async -> EventServices? { nil }
+
+    func feedback(on id: MessageID) async -> [FeedbackRecord] { [] }
 
     func time() async -> WallTime { state.withLock { $0.status.time } }
 
@@ -115,14 +129,13 @@ final class FixedSource: NodeState, QueueService, RoutingService, RecordService,
         state.withLock { $0.resets.append("\(upstream ?? "all") at \(provider ?? "all")") }
     }
 
-    func trace(_ id: MessageID) async -> TraceAnswer? {
+    func trace(_ id: MessageID) async -> Trace? {
         guard let message = await message(id) else { return nil }
-        return TraceAnswer(
-            id: id.description, accepted: message.accepted.rfc3339, sender: message.sender,
-            recipients: ["ann@example.net"],
-            bytes: 4096, messageId: "", delivered: 0, finished: false, takeovers: 0, uncertain: false, message: nil,
-            events: [.init(time: message.accepted.rfc3339, node: "a", text: "accepted from 10.0.0.9", mark: nil)],
-            knownBy: [], silent: [])
+        return Trace(
+            id: id, accepted: message.accepted, sender: message.sender, recipients: ["ann@example.net"],
+            size: ByteCount(bytes: 4096), messageIDField: "", delivered: 0, isFinished: false, takeovers: 0,
+            isUncertain: false,
+            events: [.init(time: message.accepted, node: "a", what: "accepted from 10.0.0.9", mark: nil)])
     }
 
     // MARK: The cluster
@@ -135,7 +148,7 @@ final class FixedSource: NodeState, QueueService, RoutingService, RecordService,
             return $0.peers[peer.node]
         }
         guard let other else { return nil }
-        return await other.services.answer(peer: what)
+        return await other.features.answer(peer: what)
     }
 
     func answerPeers(with answer: @escaping @Sendable ([UInt8]) async -> [UInt8]) async {}
@@ -345,7 +358,7 @@ final class FixedCluster: Sendable {
 
     subscript(_ name: String) -> FixedSource { nodes[name] ?? FixedSource(name) }
 
-    func api(_ name: String) -> AdminAPI { AdminAPI(self[name].services, scope: .local) }
+    func api(_ name: String) -> AdminAPI { AdminAPI(self[name].features, scope: .local) }
 
     /// As if its process had been killed so long ago; its journal was claimed by a.
     func kill(_ name: String, silentFor: Duration = .seconds(8)) {

@@ -26,7 +26,7 @@ private func withNode(_ body: (NodeRunner, AdminServer, String) async throws -> 
     let runner = try NodeRunner(configuration, options: options)
     let admin: AdminServer
     do {
-        admin = try await AdminServer(configuration, services: NodeServices(runner.handle))
+        admin = try await AdminServer(configuration, features: Features(runner.handle))
         try await body(runner, admin, configuration.adminSocketPath)
     } catch {
         runner.kill()
@@ -94,7 +94,7 @@ struct LiveNodeTests {
     @Test("a message that waits is listed, shown raw, traced, held, released and cancelled")
     func life() async throws {
         try await withNode { runner, admin, _ in
-            let api = AdminAPI(NodeServices(runner.handle), scope: .local)
+            let api = AdminAPI(Features(runner.handle), scope: .local)
             func ask(_ path: String, _ body: String? = nil) async -> (Int, String) {
                 let parts = path.split(separator: "?")
                 var request = HTTPRequest(method: body == nil ? "GET" : "POST", path: String(parts[0]))

@@ -8,7 +8,7 @@ private let ann =
 
 private func stored(_ user: String) -> StoredPassword { user == "ann" ? ann : decoy.password(of: user) }
 
-/// Both sides against each other.
+/// Runs a login between a client exchange and a server exchange.
 private func login(
     _ mechanism: ServerExchange.Mechanism, as client: ClientExchange.Mechanism, user: String, password: String
 ) throws -> (step: ServerExchange.Step, client: ClientExchange) {
@@ -92,7 +92,7 @@ struct ExchangeTests {
 
 @Suite("Stored passwords")
 struct StoredPasswordTests {
-    /// Of RFC 7677 §3: with these keys its proof comes out, by Python's hashlib.
+    /// The stored password for the example of RFC 7677 §3. Python's hashlib confirms that these keys give its proof.
     private let pencil =
         "SCRAM-SHA-256$4096:W22ZaJ0SNY7soEsUEjb6gQ==$"
         + "WG5d8oPm3OtcPnkdi4Uo7BkeZkBFzpcXkuLmtbsT4qY=:wfPLwcE6nTWhTAmQ7tl2KeoiWGPlZqQxSrmfPwDl2dU="
@@ -139,4 +139,7 @@ struct StoredPasswordTests {
         #expect(!proven.contains("pencil case", of: "bob", stored: ann))
         #expect(!proven.contains("pencil case", of: "ann", stored: decoy.password(of: "ann")))
     }
+
+    @Test("an unknown user with a name of any length gets a decoy")
+    func longName() { #expect(!decoy.password(of: String(repeating: "a", count: 100_000)).matches("password")) }
 }

@@ -12,7 +12,7 @@ struct HourlyUseTests {
     func sliding() {
         var use = HourlyUse()
         for _ in 0..<10 { #expect(use.reserve("ann", recipients: 1, ten, at: noon + .minutes(59)) == .granted) }
-        // Ten of the hour before count until a tenth of this one is over.
+        // The previous hour's ten messages fade out linearly, so one more fits after a tenth of this hour.
         #expect(use.reserve("ann", recipients: 1, ten, at: noon + .minutes(60)) == .wait(.minutes(6)))
         #expect(use.reserve("ann", recipients: 1, ten, at: noon + .minutes(66)) == .granted)
         #expect(use.reserve("ann", recipients: 1, ten, at: noon + .minutes(66)) == .wait(.minutes(6)))

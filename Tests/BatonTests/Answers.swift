@@ -1,4 +1,3 @@
-import Admin
 import FoundationEssentials
 
 @testable import baton

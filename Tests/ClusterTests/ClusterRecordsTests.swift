@@ -10,6 +10,14 @@ struct ClusterRecordsTests {
     /// A node whose disk does at once what it is asked.
     static func node(_ index: Int) -> ClusterRecords { ClusterRecords(me: ids[index]) }
 
+    @Test("a record that expired before 1970 is stored and sent as expired")
+    func ancientExpiry() throws {
+        var (a, b) = (Self.node(0), Self.node(1))
+        _ = try a.set("ban/x", to: [1], expiry: Self.at(-5), at: Self.at(1000))
+        Self.exchange(&a, &b)
+        #expect(b.record("ban/x") != nil && b.value("ban/x", at: Self.at(1000)) == nil)
+    }
+
     /// Both ways until nobody lacks anything. The messages that it took.
     @discardableResult
     static func exchange(_ a: inout ClusterRecords, _ b: inout ClusterRecords) -> Int {
@@ -24,7 +32,7 @@ struct ClusterRecordsTests {
         from.acknowledged(by: to.me, to.digest(for: from.me))
         to.acknowledged(by: from.me, from.digest(for: to.me))
         guard let delta = from.delta(for: to.digest(for: from.me)) else { return false }
-        #expect(Wire.encode(.recordsDelta(delta)).count <= 70_000)
+        #expect((try? Wire.encode(.recordsDelta(delta)).count) ?? .max <= 70_000)
         if to.merge(delta, from: from.me) != .wantsMore { to.store() }
         return true
     }
@@ -77,6 +85,19 @@ struct ClusterRecordsTests {
         #expect(a.count == 0, "it has been seen here, and does not come back")
         c.expire(at: later)
         #expect(c.count == 0)
+    }
+
+    @Test("a removal reaches a node that was away for a year", arguments: ["key", "user", "dkim", "rule", "webhook"])
+    func longAbsence(kind: String) throws {
+        var (a, b) = (Self.node(0), Self.node(1))
+        let (key, later) = (kind + "/shop", Self.at(2) + .days(365))
+        _ = try a.set(key, to: [1], expiry: nil, at: Self.at(1))
+        Self.exchange(&b, &a)
+        try #require(b.value(key, at: later) == [1])
+        _ = try a.set(key, to: nil, expiry: nil, at: Self.at(2))
+        a.expire(at: later)
+        Self.exchange(&b, &a)
+        #expect(a.value(key, at: later) == nil && b.value(key, at: later) == nil)
     }
 
     @Test("nobody hears of what is not on the disk")

@@ -301,7 +301,9 @@ final class ClusterSimulation {
 
     func append(_ record: Record, to journal: JournalID, of node: SimulatedClusterNode) {
         guard let owner = node.core?.journals[journal]?.owner else { return }
-        let bytes = Frame.encode(record, epoch: owner.epoch, journal: journal, offset: owner.end)
+        guard let bytes = try? Frame.encode(record, epoch: owner.epoch, journal: journal, offset: owner.end) else {
+            preconditionFailure("the simulation's frames are short")
+        }
         give(node.index, .append(journal, bytes, hasClusterFrames: true))
     }
 

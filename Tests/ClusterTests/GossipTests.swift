@@ -1,6 +1,7 @@
-import Cluster
 import Primitives
 import Testing
+
+@testable import Cluster
 
 @Suite("gossip")
 struct GossipTests {
@@ -26,6 +27,16 @@ struct GossipTests {
             #expect(node.value("load", of: Self.ids[4]) == [9])
             #expect(node.known == Self.ids)
         }
+    }
+
+    @Test("a very long value does not stop a node's later news", arguments: [(100_000, 100_000), (5_000_000, 0)])
+    func longValue(length: Int, heard: Int) {
+        var a = Gossip(me: Self.ids[0], incarnation: 1, at: Self.at(0))
+        var b = Gossip(me: Self.ids[1], incarnation: 1, at: Self.at(0))
+        b.set("long", to: [UInt8](repeating: 1, count: length))
+        b.set("state", to: [1])
+        for _ in 0..<2 { a.merge(b.deltas(for: a.digest()), at: Self.at(1)) }
+        #expect(a.value("long", of: Self.ids[1])?.count == heard && a.value("state", of: Self.ids[1]) == [1])
     }
 
     @Test("a node is alive while its version moves, and not longer than a lease")

@@ -1,6 +1,7 @@
-import Cluster
 import Primitives
 import Testing
+
+@testable import Cluster
 
 @Suite("process death")
 struct ProcessWatchTests {

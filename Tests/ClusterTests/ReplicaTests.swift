@@ -1,7 +1,8 @@
-import Cluster
 import Journal
 import Primitives
 import Testing
+
+@testable import Cluster
 
 /// One `ClusterNode` by hand: what it answers, and when.
 private struct Bench {
@@ -36,7 +37,9 @@ private struct Bench {
                 number == 0
                 ? .open(OpenRecord(cluster: "c", origin: ids[0], replicas: replicas, time: WallTime(milliseconds: 0)))
                 : .abort(StreamID(UInt64(number)))
-            bytes += Frame.encode(record, epoch: epoch, journal: journal, offset: UInt64(bytes.count))
+            #expect(throws: Never.self) {
+                try Frame.append(record, epoch: epoch, journal: journal, offset: UInt64(bytes.count), to: &bytes)
+            }
         }
         return bytes
     }
@@ -244,13 +247,13 @@ struct ReplicaTests {
     }
 
     @Test("alone, a node owns what it opens when its own promise is stored, and commits by its own sync")
-    func alone() {
+    func alone() throws {
         var bench = Bench()
         let opening = bench.handle(.open(Bench.journal, [Bench.ids[0]]))
         #expect(opening.messages.isEmpty)
         let won = bench.handle(.stored(Bench.journal, through: bench.mark))
         #expect(won.contains { if case .won(Bench.journal, epoch: 1, isEmpty: true, _) = $0 { true } else { false } })
-        let open = Frame.encode(
+        let open = try Frame.encode(
             .open(
                 OpenRecord(
                     cluster: "c", origin: Bench.ids[0], replicas: [Bench.ids[0]], time: WallTime(milliseconds: 0))),

@@ -1,6 +1,7 @@
-import Cluster
 import Journal
 import Primitives
+
+@testable import Cluster
 
 /// One journal's files on a simulated disk: what the process sees (the page cache), what would survive a power cut, and
 /// what lies between.

@@ -1,7 +1,8 @@
-import Cluster
 import Journal
 import Primitives
 import Testing
+
+@testable import Cluster
 
 @Suite("the wire format")
 struct WireTests {
@@ -31,7 +32,7 @@ struct WireTests {
                 Append(
                     journal: journal, epoch: 7, lease: .milliseconds(500), previousOffset: 10, previousEpoch: 6,
                     committed: 9, ownerEnd: 200, bytes: Array(0...199))),
-            .durable(Durable(journal: journal, epoch: .max, end: .max)),
+            .durable(Durable(journal: journal, epoch: 1 << 62 - 1, end: 1 << 62 - 1)),
             .mismatch(Mismatch(journal: journal, epoch: 1, end: 2, hint: 3, hintEpoch: 4)),
             .fenced(Fenced(journal: journal, epoch: 1, promised: 2)),
             .buried(journal),
@@ -91,7 +92,7 @@ struct WireTests {
     func roundTrip() throws {
         var reader = WireReader()
         var found: [WireReader.Item] = []
-        for byte in Wire.encode(Self.hello) + Self.messages.flatMap(Wire.encode) {
+        for byte in try Wire.encode(Self.hello) + Self.messages.flatMap(Wire.encode) {
             [byte].withUnsafeBytes { reader.push($0) }
             while let item = try reader.next() { found.append(item) }
         }
@@ -100,9 +101,9 @@ struct WireTests {
     }
 
     @Test("a flipped bit anywhere ends the connection or waits, and never passes")
-    func flips() {
+    func flips() throws {
         for message in Self.messages {
-            let bytes = Wire.encode(message)
+            let bytes = try Wire.encode(message)
             for index in bytes.indices {
                 var damaged = bytes
                 damaged[index] ^= 0x10
@@ -115,10 +116,10 @@ struct WireTests {
     }
 
     @Test("bodies of rubbish under a good checksum are read or refused, never trapped on")
-    func rubbish() {
+    func rubbish() throws {
         var random = SeededRandom(seed: 1)
         for _ in 0..<20_000 {
-            var bytes = Wire.encode(Self.messages[Int.random(in: 0..<Self.messages.count, using: &random)])
+            var bytes = try Wire.encode(Self.messages[Int.random(in: 0..<Self.messages.count, using: &random)])
             for _ in 0..<Int.random(in: 1...4, using: &random) {
                 let index = Int.random(in: 8..<bytes.count, using: &random)
                 bytes[index] = UInt8.random(in: 0...255, using: &random)
@@ -140,9 +141,43 @@ struct WireTests {
         #expect(throws: MalformedBytes.self) { try reader.next() }
     }
 
+    @Test("the longest message is read, and a longer one is not encoded")
+    func longest() throws {
+        // Four bytes of the body are the length of the string.
+        let longest = Message.store([UInt8](repeating: 1, count: Wire.maximumBody - 4))
+        var reader = WireReader()
+        try Wire.encode(longest).withUnsafeBytes { reader.push($0) }
+        let isRead = try reader.next() == .message(longest)
+        #expect(isRead)
+        #expect(throws: EncodingTooLong(length: Wire.maximumBody + 1, limit: Wire.maximumBody)) {
+            try Wire.encode(.store([UInt8](repeating: 1, count: Wire.maximumBody - 3))).count
+        }
+    }
+
+    @Test("an epoch or offset that would overflow is a protocol error", arguments: [1 << 62, UInt64.max])
+    func counters(_ number: UInt64) throws {
+        let append = Append(
+            journal: Self.journal, epoch: 1, lease: .seconds(2), previousOffset: number, previousEpoch: 1, committed: 0,
+            ownerEnd: 0, bytes: [])
+        for message in [Message.append(append), .fenced(Fenced(journal: Self.journal, epoch: 1, promised: number))] {
+            var reader = WireReader()
+            try Wire.encode(message).withUnsafeBytes { reader.push($0) }
+            #expect(throws: MalformedBytes.self) { try reader.next() }
+        }
+    }
+
+    @Test("a greeting to a peer that gave a very long name can be encoded and read")
+    func longGreeting() throws {
+        var hello = Self.hello
+        hello.toNode = String(repeating: "n", count: Wire.maximumBody)
+        var reader = WireReader()
+        Wire.encode(hello).withUnsafeBytes { reader.push($0) }
+        #expect(try reader.next() != nil)
+    }
+
     @Test("fields that a newer version adds at the end are skipped")
     func newerFields() throws {
-        var bytes = Wire.encode(.buried(Self.journal)) + [1, 2, 3]
+        var bytes = try Wire.encode(.buried(Self.journal)) + [1, 2, 3]
         Self.seal(&bytes)
         var reader = WireReader()
         bytes.withUnsafeBytes { reader.push($0) }

@@ -41,6 +41,19 @@ struct FilterTests {
         #expect(try matches(filter, ann) == expected)
     }
 
+    @Test("contains is linear, also in a value that nearly matches at every position")
+    func longContains() throws {
+        let part = String(repeating: "a", count: 4000) + "b"
+        let start = String(repeating: "a", count: 12_000)
+        var matcher = FilterMatcher(try Filter("note contains '\(part)'"), at: now)
+        // Comparing at every position would take 48 million steps for each contact.
+        let miss = try contact(["note": start + part.dropLast()]).encoded
+        for _ in 0..<50 { #expect(try !matcher.matches(miss)) }
+        #expect(try matcher.matches(contact(["note": start + part]).encoded))
+        #expect(try matches("note contains ''", contact(["note": "x"])))
+        #expect(try !matches("plan contains ''", contact(["note": "x"])))
+    }
+
     @Test(
         "errors name the column",
         arguments: [

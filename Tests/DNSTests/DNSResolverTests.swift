@@ -59,10 +59,10 @@ struct DNSResolverTests {
             let noName = try await dns.lookUp("nobody.example", .mx)
             #expect(noName.outcome == .noName && noName.isSecure)
 
-            // Not signed: all the same, without the proof.
+            // An unsigned zone resolves too, but its response is not secure.
             let plain = try await dns.lookUp("plain", .mx)
             #expect(plain.records.count == 2 && !plain.isSecure)
-            // Signed by a key that the anchor does not vouch for.
+            // This zone is signed by a key that does not match the trust anchor.
             await #expect(throws: DNSError.self) { try await dns.lookUp("broken", .mx) }
             do throws(DNSError) {
                 _ = try await dns.lookUp("mx.broken", .a)
@@ -72,7 +72,7 @@ struct DNSResolverTests {
                     return
                 }
             }
-            // Of a zone that this server does not serve.
+            // The test server does not serve this zone.
             await #expect(throws: DNSError.self) { try await dns.lookUp("example.net", .mx) }
         }
     }

@@ -4,8 +4,8 @@ import Testing
 
 @testable import DNS
 
-/// Knot DNS on a free port of loopback, with one zone that is signed (`example`), one that is not (`plain`) and one that is signed
-/// by another key than the trust anchor says (`broken`).
+/// Runs Knot DNS on a free loopback port with three zones: signed (`example`), unsigned (`plain`), and signed by a key
+/// that does not match the trust anchor (`broken`).
 final class NameServer {
     let directory: URL
     let address: SocketAddress
@@ -51,7 +51,7 @@ final class NameServer {
         process.standardOutput = FileHandle.nullDevice
         process.standardError = FileHandle.nullDevice
         try process.run()
-        // It says so once all zones are signed and served.
+        // Wait until the server reports that all zones are signed and served.
         let end = Date.now + 120
         while !["example", "plain", "broken"].allSatisfy({ log.contains("[\($0).] loaded") })
             || !log.contains("server started")
@@ -72,7 +72,7 @@ final class NameServer {
         try? FileManager.default.removeItem(at: directory)
     }
 
-    /// The zone's key as a DS record of SHA-256, spoiled for `broken`.
+    /// The zone's key as a SHA-256 DS record, deliberately corrupted for `broken`.
     private func anchor(_ zone: String) throws -> String {
         let keymgr = Process()
         keymgr.executableURL = URL(filePath: "/usr/sbin/keymgr")

@@ -4,7 +4,7 @@ import Testing
 
 @testable import DNS
 
-/// A DNS that is a table: `name type` to records, where nothing else exists.
+/// A fake DNS that maps `name type` to records. All other names do not exist.
 struct TableDNS {
     var texts: [String: [String]] = [:]
     var addresses: [String: [String]] = [:]
@@ -108,5 +108,13 @@ struct SPFTests {
     @Test("a DNS that does not answer is nobody's fault for long")
     func temporary() async throws {
         #expect(try await judge("203.0.113.1", "v=spf1 a:silent.example -all").result == .temporaryError)
+    }
+
+    @Test("macros that expand to megabytes are cut to a name")
+    func hugeExpansion() throws {
+        let domain = String(repeating: "a.", count: 120) + "example"
+        let macros = SPFMacros(address: .v4(1), sender: "a@b.example", domain: domain, helo: domain)
+        let name = try #require(macros.expand(String(repeating: "%{d}", count: 15_000)))
+        #expect(name.utf8.count <= 253 && name.hasSuffix("a.example"))
     }
 }

@@ -119,7 +119,7 @@ struct ConnectionTests {
                 }
                 client.close()
             }
-            // The kernel's buffers are full, and so the writer waits: far from everything is sent.
+            // The kernel's buffers fill up, so the writer waits with much output still queued.
             try await loop.turn { client.queuedOutput > Connection.lowWater }
             #expect(sent < total / 2)
             var received = 0
@@ -137,7 +137,7 @@ struct ConnectionTests {
                 server.input.consumeAll()
             }
             await writing.value
-            // `close` drops what the socket does not take; what was flushed before arrives.
+            // `close` drops what the socket cannot accept at once, but flushed output must arrive.
             #expect(received >= total - Connection.lowWater - piece.count)
             #expect(right)
             pair.close()
@@ -338,7 +338,7 @@ struct ConnectionTests {
                     guard (try? await client.flush(deadline: soon())) != nil else { return }
                 }
             }
-            // This turns too, beside those two, who always have something to do.
+            // The loop must keep running this task, although two other tasks are always busy.
             var turns = 0
             try await loop.turn {
                 turns += 1

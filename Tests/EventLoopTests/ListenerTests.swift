@@ -46,7 +46,7 @@ struct ListenerTests {
             #expect(stat(path, &status) == 0)
             #expect(status.st_mode & 0o777 == 0o600)
             #expect(throws: ListenError.self) { _ = try Listener(address: address, on: loop) }
-            // The probe that found it alive left a connection that ended.
+            // The second listener's check for a stale socket left a closed connection in the backlog.
             let probe = try await listener.accept()
             #expect(try await probe.readMore(deadline: soon()) == false)
             let client = try await Connection.connect(to: address, on: loop, deadline: soon())

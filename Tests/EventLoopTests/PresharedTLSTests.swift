@@ -11,7 +11,7 @@ struct PresharedTLSTests {
         try PresharedTLSContext(secrets.map { try PresharedKey(secret: $0, context: context) })
     }
 
-    /// How the two ends fared: nil is success.
+    /// Runs a handshake and returns each end's error; nil means success.
     private func shake(
         client: PresharedTLSContext, server: PresharedTLSContext, on loop: Loop,
         then use: (Pair) async throws -> Void = { _ in }
@@ -89,7 +89,7 @@ struct PresharedTLSTests {
         defer { certificates.remove() }
         try await onLoop { loop in
             let context = try Self.context(Self.first)
-            // A usual client.
+            // An ordinary TLS client, without a pre-shared key.
             var pair = try await Pair(on: loop)
             let server = pair.server
             var failure: PresharedTLSError?
@@ -104,7 +104,7 @@ struct PresharedTLSTests {
             }
             await serving.value
             #expect(failure == .noSharedKey)
-            // A usual server.
+            // An ordinary TLS server, with a certificate.
             pair = try await Pair(on: loop)
             let usual = pair.server
             let usualContext = try certificates.server()

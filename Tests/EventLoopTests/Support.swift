@@ -28,13 +28,13 @@ final class Box<Value: Sendable>: Sendable {
     }
 }
 
-/// Long enough that only a broken test meets it.
+/// A deadline so distant that only a broken test reaches it.
 func soon(_ seconds: Int = 120) -> Instant { Clock.instant() + .seconds(seconds) }
 
 struct NotInTime: Error {}
 
 extension Loop {
-    /// Turns until something holds that has no way to call.
+    /// Polls a condition for which there is no callback, letting the loop run in between.
     func turn(until holds: () -> Bool) async throws {
         let end = soon()
         while !holds() {
@@ -70,7 +70,7 @@ extension Connection {
     var inputRoom: Int { input.room }
     var outputRoom: Int { output.room }
 
-    /// Takes exactly `count` bytes.
+    /// Reads exactly `count` bytes.
     func take(_ count: Int, deadline: Instant = soon()) async throws -> [UInt8] {
         while input.count < count {
             guard try await readMore(deadline: deadline) else { throw ConnectionError.closed }
@@ -99,7 +99,7 @@ extension Connection {
     }
 }
 
-/// A self-made authority, and a certificate of it for `mail.example` and 127.0.0.1, by the `openssl` command.
+/// A test CA, and a certificate from it for `mail.example` and 127.0.0.1, both made with the `openssl` command.
 struct Certificates {
     let directory: URL
     var authority: String { directory.appending(path: "ca.pem").path }
@@ -119,7 +119,7 @@ struct Certificates {
             ])
     }
 
-    /// Another certificate of the same authority; `names` as in `DNS:a.example,DNS:*.b.example`.
+    /// Issues another certificate from the same CA. `names` has the form `DNS:a.example,DNS:*.b.example`.
     func issue(_ name: String, for names: String, key: [String] = ["ec", "-pkeyopt", "ec_paramgen_curve:P-256"]) throws
         -> CertificateFiles
     {
@@ -136,7 +136,7 @@ struct Certificates {
 
     func remove() { try? FileManager.default.removeItem(at: directory) }
 
-    /// SHA-256 of what the command writes.
+    /// The SHA-256 of the command's output.
     func digest(of arguments: [String]) throws -> [UInt8] {
         try openssl(arguments + ["-outform", "der", "-out", "written"])
         try openssl(["dgst", "-sha256", "-binary", "-out", "digest", "written"])

@@ -4,7 +4,7 @@ import Testing
 
 @testable import EventLoop
 
-/// What a handshake was like on both sides; an error instead of the side that failed.
+/// The result of a handshake on each side: its TLS parameters, or its error.
 private struct Shaken: Sendable {
     var client: Result<TLSInfo, ConnectionError>
     var server: Result<TLSInfo, ConnectionError>
@@ -24,8 +24,8 @@ private func outcome(_ connection: Connection, _ go: () async throws(ConnectionE
     return connection.tls.map { .success($0) } ?? .failure(.closed)
 }
 
-/// One handshake after another, each on a connection of its own between the same addresses. A byte goes back and forth
-/// afterwards, so that tickets arrive.
+/// Runs successive handshakes, each on a new connection to the same listener. After each, a byte is echoed so that the
+/// client receives its session tickets.
 private func shake(
     _ count: Int = 1, server: TLSServerContext, clients: TLSClientCheck? = nil, client: TLSClientContext,
     name: String?, verify: TLSVerification = .full
@@ -105,7 +105,7 @@ struct TLSServerTests {
             (stranger, required, false, false), (nil, optional, true, false), (nil, required, false, false),
             (known, try TLSClientCheck(.optional, authorityFile: nil), true, false), (known, nil, true, false),
         ] as [(CertificateFiles?, TLSClientCheck?, Bool, Bool)] {
-            // The second time by a session that goes on, which proves as much.
+            // The second handshake resumes the session, and must count as verified too.
             let context = try client(files)
             for name in ["mail.example", "mx.example"] {
                 for shaken in try await shake(2, server: server, clients: check, client: context, name: name) {
@@ -117,7 +117,7 @@ struct TLSServerTests {
                 }
             }
         }
-        // The reason is the server's to tell: the client may hear of it only with the next read (RFC 8446 §4.4.2.4).
+        // Check the server's error, because the client may see the rejection only at its next read (RFC 8446 §4.4.2.4).
         let refused = try await shake(
             server: server, clients: required, client: try client(stranger), name: "mail.example")
         #expect(throws: ConnectionError.self) { try refused[0].server.get() }
@@ -135,7 +135,7 @@ struct TLSServerTests {
         let three = try await shake(3, server: server, client: client, name: "mail.example")
         #expect(three.map { $0.clientInfo?.resumed } == [false, true, true])
         #expect(three.allSatisfy { $0.clientInfo?.verified == true && $0.clientInfo?.peerCertificate != nil })
-        // Another port is another server: nothing of the former is offered there.
+        // Another port counts as another server, so the earlier session is not offered.
         let elsewhere = try await shake(server: server, client: client, name: "mail.example")
         #expect(elsewhere[0].clientInfo?.resumed == false)
     }
@@ -193,15 +193,15 @@ struct TLSServerTests {
             let core = loop.core
             let order = Box<[Int]>([])
             #expect(core.handshakes.isFree)
-            core.handshakes.spend(HandshakeTurns.timePerTurn)
+            core.handshakes.spend(HandshakeBudget.timePerTurn)
             #expect(!core.handshakes.isFree)
             let turn = core.turn
             let tasks = (0..<5).map { number in
                 loop.spawnLocal {
                     await withUnsafeContinuation { core.handshakes.wait($0) }
                     order.change { $0.append(number) }
-                    // Two of them fill a turn.
-                    core.handshakes.spend(HandshakeTurns.timePerTurn / 2)
+                    // Two such handshakes use up a turn's budget.
+                    core.handshakes.spend(HandshakeBudget.timePerTurn / 2)
                 }
             }
             for task in tasks { await task.value }

@@ -5,7 +5,7 @@ import Testing
 @testable import EventLoop
 
 struct TLSTests {
-    /// Both ends go over to TLS; returns what each of them says of it.
+    /// Upgrades both ends to TLS, and returns each end's result.
     private func shake(
         _ pair: Pair, _ certificates: Certificates, on loop: Loop, name: String? = "mail.example",
         verify: TLSVerification = .full, authority: String? = nil

@@ -4,9 +4,9 @@ import Testing
 
 @testable import EventLoop
 
-/// What a client may ask of a server's certificate, on a connection of its own each.
+/// Tests a client's verification of the server's certificate, with a new connection for each case.
 struct TLSVerificationTests {
-    /// The error of a handshake for `mail.example`, or nil when the certificate was taken.
+    /// The error of a handshake for `mail.example`; nil if the certificate was accepted.
     private func handshake(
         _ certificates: Certificates, name: String? = "mail.example", authority: String? = nil,
         _ verification: TLSVerification
@@ -75,7 +75,7 @@ struct TLSVerificationTests {
         let whole = try certificates.digest(of: ["x509", "-in", "cert.pem"])
         let wrong = TLSARecord(usage: 3, selector: 1, matchingType: 1, data: [UInt8](repeating: 7, count: 32))
         func outcome(_ records: [TLSARecord], name: String = "mail.example") async throws -> String? {
-            // The system's authorities have no part in it.
+            // DANE must work without the system's certificate authorities.
             try await handshake(
                 certificates, name: name, authority: others.authority, TLSVerification(trust: .records(records)))
         }
@@ -84,7 +84,7 @@ struct TLSVerificationTests {
         #expect(try await outcome([wrong, byKey], name: "other.example") == nil)
         #expect(try await outcome([TLSARecord(usage: 3, selector: 0, matchingType: 1, data: whole)]) == nil)
         #expect(try await outcome([wrong])?.contains("not trusted") == true)
-        // PKIX-EE(1) counts nothing for SMTP, nor does a digest of a wrong length.
+        // Neither usage PKIX-EE(1) nor a digest of the wrong length is usable for SMTP.
         let unusable = [
             TLSARecord(usage: 1, selector: 1, matchingType: 1, data: key),
             TLSARecord(usage: 3, selector: 1, matchingType: 1, data: Array(key.dropLast())),

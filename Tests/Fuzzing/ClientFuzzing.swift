@@ -1,6 +1,6 @@
 internal import SMTP
 
-/// The client's session with a shell as `UpstreamConnection` is one: it sends two messages, if the upstream lets it.
+/// Drives a `ClientSession` as `UpstreamConnection` does. It sends two messages, if the upstream's replies allow it.
 private struct FuzzedClient: ~Copyable {
     private(set) var session: ClientSession
     private var begun = 0

@@ -7,7 +7,10 @@ internal import Tracking
 func fuzzTrackedBody(_ bytes: [UInt8]) throws(Broken) {
     func apply(_ plan: TrackingPlan, type: String) -> [UInt8] {
         let header = "Content-Type: text/\(type); charset=utf-8\r\nContent-Transfer-Encoding: base64\r\n\r\n"
-        let message = Array(header.utf8) + Base64.encode(bytes) + [0x0d, 0x0a]
+        var message = Array(header.utf8)
+        for start in stride(from: 0, through: bytes.count, by: 570) {
+            message += Base64.encode(Array(bytes[start...].prefix(570))) + [0x0d, 0x0a]
+        }
         let tracked = plan.apply(to: message, messageID: nil, origin: "https://t.example") { kind, _ in
             "https://t.example/\(kind.rawValue)/x"
         }

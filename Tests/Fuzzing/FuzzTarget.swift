@@ -1,33 +1,33 @@
-/// What is given bytes that nobody would send in good faith: `ops/fuzz` searches for them with libFuzzer, `FuzzingTests`
-/// replays what is kept in `Corpora`.
+/// The parsers of untrusted input. `ops/fuzz` searches for failing inputs with libFuzzer, and `FuzzingTests` replays
+/// the inputs in `Corpora`.
 package enum FuzzTarget: String, CaseIterable, Sendable {
-    /// A client speaks to the server's session: commands, content, chunks.
+    /// A client's commands, content and chunks for `ServerSession`.
     case server
-    /// An upstream answers the client's session.
+    /// An upstream's replies for `ClientSession`.
     case client
     /// A trusted client's malformed message.
     case repair
     case reply
     case address
-    /// A delivery report that comes back, and one that is written about hostile texts.
+    /// A received delivery report, and a generated one that quotes hostile text.
     case report
     /// The PROXY header.
     case proxy
-    /// What another node of the cluster says.
+    /// A message from another node of the cluster.
     case frames
     /// The gossip record for egress failover.
     case egress
-    /// What the store of another node says.
+    /// A replication message from another node's store.
     case store
     /// The message history that another node sends.
     case history
-    /// The scan of a journal after a crash, and what is saved of a damaged one.
+    /// The scan of a journal after a crash, and the salvage of a damaged one.
     case journal
     case configuration
     /// Requests to send mail, as JSON and as forms.
     case json
     case form
-    /// Of a request by a client of Amazon SES.
+    /// The signature of a request from an Amazon SES client.
     case signature
     /// An HTML or plain body that gets tracking links.
     case html
@@ -42,7 +42,7 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
     /// A segment's filter, and a stored contact.
     case filter
 
-    /// A trap, an endless loop and too much memory show themselves; the rest is thrown.
+    /// Throws if an invariant is violated. Traps, endless loops and excessive memory use are detected by the fuzzer.
     package func run(_ bytes: [UInt8]) throws(Broken) {
         switch self {
         case .server: try fuzzServer(bytes)
@@ -71,7 +71,7 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
     }
 }
 
-/// A promise that some bytes broke.
+/// An invariant that an input violated.
 package struct Broken: Error, Hashable, CustomStringConvertible {
     package var description: String
     init(_ description: String) { self.description = description }
@@ -81,7 +81,10 @@ func expect(_ holds: Bool, _ promise: @autoclosure () -> String) throws(Broken) 
     if !holds { throw Broken(promise()) }
 }
 
-/// The first byte decides how the rest is cut into reads, so that a find is repeated exactly.
+/// Whether the input is from the large seeds of `ops/fuzz`. Harnesses give small inputs small limits, so that they reach them.
+func isLarge(_ bytes: [UInt8]) -> Bool { bytes.count > 8192 }
+
+/// The first byte decides how the rest is split into reads, so that a failure is reproducible.
 struct Reads: Sequence, IteratorProtocol {
     private var rest: ArraySlice<UInt8>
     private var state: UInt8
@@ -93,8 +96,8 @@ struct Reads: Sequence, IteratorProtocol {
 
     mutating func next() -> [UInt8]? {
         guard !rest.isEmpty else { return nil }
-        // Even: all at once. An odd one stays odd.
-        let count = state & 1 == 0 ? rest.count : Int(state >> 3) + 1
+        // Even: full reads. An odd one stays odd.
+        let count = state & 1 == 0 ? 16 << 10 : Int(state >> 3) + 1
         state = state &* 5 &+ 8
         defer { rest = rest.dropFirst(count) }
         return Array(rest.prefix(count))

@@ -2,7 +2,7 @@ internal import MailAPI
 internal import Primitives
 internal import SMTP
 
-/// The first byte says which API is asked.
+/// The first byte selects the provider's API.
 func fuzzJSON(_ bytes: [UInt8]) throws(Broken) {
     let paths =
         ["/api/v1/messages", "/api/v1/messages/batch", "/v3/mail/send", "/emails", "/emails/batch", "/email"]
@@ -10,7 +10,7 @@ func fuzzJSON(_ bytes: [UInt8]) throws(Broken) {
     try fuzzRequest(paths[Int(bytes.first ?? 0) % paths.count], "application/json", Array(bytes.dropFirst()))
 }
 
-/// The same, and in which of the two ways the form comes.
+/// The first byte selects the provider's API and one of the two form encodings.
 func fuzzForm(_ bytes: [UInt8]) throws(Broken) {
     let kind = bytes.first ?? 0
     let path = ["/v3/example.com/messages", "/v3/example.com/messages.mime", "/"][Int(kind >> 1) % 3]
@@ -18,7 +18,7 @@ func fuzzForm(_ bytes: [UInt8]) throws(Broken) {
     try fuzzRequest(path, type, Array(bytes.dropFirst()))
 }
 
-/// The lines are Authorization and X-Amz-Date: nobody signs without the secret.
+/// The lines are the Authorization and X-Amz-Date headers. No input may verify without the secret.
 func fuzzSignature(_ bytes: [UInt8]) throws(Broken) {
     let lines = String(decoding: bytes, as: UTF8.self).split(separator: "\n", omittingEmptySubsequences: false)
     let request = MailAPIRequest(
@@ -32,7 +32,7 @@ func fuzzSignature(_ bytes: [UInt8]) throws(Broken) {
     try expect(!isTaken, "a signature without the secret is taken")
 }
 
-/// What is taken makes a message that a server takes, with nobody's blind copy in it.
+/// An accepted request must compose into a message that a server accepts and that has no Bcc field.
 private func fuzzRequest(_ path: String, _ type: String, _ body: [UInt8]) throws(Broken) {
     let headers = [(name: "Content-Type", value: type), (name: "Authorization", value: "AWS4-HMAC-SHA256 x")]
     let request = MailAPIRequest(

@@ -1,7 +1,7 @@
 internal import Primitives
 internal import SMTP
 
-/// The server's session with a shell as `SMTPSession` is one, but for the connection.
+/// Drives a `ServerSession` as `SMTPSession` does, without a connection.
 private struct FuzzedServer: ~Copyable {
     private enum Awaited { case command, content, chunk(UInt64, isLast: Bool), skipped(UInt64), nothing }
 
@@ -14,22 +14,20 @@ private struct FuzzedServer: ~Copyable {
     private var envelope: Envelope?
     private let choices: UInt8
 
-    private static let maximumSize: UInt64 = 4000
-
-    init(choices: UInt8) {
+    init(choices: UInt8, maximumSize: UInt64, maximumRecipients: Int) {
         self.choices = choices
         var policy = ServerPolicy(
-            hostname: "relay.example", maximumMessageSize: FuzzedServer.maximumSize, maximumRecipients: 5,
+            hostname: "relay.example", maximumMessageSize: maximumSize, maximumRecipients: maximumRecipients,
             maximumMessagesPerSession: 10, offersStartTLS: true, mayRelay: choices & 2 == 0, reportDomain: "b.example")
         policy.authentication = ServerPolicy.Authentication(
             isRequired: false, isOfferedWithoutTLS: true, mechanisms: ["PLAIN", "LOGIN"])
-        policy.takesClientOverride = choices & 4 == 0
+        policy.allowsXClient = choices & 4 == 0
         policy.hold = HoldLimit(.days(1), now: WallTime(milliseconds: 0))
         session = ServerSession(policy: policy, client: ClientInfo(address: "192.0.2.1"))
         scanner = CommandLineScanner(maximumLength: policy.maximumLineLength)
     }
 
-    /// Takes one read; false once the session is over.
+    /// Consumes one read. Returns false once the session has ended.
     mutating func take(_ bytes: [UInt8]) throws(Broken) -> Bool {
         input += bytes
         while !input.isEmpty {
@@ -51,7 +49,7 @@ private struct FuzzedServer: ~Copyable {
 
     private var isOver: Bool { if case .nothing = awaited { true } else { false } }
 
-    /// False: more must come first.
+    /// Returns false if more input is needed.
     private mutating func takeCommand() throws(Broken) -> Bool {
         let found = input.withUnsafeBytes { scanner.next(in: $0, from: 0) }
         let action: ServerSession.Action
@@ -117,18 +115,19 @@ private struct FuzzedServer: ~Copyable {
             try check(reply)
             awaited = count > 0 ? .skipped(count) : .command
         }
-        // A message whose chunks were given up leaves nothing behind.
+        // An abandoned BDAT transfer must leave no state behind.
         if case .command = awaited, !session.awaitsChunk { envelope = nil }
     }
 
     private mutating func begin(_ envelope: Envelope) throws(Broken) {
         self.envelope = envelope
         collector = ContentCollector(
-            maximumSize: FuzzedServer.maximumSize, headerFields: [Array("idempotency-key".utf8)], body: envelope.body)
+            maximumSize: session.policy.maximumMessageSize, headerFields: [Array("idempotency-key".utf8)],
+            body: envelope.body)
         content = []
         let mayRelay = session.mayRelay || envelope.recipients.allSatisfy { $0.domainKey == "b.example" }
         try expect(mayRelay, "a stranger's mail goes to \(envelope.recipients)")
-        try expect(!envelope.recipients.isEmpty && envelope.recipients.count <= 5, "so many recipients")
+        try expect((1...session.policy.maximumRecipients).contains(envelope.recipients.count), "so many recipients")
         for address in envelope.recipients + [envelope.reversePath].compactMap({ $0 }) { try check(address) }
     }
 
@@ -170,7 +169,7 @@ private struct FuzzedServer: ~Copyable {
     }
 }
 
-/// Another server must hear it as one reply, whatever of a client's words is in it.
+/// A reply must parse as exactly one reply, whatever client input it quotes.
 func check(_ reply: Reply) throws(Broken) {
     var bytes: [UInt8] = []
     reply.append(to: &bytes)
@@ -185,7 +184,7 @@ func check(_ address: Address) throws(Broken) {
     try expect(address.bytes.count <= Address.Limit.path - 2, "an address of \(address.bytes.count) octets")
 }
 
-/// Dot-stuffed content that any server takes for one message: no line is a dot, and only CRLF ends one.
+/// Dot-stuffed content must be one message to any server: no line is a lone dot, and only CRLF ends a line.
 func checkContent(_ content: [UInt8]) throws(Broken) {
     var start = 0
     for (index, byte) in content.enumerated() {
@@ -200,6 +199,7 @@ func checkContent(_ content: [UInt8]) throws(Broken) {
 }
 
 func fuzzServer(_ bytes: [UInt8]) throws(Broken) {
-    var server = FuzzedServer(choices: bytes.first ?? 0)
+    let (size, recipients): (UInt64, Int) = isLarge(bytes) ? (25 << 20, 50_000) : (4000, 5)
+    var server = FuzzedServer(choices: bytes.first ?? 0, maximumSize: size, maximumRecipients: recipients)
     for read in Reads(bytes) { if try !server.take(read) { return } }
 }

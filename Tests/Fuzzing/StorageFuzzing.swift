@@ -2,21 +2,21 @@ internal import Cluster
 internal import Journal
 internal import Primitives
 
-/// Random bytes have no right checksum: the input is the bodies of messages, each behind its kind and length.
+/// Random bytes would fail the checksum, so the input holds only message bodies, each after its kind and length.
 func fuzzFrames(_ bytes: [UInt8]) throws(Broken) {
     var plain = WireReader()
     bytes.withUnsafeBytes { plain.push($0) }
     while let next = try? plain.next() { _ = next }
     var reader = WireReader()
-    for (kind, body) in Bodies(bytes) {
+    for (kind, body) in Bodies(bytes, longest: Wire.maximumBody) {
         framed(kind, body).withUnsafeBytes { reader.push($0) }
         guard let item = try? reader.next() else { return }
         guard case .message(let message) = item else { continue }
-        // What was understood is said again, and understood as the same.
-        let said = Wire.encode(message)
+        // A decoded message must encode and decode to the same value.
+        guard let said = try? Wire.encode(message) else { throw Broken("a message that was read cannot be encoded") }
         var again = WireReader()
         said.withUnsafeBytes { again.push($0) }
-        guard case .message(let heard)? = try? again.next(), Wire.encode(heard) == said else {
+        guard case .message(let heard)? = try? again.next(), (try? Wire.encode(heard)) == said else {
             throw Broken("another understands something else: \(message)")
         }
     }
@@ -33,14 +33,15 @@ private func framed(_ kind: UInt8, _ body: [UInt8]) -> [UInt8] {
     return writer.bytes + [kind] + body
 }
 
-/// The input is the frames of a journal, each with a right checksum, and then a place and what is written over it.
+/// The input gives the frames of a journal, which get valid checksums, and then a position and bytes to overwrite
+/// there.
 func fuzzJournal(_ bytes: [UInt8]) throws(Broken) {
     let journal = JournalID(ULID(high: 1, low: 2))
     var file: [UInt8] = []
     var epoch: UInt64 = 1
     var damage: [UInt8] = []
-    for (kind, body) in Bodies(bytes) {
-        // Beyond what a kind can be, it is the damage.
+    for (kind, body) in Bodies(bytes, longest: FrameHeader.maximumBody) {
+        // A kind outside the valid range introduces the damage.
         if kind >= 0xf0 {
             damage = body
             continue
@@ -88,16 +89,18 @@ private func scan(
     return [salvages[0].finish(result, tail: .torn), salvages[1].finish(result, tail: .damaged)]
 }
 
-/// Kind, length in two bytes, body; the last may be cut.
+/// Kind, length in two bytes, body; the last may be cut. The length 0xffff stands for the longest body.
 private struct Bodies: Sequence, IteratorProtocol {
     private var rest: ArraySlice<UInt8>
+    private let longest: Int
 
-    init(_ bytes: [UInt8]) { rest = bytes[...] }
+    init(_ bytes: [UInt8], longest: Int) { (rest, self.longest) = (bytes[...], longest) }
 
     mutating func next() -> (kind: UInt8, body: [UInt8])? {
         guard rest.count >= 3 else { return nil }
         let header = Array(rest.prefix(3))
-        let body = Array(rest.dropFirst(3).prefix(Int(header[1]) | Int(header[2]) << 8))
+        let length = Int(header[1]) | Int(header[2]) << 8
+        let body = Array(rest.dropFirst(3).prefix(length == 0xffff ? longest : length))
         rest = rest.dropFirst(3 + body.count)
         return (header[0], body)
     }

@@ -1,14 +1,18 @@
 internal import Configuration
 internal import Primitives
-internal import Relay
+internal import Routing
 internal import SMTP
 
-/// However the bytes are cut, the replies in them are the same.
+/// The parsed replies must not depend on how the bytes are split into reads.
 func fuzzReply(_ bytes: [UInt8]) throws(Broken) {
     let whole = replies(in: [Array(bytes.dropFirst())])
-    let cut = replies(in: Array(Reads([bytes.first ?? 0 | 1] + bytes.dropFirst())))
+    let cut = replies(in: Array(Reads([(bytes.first ?? 0) | 1] + bytes.dropFirst())))
     try expect(whole.replies == cut.replies && whole.failure == cut.failure, "\(whole), and in pieces \(cut)")
     for reply in whole.replies { _ = Capabilities(ehlo: reply) }
+    let quoted = QuotedCommands(addresses: [Address(parsed: Array("ann@a.example".utf8))], names: ["us.example"])
+    for reply in whole.replies.prefix(8) {
+        _ = ReplyClassifier.standard.classify(reply, at: .rcpt, provider: nil, quoting: quoted)
+    }
     guard let id = SpokenReply.remoteID(ofAccepting: bytes[...]) else { return }
     try expect(!id.isEmpty && !id.contains(0x20), "the queue id \(id) is not one word")
 }
@@ -31,7 +35,7 @@ private func replies(in reads: [[UInt8]]) -> (replies: [Reply], failure: String)
     return (found, "")
 }
 
-/// What is read as an address is one, and is read again as the same.
+/// A parsed address must be valid, and must parse again to the same value.
 func fuzzAddress(_ bytes: [UInt8]) throws(Broken) {
     _ = XText.decode(bytes)
     guard let address = try? Address(path: bytes) else { return }
@@ -40,7 +44,7 @@ func fuzzAddress(_ bytes: [UInt8]) throws(Broken) {
     try expect(again == address, "\(address) is read as \(again?.description ?? "nothing")")
 }
 
-/// The input is a report, and the texts of one: an upstream's reply and the header that is returned.
+/// The input is parsed as a report, and is also the upstream's reply and the returned header of a generated report.
 func fuzzReport(_ bytes: [UInt8]) throws(Broken) {
     let received = ReceivedReport(message: bytes, hasNullSender: true)
     let parts = bytes.split(separator: 0, maxSplits: 2, omittingEmptySubsequences: false).map { Array($0) }
@@ -51,8 +55,8 @@ func fuzzReport(_ bytes: [UInt8]) throws(Broken) {
         remote: String(decoding: parts[0].prefix(300), as: UTF8.self))
     recipient.original = parts[0].filter { $0 > 0x20 && $0 < 0x7f }
     var original: [UInt8] = []
-    var collector = ContentCollector(maximumSize: 100_000)
-    // What is returned was taken from a client.
+    var collector = ContentCollector(maximumSize: 25 << 20)
+    // Only content that was accepted from a client is ever returned.
     let isWhole = (parts.last ?? []).withUnsafeBytes { bytes in
         collector.feed(chunk: bytes, into: &original)
         collector.finish(into: &original)
@@ -69,7 +73,7 @@ func fuzzReport(_ bytes: [UInt8]) throws(Broken) {
     try expect(ReceivedReport(message: content.bytes) != nil, "its own report is none")
 }
 
-/// More bytes behind a header change nothing about it.
+/// Bytes after a PROXY header must not change how it is parsed.
 func fuzzProxyHeader(_ bytes: [UInt8]) throws(Broken) {
     func parse(_ bytes: some Collection<UInt8>) -> ProxyHeader.Outcome {
         Array(bytes).withUnsafeBytes { ProxyHeader.parse($0) }

@@ -1,9 +1,37 @@
-import Journal
 import Primitives
 import Testing
 
+@testable import Journal
+
 @Suite("Frames")
 struct FrameTests {
+    @Test(
+        "the longest frame of a kind is read back; a longer one throws and appends nothing", arguments: [false, true])
+    func longest(isAccept: Bool) throws {
+        func record(_ count: Int) -> Record {
+            let (bytes, time) = ([UInt8](repeating: 0x61, count: count), WallTime(milliseconds: 1))
+            guard isAccept else { return .cursor(CursorRecord(bytes)) }
+            return .accept(
+                AcceptRecord(
+                    id: MessageID(.zero), time: time, reversePath: bytes, recipients: [], content: .inline([]), size: 0)
+            )
+        }
+        let limit = isAccept ? FrameHeader.maximumAcceptBody : FrameHeader.maximumBody
+        let count = 2 * limit - Frame.bodyLength(of: record(limit))
+        var bytes = try Frame.encode(record(count), epoch: 1, journal: testJournal, offset: 0)
+        #expect(Frame.located(bytes, in: 0..<bytes.count, of: testJournal, at: 0)?.header.bodyLength == limit)
+        #expect(throws: EncodingTooLong(length: limit + 1, limit: limit)) {
+            try Frame.append(record(count + 1), epoch: 1, journal: testJournal, offset: 0, to: &bytes)
+        }
+        #expect(bytes.count == FrameHeader.size + limit)
+    }
+
+    @Test("an offset that would overflow is malformed")
+    func hugeOffset() throws {
+        let bytes = try Frame.encode(.position(.max), epoch: 1, journal: testJournal, offset: 0)
+        #expect(Frame.located(bytes, in: 0..<bytes.count, of: testJournal, at: 0) == nil)
+    }
+
     @Test("a frame of each kind is read back as it was written", arguments: FrameKind.allCases)
     func roundTrip(kind: FrameKind) throws {
         for seed in 0..<UInt64(150) {
@@ -11,7 +39,7 @@ struct FrameTests {
             let record = random.record(kind)
             let offset = random.random.next() >> 8
             let epoch = random.random.next()
-            let bytes = Frame.encode(record, epoch: epoch, journal: testJournal, offset: offset)
+            let bytes = try Frame.encode(record, epoch: epoch, journal: testJournal, offset: offset)
             #expect(bytes.count == FrameHeader.size + Frame.bodyLength(of: record))
             guard case .header(let header) = FrameHeader.parse(bytes, journal: testJournal, offset: offset) else {
                 Issue.record("seed \(seed): no header")
@@ -25,11 +53,11 @@ struct FrameTests {
     }
 
     @Test("the bytes of a frame are fixed for ever")
-    func golden() {
+    func golden() throws {
         let id = MessageID(ULID(high: 0x0102_0304_0506_0708, low: 0x090a_0b0c_0d0e_0f10))
         let attempt = AttemptRecord(
             message: id, number: 300, time: WallTime(milliseconds: 1), upstream: "up", recipients: [0, 200])
-        let bytes = Frame.encode(.attempt(attempt), epoch: 7, journal: testJournal, offset: 4096)
+        let bytes = try Frame.encode(.attempt(attempt), epoch: 7, journal: testJournal, offset: 4096)
         let hexadecimal = bytes.map { String($0 >> 4, radix: 16) + String($0 & 15, radix: 16) }.joined()
         let expected =
             "fb42544e" + "01" + "21" + "0000" + "0700000000000000" + "21000000" + "87af801b" + "e7cd7c76" + "00000000"
@@ -43,10 +71,10 @@ struct FrameTests {
         var accept = random.accept(inline: true)
         let (prefix, content) = ([UInt8]("Received: x\r\n".utf8), [UInt8]("Subject: hello\r\n\r\nworld\r\n".utf8))
         accept.content = .inline(prefix + content)
-        let whole = Frame.encode(.accept(accept), epoch: 3, journal: testJournal, offset: 100)
+        let whole = try Frame.encode(.accept(accept), epoch: 3, journal: testJournal, offset: 100)
         accept.content = .range(offset: 1, count: 2)
         var bytes: [UInt8] = [1, 2, 3]
-        Frame.append(
+        try Frame.append(
             accept, prefix: prefix, content: content, epoch: 3, journal: testJournal, offset: 100, to: &bytes)
         #expect(bytes == [1, 2, 3] + whole)
         let start = whole.count - prefix.count - content.count
@@ -69,7 +97,7 @@ struct FrameTests {
         var outcome = OutcomeRecord(
             message: notice.id, attempt: 1, time: notice.time, upstream: "u", remote: "", results: [])
         outcome.notice = notice
-        let bytes = Frame.encode(.outcome(outcome), epoch: 1, journal: testJournal, offset: 1000)
+        let bytes = try Frame.encode(.outcome(outcome), epoch: 1, journal: testJournal, offset: 1000)
         outcome.notice?.content = .range(offset: 1000 + UInt64(bytes.count) - 8, count: 8)
         let read = try Frame.decodeRecord(
             kind: FrameKind.outcome.rawValue, body: bytes, in: 32..<bytes.count, at: 1032, content: .located)
@@ -81,14 +109,14 @@ struct FrameTests {
         var random = RandomRecords(seed: 1)
         for kind in FrameKind.allCases where ![.body, .accept, .acceptWithCursor].contains(kind) {
             let record = random.record(kind)
-            var body = Array(Frame.encode(record, epoch: 1, journal: testJournal, offset: 0).dropFirst(32))
+            var body = Array(try Frame.encode(record, epoch: 1, journal: testJournal, offset: 0).dropFirst(32))
             body += [0xff, 0x7f, 3, 1, 2, 3]
             #expect(
                 try Frame.decodeRecord(kind: kind.rawValue, body: body, at: 32, content: .kept) == record, "\(kind)")
         }
         var accept = random.accept()
         accept.unknownFields = [UnknownField(tag: 99, bytes: [1, 2]), UnknownField(tag: 1 << 40, bytes: [])]
-        let body = Array(Frame.encode(.accept(accept), epoch: 1, journal: testJournal, offset: 0).dropFirst(32))
+        let body = Array(try Frame.encode(.accept(accept), epoch: 1, journal: testJournal, offset: 0).dropFirst(32))
         #expect(try Frame.decodeRecord(kind: 32, body: body, at: 32, content: .kept) == .accept(accept))
     }
 
@@ -101,11 +129,11 @@ struct FrameTests {
     }
 
     @Test("random and mutated bodies are read or refused, never a trap", arguments: FrameKind.allCases)
-    func fuzz(kind: FrameKind) {
+    func fuzz(kind: FrameKind) throws {
         var random = RandomRecords(seed: UInt64(kind.rawValue))
         for _ in 0..<600 {
             var body = Array(
-                Frame.encode(random.record(kind), epoch: 1, journal: testJournal, offset: 0).dropFirst(32))
+                try Frame.encode(random.record(kind), epoch: 1, journal: testJournal, offset: 0).dropFirst(32))
             for _ in 0..<Int.random(in: 1...4, using: &random.random) where !body.isEmpty {
                 let index = Int.random(in: 0..<body.count, using: &random.random)
                 switch Int.random(in: 0..<4, using: &random.random) {
@@ -128,8 +156,8 @@ struct FrameTests {
     }
 
     @Test("a header holds only in its journal and at its offset, and no flipped bit passes")
-    func seededChecksums() {
-        let bytes = Frame.encode(.seal, epoch: 1, journal: testJournal, offset: 64)
+    func seededChecksums() throws {
+        let bytes = try Frame.encode(.seal, epoch: 1, journal: testJournal, offset: 64)
         var other = testJournal
         other.ulid.low ^= 1
         #expect(FrameHeader.parse(bytes, journal: other, offset: 64) == .bad)
@@ -140,5 +168,23 @@ struct FrameTests {
             #expect(FrameHeader.parse(flipped, journal: testJournal, offset: 64) == .bad, "bit \(bit)")
         }
         #expect(FrameHeader.parse([UInt8](repeating: 0, count: 32), journal: testJournal, offset: 64) == .zeros)
+    }
+}
+
+extension Frame {
+    /// The range of the content in a `body` frame, or in an `accept` with inline content; nil for other or malformed
+    /// frames.
+    fileprivate static func contentRange(kind: UInt8, body bytes: [UInt8], in range: Range<Int>? = nil) -> Range<Int>? {
+        let range = range ?? 0..<bytes.count
+        guard let record = try? decodeRecord(kind: kind, body: bytes, in: range, at: 0, content: .located) else {
+            return nil
+        }
+        switch record {
+        case .accept(let accept):
+            guard case .range(let offset, let count) = accept.content else { return nil }
+            return range.lowerBound + Int(offset)..<range.lowerBound + Int(offset + count)
+        case .body: return range.lowerBound + streamNumberLength(bytes, in: range)..<range.upperBound
+        default: return nil
+        }
     }
 }

@@ -1,5 +1,7 @@
-import Journal
 import Primitives
+import Testing
+
+@testable import Journal
 
 let testJournal = JournalID(ULID(high: 0x0193_5a2b_4c5d_6e7f, low: 0x8091_a2b3_c4d5_e6f7))
 
@@ -20,7 +22,7 @@ struct RandomRecords {
         case .retire: return .retire
         case .checkpoint: return .checkpoint(retained: many(5) { $0.id() })
         case .gap: return .gap
-        case .position: return .position(random.next())
+        case .position: return .position(random.next() >> 2)
         case .body: return .body(stream(), bytes(600))
         case .abort: return .abort(stream())
         case .cursor: return .cursor(CursorRecord(bytes(40), isPaused: random.chance(0.5)))
@@ -56,7 +58,7 @@ struct RandomRecords {
             recipients: many(4) { $0.bytes(40) },
             content: isInline
                 ? .inline(bytes(500))
-                : .pieces(stream(), many(4) { ContentPiece(offset: $0.number64(), count: $0.number32()) }),
+                : .pieces(stream(), many(4) { ContentPiece(offset: $0.number64() >> 2, count: $0.number32()) }),
             size: number64())
         accept.prefixCount = number64()
         accept.isEightBit = random.chance(0.5)
@@ -145,7 +147,9 @@ struct RecordedJournal {
     var records: [Record] = []
 
     mutating func append(_ record: Record) {
-        bytes += Frame.encode(record, epoch: epoch, journal: journal, offset: UInt64(bytes.count))
+        #expect(throws: Never.self) {
+            try Frame.append(record, epoch: epoch, journal: journal, offset: UInt64(bytes.count), to: &bytes)
+        }
         offsets.append(UInt64(bytes.count))
         records.append(record)
     }

@@ -48,7 +48,7 @@ struct ScanTests {
         var (bytes, offsets): ([UInt8], [UInt64]) = ([], [0])
         for length in 0..<5 {
             let record = Record.body(StreamID(1), [UInt8](repeating: 1, count: 30 * length))
-            Frame.append(record, epoch: 1, journal: journal, offset: UInt64(bytes.count), to: &bytes)
+            try Frame.append(record, epoch: 1, journal: journal, offset: UInt64(bytes.count), to: &bytes)
             offsets.append(UInt64(bytes.count))
         }
         func skip(_ count: UInt64) throws -> (count: UInt64, end: UInt64) {
@@ -320,7 +320,7 @@ struct ScanTests {
         var bytes = RecordedJournal.ofAllKinds(seed: 1, rounds: 1).bytes
         let offset = UInt64(bytes.count)
         for (kind, flags) in [(UInt8(77), UInt8(0)), (FrameKind.seal.rawValue, UInt8(1))] {
-            var frame = Frame.encode(.seal, epoch: 1, journal: testJournal, offset: UInt64(bytes.count))
+            var frame = try Frame.encode(.seal, epoch: 1, journal: testJournal, offset: UInt64(bytes.count))
             frame[5] = kind
             frame[6] = flags
             var checksum = CRC32C()

@@ -84,9 +84,8 @@ struct ErasureTests {
         for frame in original.frames {
             let record = redaction.redacted(frame.record.withEmptyContent)
             #expect(again.redacted(record) == record)
-            #expect(
-                Data(Frame.encode(record, epoch: 1, journal: rebuilt.journal, offset: 0)).range(of: Data("ann".utf8))
-                    == nil)
+            let bytes = try Frame.encode(record, epoch: 1, journal: rebuilt.journal, offset: 0)
+            #expect(Data(bytes).range(of: Data("ann".utf8)) == nil)
             rebuilt.add(record)
         }
         for bench in [original, rebuilt] { try bench.read() }

@@ -29,7 +29,8 @@ final class Bench {
     }
 
     func add(_ record: Record) {
-        let bytes = Frame.encode(record, epoch: 1, journal: journal, offset: offset)
+        var bytes: [UInt8] = []
+        #expect(throws: Never.self) { try Frame.append(record, epoch: 1, journal: journal, offset: offset, to: &bytes) }
         if let frame = Frame.located(bytes, in: 0..<bytes.count, of: journal, at: offset) { frames.append(frame) }
         offset += UInt64(bytes.count)
     }

@@ -3,8 +3,9 @@ import Journal
 import Node
 import Primitives
 import Routing
-import SMTP
 import Testing
+
+@testable import SMTP
 
 /// What an upstream told of one recipient.
 typealias Told = SMTP.RecipientResult
@@ -396,9 +397,11 @@ final class NodeProbe {
         case .forgotten, .asked, .answered: break
         case .note(let note): notes.append(note)
         // No session is in the middle of anything.
+        case .drainRequested: diskEvents.append(.drain)
         case .drainSessions: diskEvents.append(.sessionsEnded)
         case .admitSessions: break
         case .drained: isDrained = true
+        case .quarantineChanged: break
         }
     }
 

@@ -6,7 +6,7 @@ import Testing
 struct LogTextTests {
     private let wall = WallTime(milliseconds: 1_795_521_871_123)
 
-    /// What stands there so far, which is then forgotten.
+    /// Returns the buffered text, and clears the buffer.
     private func finished(_ text: inout LogText) -> String {
         text.end()
         defer { text.clear() }

@@ -39,7 +39,7 @@ struct UnitsTests {
             ("10 recipients/s", 10, .recipients), ("0.5/s", 0.5, .recipients), ("0/s", nil, .messages),
             ("-1/s", nil, .messages), ("50", nil, .messages), ("50/", nil, .messages), ("/s", nil, .messages),
             ("50/s/s", nil, .messages), ("50/w", nil, .messages), ("50 mails/s", nil, .messages),
-            ("10,000/d", nil, .messages),
+            ("10,000/d", nil, .messages), ("86400 messages/24h", 1, .messages), ("50/12h", nil, .messages),
         ] as [(String, Double?, Rate.Counted)])
     func rates(text: String, perSecond: Double?, counted: Rate.Counted) {
         let rate = Rate(text: text)

@@ -8,7 +8,7 @@ struct DeliveryWindowTests {
         WallTime(rfc3339: text + ":00.000Z") ?? WallTime(milliseconds: 0)
     }
 
-    /// Of Berlin, around the changes of 2027.
+    /// Berlin's UTC offsets around the clock changes of 2027.
     private static let offsets = [
         DeliveryWindow.Offset(from: time("2026-10-25T01:00"), seconds: 3600),
         DeliveryWindow.Offset(from: time("2027-03-28T01:00"), seconds: 7200),

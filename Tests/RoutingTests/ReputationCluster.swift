@@ -2,14 +2,16 @@ import Primitives
 import Routing
 import Testing
 
-/// Three nodes that route to three upstreams by reputation alone and tell each other by a gossip that is late and lossy.
+/// Simulates three nodes that route to three upstreams by reputation alone, and exchange it by delayed, lossy gossip.
 ///
-/// A message goes to the upstream whose turn it is by smooth weighted choice; a refused one goes on to the next. An upstream
-/// may block a provider, in its replies or, where it answers 250 to all, in the feedback some seconds later.
+/// Messages are distributed by smooth weighted round robin, and a refused one fails over to the next upstream. A
+/// provider may block an upstream. That shows in the upstream's replies or, if it always replies 250, in feedback some
+/// seconds later.
 struct ReputationCluster {
     enum Answers: Equatable {
         case inReplies
-        /// 250 to all, and the refusals later; deliveries too, or not.
+        /// The upstream always replies 250 and reports refusals by feedback. With `confirming`, it also reports
+        /// deliveries.
         case later(confirming: Bool)
     }
 
@@ -24,7 +26,7 @@ struct ReputationCluster {
         var isAlive = true
         var reputation: Reputation
         var credits: [[Double]]
-        /// By provider, when the next message comes.
+        /// Per provider, when the next message arrives.
         var next: [Instant]
     }
 
@@ -48,7 +50,7 @@ struct ReputationCluster {
     var blocked: [Set<Int>] = [[], [], []]
     /// Messages a second on each node, by provider.
     var rates: [Double]
-    /// What is refused without a block.
+    /// The fraction of mail that is refused even without a block.
     var noise = 0.002
     var loss = 0.2
     private(set) var departures: [Departure] = []
@@ -81,7 +83,7 @@ struct ReputationCluster {
         gossip.removeAll { $0.to == node }
     }
 
-    /// A new process knows nothing, and its own records are gone.
+    /// Starts a new process for the node, without any state or gossip records.
     mutating func start(_ node: Int) {
         var fresh = Node(
             reputation: Reputation(upstreams: upstreams, me: names[node]),
@@ -144,7 +146,7 @@ struct ReputationCluster {
                 if !isRefused { return }
             case .later(let confirming):
                 results.append((soon, node, upstream, provider, .good, false))
-                // Whichever node the event reaches.
+                // Feedback arrives at an arbitrary live node.
                 let living = nodes.indices.filter { nodes[$0].isAlive }
                 let to = living[Int(random.next() % UInt64(living.count))]
                 let late = soon + .milliseconds(Int64(1000 + random.next() % 9000))
@@ -208,7 +210,8 @@ struct ReputationCluster {
         for from in nodes.indices where nodes[from].isAlive {
             for to in nodes.indices where to != from && nodes[to].isAlive && !random.chance(loss) {
                 let arrives = now + .milliseconds(Int64(random.next() % 500))
-                // Everything that the other has not acknowledged, of oneself and of those who may be dead.
+                // Send all records that the receiver has not acknowledged, including those of other, possibly dead,
+                // nodes.
                 for origin in nodes.indices where origin != to {
                     guard origin == from || !nodes[origin].isAlive else { continue }
                     for (key, record) in published[origin].sorted(by: { $0.key < $1.key })
@@ -240,7 +243,7 @@ struct ReputationCluster {
 
     // MARK: Judging
 
-    /// What part of a provider's mail left by an upstream, on one node or on all, since then.
+    /// The fraction of a provider's mail that went through an upstream after `since`, from one node or from all.
     func share(of upstream: Int, at provider: Int, node: Int? = nil, since: Instant) -> Double {
         let all = departures.reversed().prefix { $0.time > since }.filter {
             $0.provider == provider && (node == nil || $0.node == node)
@@ -248,7 +251,7 @@ struct ReputationCluster {
         return all.isEmpty ? 0 : Double(all.count { $0.upstream == upstream }) / Double(all.count)
     }
 
-    /// How many messages of the other providers left elsewhere than they would have with equal shares, as a part of all.
+    /// The fraction of the other providers' mail that deviated from equal shares among the upstreams.
     func moved(besides provider: Int, since: Instant) -> Double {
         let all = departures.reversed().prefix { $0.time > since }.filter { $0.provider != provider }
         let even = Double(all.count) / Double(upstreams.count)

@@ -7,7 +7,8 @@ struct ReputationClusterTests {
     private static let google = ReputationCluster.google
     private static let seeds: [UInt64] = [1, 2, 3]
 
-    /// ≥ 95 % of its mail goes by the others on each node, others' mail stays.
+    /// Expects each node to send at least 95 % of the blocking provider's mail through other upstreams, and to move no
+    /// other mail.
     private func expectGone(_ cluster: ReputationCluster, since: Instant, nodes: [Int] = [0, 1, 2]) {
         for node in nodes {
             #expect(cluster.share(of: 0, at: Self.google, node: node, since: since) <= 0.05, "node \(node)")

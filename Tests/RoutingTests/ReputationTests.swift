@@ -1,6 +1,7 @@
 import Primitives
-import Routing
 import Testing
+
+@testable import Routing
 
 @Suite("Reputation")
 struct ReputationTests {
@@ -33,7 +34,7 @@ struct ReputationTests {
         name.hasPrefix("p") ? UInt16(name.dropFirst()).map { ProviderID(number: $0) } : nil
     }
 
-    /// Everything that one has to tell reaches the other.
+    /// Passes all of one node's due gossip records to the other node.
     private func tell(_ from: inout Reputation, _ name: String, _ to: inout Reputation, at: Instant) {
         for (key, value) in from.publish(at: at, name: names) {
             to.absorb(from: name, key: key, value: value, at: at, provider: numbers)
@@ -212,7 +213,7 @@ struct ReputationTests {
         record(&reputation, .refused, 50, feedback: true, at: start)
         #expect(factor(reputation, at: start) == 0)
         var at = start
-        // While refusals follow the probes it stays.
+        // The block stays as long as feedback reports the probes as refused.
         for _ in 0..<5 {
             at = at + .seconds(61)
             #expect(takeProbe(&reputation, at: at))

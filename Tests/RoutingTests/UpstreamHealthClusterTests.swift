@@ -3,19 +3,19 @@ import Routing
 import SMTP
 import Testing
 
-/// Nodes that see one upstream, each on its own, and tell each other by a gossip that is late and lossy.
+/// Simulates nodes that each track one upstream's health, and exchange it by delayed, lossy gossip.
 private struct HealthCluster {
     var now = Instant(nanoseconds: 3_000_000_000_000)
     let names: [String]
     var nodes: [UpstreamHealth]
-    /// Whether the upstream answers, and who can't reach it.
+    /// Whether the upstream is running. Individual nodes may still be unable to reach it.
     var isUp = true
     var cutOff: Set<Int> = []
     var dead: Set<Int> = []
-    /// How often each node has mail for it.
+    /// The interval between each node's messages to the upstream.
     var interval = Duration.milliseconds(200)
     var probes: [Instant] = []
-    /// When each node's mail was answered last.
+    /// Per node, when the upstream last answered a transaction.
     var answered: [Instant?]
     private var nextMail: [Instant]
     private var gossip: [(arrives: Instant, from: Int, to: Int, version: Int, value: [UInt8])] = []
@@ -86,7 +86,7 @@ private struct HealthCluster {
         }
     }
 
-    /// The most probes within any second since then.
+    /// The highest number of probes in any one second after `since`.
     func mostProbesInASecond(since: Instant) -> Int {
         let all = probes.filter { $0 > since }
         return all.map { first in all.count { $0 >= first && $0 < first + .seconds(1) } }.max() ?? 0

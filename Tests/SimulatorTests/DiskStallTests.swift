@@ -167,9 +167,9 @@ struct DiskStallTests {
         simulation.delayDots(by: .seconds(90))
         simulation.send(to: ["r@example.net"])
         simulation.run(for: .seconds(50))
-        #expect(problems(simulation, 0).isEmpty)
+        #expect(problems(simulation, 0) == ["upstream-failing"])
         simulation.run(for: .seconds(20))
-        #expect(problems(simulation, 0) == ["delivery-stalled"])
+        #expect(problems(simulation, 0) == ["upstream-failing", "delivery-stalled"])
         simulation.run(for: .seconds(30))
         #expect(problems(simulation, 0).isEmpty)
     }

@@ -283,7 +283,10 @@ struct BrokenLeaseTests {
     static let times: [Duration] = (0..<8).map { .milliseconds(900 + 150 * $0) }
 
     @Test("a forged death gives a journal two owners; its message may go twice, listed, and is never lost")
-    func forgedDeath() { check(BrokenLeaseTests.times.map { Simulation.forgedDeath(after: $0) }) }
+    func forgedDeath() {
+        // A duplicate needs the fault within a narrow window before the final dot.
+        check(stride(from: 1000, through: 4000, by: 25).map { Simulation.forgedDeath(after: .milliseconds($0)) })
+    }
 
     @Test("a clock beyond its bound gives a journal two owners; its message may go twice, listed, and is never lost")
     func slowClock() { check(BrokenLeaseTests.times.map { Simulation.slowClock(cutOffAfter: $0) }) }

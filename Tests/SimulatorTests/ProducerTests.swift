@@ -9,4 +9,13 @@ struct ProducerTests {
         #expect(runs.compactMap(\.violation) == [])
         #expect(runs.reduce(0) { $0 + $1.producedMessages } >= 48)
     }
+
+    @Test("a producer continues when the held mail that fills its queue is released")
+    func heldMailFillsQueue() {
+        var plan = Plan(seed: 17, nodes: 1)
+        (plan.hasProducers, plan.collectsEvents) = (true, true)
+        let simulation = Simulation(plan)
+        simulation.run()
+        #expect(simulation.violation == nil && simulation.producedMessages >= 12)
+    }
 }

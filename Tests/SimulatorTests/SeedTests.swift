@@ -1,7 +1,9 @@
 import Node
 import Primitives
-import Simulator
+import Routing
 import Testing
+
+@testable import Simulator
 
 /// Runs whole seeds. A failing one is seen again by `ops/simulate --seed N --trace`.
 @Suite("the node keeps its promises under simulated faults")
@@ -64,7 +66,23 @@ struct SeedTests {
     }
 
     @Test("the pause in expiry after a step of the wall clock is timed by the node's own clock")
-    func expiryPauseOnFastClock() { #expect(SeedTests.check(1200, nodes: 3).expired > 0) }
+    func expiryPauseOnFastClock() {
+        var configuration = Plan.configuration(upstreams: 1, seed: 1)
+        (configuration.retry, configuration.lifetime, configuration.bounces.send) = ([.seconds(2)], .minutes(1), false)
+        var plan = Plan(seed: 1, duration: .zero, messages: 0, configuration: configuration)
+        plan.clockRates = [1.04]
+        let simulation = Simulation(plan)
+        simulation.start()
+        simulation.run(for: .seconds(1))
+        simulation.set("up1", [.recipientTransient: 1])
+        simulation.send(to: ["r@example.net"])
+        simulation.stepWall(by: .hours(1))
+        // On this node, ten minutes take 577 s.
+        simulation.run(for: .seconds(570))
+        #expect(simulation.totals.expired == 0)
+        simulation.run(for: .seconds(25))
+        #expect(simulation.totals.expired == 1 && simulation.violation == nil)
+    }
 
     /// While lost copies were made again: a new replica lost at once left two of four; all copies of a shrunk set were not all; a
     /// change ended the lease; a set of one was left; a silent replica went while the other one was lost; a copy that nobody
@@ -118,7 +136,7 @@ struct SeedTests {
     func coverage() {
         var totals = Totals()
         for seed in 426...725 { totals.add(SeedTests.check(UInt64(seed))) }
-        let missing = Fault.allCases.filter { totals.faults[$0] == nil && !Fault.ofSeveral.contains($0) }
+        let missing = Fault.allCases.filter { totals.faults[$0] == nil && !Fault.clusterOnly.contains($0) }
         #expect(missing.isEmpty)
         #expect(totals.duplicates > 0 && totals.bounces > 0 && totals.expired > 0 && totals.retired > 0)
         #expect(totals.compactions > 300)

@@ -16,6 +16,9 @@ private struct Simulation {
     var unacknowledged: [(node: String, position: Int64, entries: [StoreEntry])] = []
     var acknowledged: [StoreEntry] = []
     var replacements = 0
+    /// Each with the writes that were acknowledged before it began.
+    var barriers: [(node: String, number: Int64, entries: [StoreEntry])] = []
+    var passedBarriers = 0
 
     init(seed: UInt64) throws {
         random = SeededRandom(seed: seed)
@@ -37,6 +40,7 @@ private struct Simulation {
         // A few entries per page.
         replicas[name]?.pageBytes = 200
         unacknowledged.removeAll { $0.node == name }
+        barriers.removeAll { $0.node == name }
         down.remove(name)
         try tick(name)
     }
@@ -55,6 +59,20 @@ private struct Simulation {
             if replacements == 0 { acknowledged += write.entries }
             unacknowledged.removeAll { $0.node == name && $0.position == write.position }
         }
+        for barrier in barriers where barrier.node == name && replica.replication.hasPassed(barrier.number) {
+            for entry in barrier.entries where replacements == 0 {
+                let own = try replica.file.entry(entry.key, in: entry.collection)
+                #expect(own.map(entry.supersedes) == false, "\(name) passed a barrier without \(entry)")
+            }
+            barriers.removeAll { $0.node == name && $0.number == barrier.number }
+            passedBarriers += 1
+        }
+    }
+
+    mutating func beginBarrier(at name: String) throws {
+        var number: Int64?
+        try run(name) { number = try $0.beginBarrier(at: $1) }
+        if let number { barriers.append((name, number, acknowledged)) }
     }
 
     func holders(of entry: StoreEntry) throws -> Int {
@@ -100,6 +118,7 @@ private struct Simulation {
         case 14 where mayReplace && replacements < names.count / 2 && random.chance(0.3):
             replacements += 1
             try start(name, on: StoreFile(":memory:"))
+        case 15, 16: try beginBarrier(at: name)
         default:
             guard let index = network.indices.randomElement(using: &random) else { return }
             if random.chance(0.1) { network.append(network[index]) }
@@ -113,6 +132,7 @@ private struct Simulation {
         for _ in 0..<3 {
             elapsed += Replication.retry
             for name in names { try tick(name) }
+            for name in names where barriers.contains(where: { $0.node == name }) { try beginBarrier(at: name) }
             var budget = 100_000
             while !network.isEmpty, budget > 0 {
                 try deliver(0)
@@ -136,13 +156,14 @@ struct ReplicationTests {
         "under faults, acknowledged writes and removals survive and all nodes converge",
         arguments: 0..<4 as Range<UInt64>)
     func seeded(group: UInt64) throws {
-        var acknowledged = 0
+        var (acknowledged, passedBarriers) = (0, 0)
         for seed in group * 15..<(group + 1) * 15 {
             var simulation = try Simulation(seed: seed)
             for _ in 0..<1200 { try simulation.step(mayReplace: seed % 2 == 1) }
             acknowledged += simulation.acknowledged.count
+            passedBarriers += simulation.passedBarriers
             try simulation.heal()
-            #expect(simulation.unacknowledged.isEmpty, "seed \(seed)")
+            #expect(simulation.unacknowledged.isEmpty && simulation.barriers.isEmpty, "seed \(seed)")
             let (expected, now) = (try simulation.contents(of: "a"), simulation.now("a").wall)
             for (name, replica) in simulation.replicas {
                 #expect(try simulation.contents(of: name) == expected, "seed \(seed), node \(name)")
@@ -155,6 +176,7 @@ struct ReplicationTests {
             }
         }
         #expect(acknowledged > 100, "too few writes were acknowledged during the faults")
+        #expect(passedBarriers > 30, "too few barriers were passed during the faults")
     }
 
     @Test("a late status that happens to equal a cursor in the middle of the log acknowledges nothing")

@@ -61,6 +61,62 @@ struct TrackingTests {
         #expect(html == "<a href=\"https://t/u/l\">x</a><a href=\"https://t/u/l\">Unsubscribe</a>")
     }
 
+    @Test(
+        "a body of many sections gets each link, one pixel and one footer, in every encoding",
+        arguments: ["7bit", "base64", "quoted-printable"])
+    func sections(_ encoding: String) {
+        func page(link: String, pixel: String = "", footer: String = "") -> String {
+            // The comments and scripts lie across the ends of the sections.
+            let hidden = String(repeating: "<a href='http://hidden/'>\r\n", count: 100)
+            let block = "<!--\(hidden)--><script>\(hidden)</script><a href='\(link)'>a=b</a>\r\n"
+            return "<body>\(pixel)\(String(repeating: block, count: 200))\(footer)</body>\r\n"
+        }
+        let original = page(link: "http://a/")
+        let encoded: [UInt8] =
+            switch encoding {
+            case "base64": Base64.encode(Array(original.utf8))
+            case "quoted-printable": Array(original.replacing(bytes: "=", with: "=3D").utf8)
+            default: Array(original.utf8)
+            }
+        let message = Array("Content-Type: text/html\r\nContent-Transfer-Encoding: \(encoding)\r\n\r\n".utf8) + encoded
+        let size = 10_007
+        var (plan, result) = (TrackingPlan(), [UInt8]())
+        (plan.opens, plan.clicksInHTML) = (true, true)
+        plan.unsubscribe = UnsubscribeLinks(list: "l", placeholders: ["[leave]"], footer: .init())
+        let pieces = RawMessage(pieceCount: message.count / size + 1) {
+            Array(message.dropFirst($0 * size).prefix(size))
+        }
+        plan.apply(to: pieces, messageID: nil, origin: "https://t", link: { "https://t/\($0.rawValue)/\($1)" }) {
+            result += $0
+        }
+        let expected = page(
+            link: "https://t/c/http://a/",
+            pixel: "<img src=\"https://t/o/\" width=\"1\" height=\"1\" alt=\"\" style=\"border:0\">",
+            footer: "<p><a href=\"https://t/u/l\">Unsubscribe</a></p>")
+        let isExpected = EditableMessage(result).bodies[0].content.elementsEqual(expected.utf8)
+        #expect(isExpected)
+    }
+
+    @Test("the limits on links apply to a large body as a whole, and a late placeholder prevents the footer")
+    func sectionLimits() {
+        let line = "http://a/ " + String(repeating: "x", count: 500) + "\r\n"
+        let body = String(repeating: line, count: 2000) + String(repeating: "[leave]\r\n", count: 101)
+        let text = tracked(body, type: "text/plain") {
+            $0.clicksInText = true
+            $0.unsubscribe = UnsubscribeLinks(list: "l", placeholders: ["[leave]"], footer: .init())
+        }
+        let counts = ["https://t/c/", "https://t/u/l", "[leave]", "Unsubscribe"].map {
+            text.split(bytes: $0, omittingEmptySubsequences: false).count - 1
+        }
+        #expect(counts == [1000, 100, 0, 0])
+    }
+
+    @Test("a pattern is found after a partial match that overlaps it")
+    func overlappingPattern() {
+        #expect(BytePattern("aabaac").firstRange(in: Array("aaabaabaacx".utf8)) == 4..<10)
+        #expect(BytePattern("ab").firstRange(in: Array("abb".utf8), from: 1) == nil)
+    }
+
     /// Quadratic work on these would take hours.
     @Test(
         "hostile documents take linear time", .timeLimit(.minutes(5)),

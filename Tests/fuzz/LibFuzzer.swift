@@ -9,9 +9,22 @@ private let target: FuzzTarget = {
     return target
 }()
 
+/// Aborts, so that libFuzzer saves the input, after 10 s of CPU time and 20 s more for each MiB. Instrumented code is slow, but
+/// work that is quadratic in a large input takes far longer.
+private func limitCPUTime(forBytes count: Int) {
+    signal(SIGPROF) { _ in
+        let text: StaticString = "the input takes too much CPU time\n"
+        write(STDERR_FILENO, text.utf8Start, text.utf8CodeUnitCount)
+        abort()
+    }
+    var timer = itimerval(it_interval: timeval(), it_value: timeval(tv_sec: 10 + (20 * count) >> 20, tv_usec: 0))
+    precondition(setitimer(__itimer_which_t(ITIMER_PROF.rawValue), &timer, nil) == 0, "cannot set the CPU timer")
+}
+
 /// Runs the target on one input, and ends the process if that breaks a promise.
 @_cdecl("LLVMFuzzerTestOneInput")
 public func runOneInput(_ start: UnsafePointer<UInt8>?, _ count: Int) -> CInt {
+    limitCPUTime(forBytes: count)
     do throws(Broken) {
         try target.run(Array(UnsafeBufferPointer(start: start, count: count)))
     } catch {

@@ -1,10 +1,12 @@
 import Cluster
 import FoundationEssentials
-@testable import Node
 import Primitives
 import Testing
 
 @testable import Admin
+@testable import ClusterStatus
+@testable import Node
+@testable import NodeServices
 
 @Suite("Commands upon nodes and the cluster")
 struct MaintenanceTests {
@@ -45,7 +47,7 @@ struct MaintenanceTests {
         #expect(!check.safe)
         #expect(check.reasons.first == "1 of 3 nodes would be left, but 2 are needed")
         #expect(check.reasons.last == "3 messages would wait: 3 journals have no majority of copies without b")
-        let alone = AdminAPI(FixedSource().services, scope: .local)
+        let alone = AdminAPI(FixedSource().features, scope: .local)
         check = try await get("/api/v1/nodes/a/drain", alone).decoded()
         #expect(check.reasons == ["no other node is serving, so no node would accept mail"])
         #expect(await get("/api/v1/nodes/moon/drain", alone).status == 404)

@@ -14,7 +14,7 @@ struct RouteQuestionTests {
     }
 
     private func ask(_ method: String, _ path: String, _ query: [(String, String)] = []) async -> HTTPResponse {
-        await AdminAPI(source.services, scope: .local).answer(request(method, path, query))
+        await AdminAPI(source.features, scope: .local).answer(request(method, path, query))
     }
 
     @Test("explain tells the route, each factor and the share")

@@ -6,6 +6,7 @@ import Testing
 
 @testable import Admin
 @testable import Configuration
+@testable import Events
 
 /// The listener for events over real HTTP, asked by curl; SNS's certificate and confirmation come from a closure.
 @Suite("Feedback over HTTP")
@@ -111,7 +112,7 @@ struct FeedbackServerTests {
         let world = World(Array(FeedbackSamples.certificate.utf8))
         do {
             let server = try FeedbackServer(
-                configuration, runner.handle, services: NodeServices(runner.handle), fetch: world.fetch)
+                configuration, services: Features(runner.handle).services, fetch: world.fetch)
             try await body(
                 Running(
                     url: "\(tls ? "https" : "http")://127.0.0.1:\(server.port)", world: world, runner: runner,

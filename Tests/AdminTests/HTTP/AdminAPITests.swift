@@ -1,15 +1,19 @@
-@testable import Admin
-@testable import HTTP
-@testable import Node
 import Primitives
 import Testing
+
+@testable import Admin
+@testable import ClusterStatus
+@testable import HTTP
+@testable import Node
+@testable import NodeServices
+@testable import QueueControl
 
 @Suite("Admin API")
 struct AdminAPITests {
     let source = FixedSource(messages: [
         FixedSource.message(1), FixedSource.message(2, to: "bob@gmail.com"), FixedSource.message(3, state: .held),
     ])
-    var api: AdminAPI { AdminAPI(source.services, scope: .local) }
+    var api: AdminAPI { AdminAPI(source.features, scope: .local) }
 
     @Test("the status has stable keys, and the same state gives the same bytes")
     func status() async throws {
@@ -47,7 +51,7 @@ struct AdminAPITests {
 
     @Test("readiness is 200, 404 while draining, 503 otherwise with the problems in words")
     func readiness() async {
-        let health = HealthAPI(source.services)
+        let health = HealthAPI(source.features)
         #expect(await get("/healthz", health).status == 200)
         #expect(await get("/readyz", health).status == 200)
         source.state.withLock { $0.status.state = .draining }
@@ -67,14 +71,14 @@ struct AdminAPITests {
 
     @Test("the health listener gives nothing else")
     func healthOnly() async {
-        let health = HealthAPI(source.services)
+        let health = HealthAPI(source.features)
         #expect(await get("/metrics", health).status == 200)
         for path in ["/", "/api/v1/status", "/api/v1/queue"] { #expect(await get(path, health).status == 404) }
     }
 
     @Test("TCP wants the token for data, not for the page")
     func token() async {
-        let remote = AdminAPI(source.services, scope: .remote(users: AdminUsers(token: Array("sesame".utf8))))
+        let remote = AdminAPI(source.features, scope: .remote(users: AdminUsers(token: Array("sesame".utf8))))
         #expect(await get("/", remote).status == 200)
         #expect(await get("/api/v1/status", remote).status == 401)
         var request = HTTPRequest(method: "GET", path: "/api/v1/status")
@@ -91,7 +95,7 @@ struct AdminAPITests {
             .init(name: "bob", role: .operate, token: Array("2".utf8)),
             .init(name: "eve", role: .administer, token: Array("3".utf8)),
         ])
-        let remote = AdminAPI(source.services, scope: .remote(users: users))
+        let remote = AdminAPI(source.features, scope: .remote(users: users))
         let cases = [
             ("GET", "status", 1), ("GET", "queue/01J/raw", 2), ("POST", "queue/actions", 2),
             ("POST", "nodes/b/drain", 2),

@@ -25,7 +25,7 @@ struct AdminRoutesTests {
         #expect(names { $0.method == "POST" && $0.access == .role(.read) }.isEmpty)
         #expect(
             names { $0.method == "GET" && $0.access == .role(.operate) } == [
-                "GET queue/{id}/raw", "GET lists/{name}/contacts", "GET lists/{name}/preview",
+                "GET queue/{id}/raw", "GET queue/{id}/stored", "GET lists/{name}/contacts", "GET lists/{name}/preview",
             ])
         #expect(
             names { $0.dryRun == .supported } == [
@@ -51,7 +51,7 @@ struct AdminRoutesTests {
         let directory = FileManager.default.temporaryDirectory.path + "/baton-audit-\(UUID())"
         try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: false)
         defer { try? FileManager.default.removeItem(atPath: directory) }
-        let api = AdminAPI(FixedSource(auditFile: directory + "/audit.db").services, scope: .local)
+        let api = AdminAPI(FixedSource(auditFile: directory + "/audit.db").features, scope: .local)
         #expect(await post("/api/v1/upstreams/ses/disable", #"{"by": "ann"}"#, api).status == 200)
         let entries = try await get("/api/v1/audit", api).decoded(AuditAnswer.self).entries
         #expect(entries.map { [$0.by, $0.action, $0.subject] } == [["ann", "upstreams disable", "ses"]])

@@ -77,7 +77,7 @@ struct HTTPServerTests {
     func tcp() async throws {
         let listener = try HTTPListener.tcp(HostPort(host: "127.0.0.1", port: 0), name: "admin.listen")
         let users = AdminUsers(token: Array("sesame".utf8))
-        let server = try HTTPServer(listener, AdminAPI(source.services, scope: .remote(users: users)))
+        let server = try HTTPServer(listener, AdminAPI(source.features, scope: .remote(users: users)))
         #expect(try await exchange(getRequest("/healthz"), port: server.port).hasSuffix("\r\n\r\nok\n"))
         #expect(try await exchange(getRequest("/"), port: server.port).contains("<!doctype html>"))
         #expect(try await exchange(getRequest("/api/v1/status"), port: server.port).hasPrefix("HTTP/1.1 401"))
@@ -96,13 +96,13 @@ struct HTTPServerTests {
     func refusedAtTheHead() async throws {
         let listener = try HTTPListener.tcp(HostPort(host: "127.0.0.1", port: 0), name: "admin.listen")
         let users = AdminUsers(token: Array("sesame".utf8))
-        let server = try HTTPServer(listener, AdminAPI(source.services, scope: .remote(users: users)))
+        let server = try HTTPServer(listener, AdminAPI(source.features, scope: .remote(users: users)))
         // The body never comes.
         let head = "POST /api/v1/queue/actions HTTP/1.1\r\nHost: x\r\nContent-Length: 4000000\r\n\r\n"
         #expect(try await exchange(head, port: server.port).hasPrefix("HTTP/1.1 401"))
         await server.stop()
         let other = try HTTPListener.tcp(HostPort(host: "127.0.0.1", port: 0), name: "health.listen")
-        let health = try HTTPServer(other, HealthAPI(source.services))
+        let health = try HTTPServer(other, HealthAPI(source.features))
         #expect(try await exchange(head, port: health.port).hasPrefix("HTTP/1.1 404"))
         await health.stop()
     }
@@ -113,7 +113,7 @@ struct HTTPServerTests {
             try await exchange(getRequest("/healthz"), port: port, from: source).hasSuffix("ok\n")
         }
         let (local, options) = (HostPort(host: "127.0.0.1", port: 0), HTTPServer.Options())
-        let server = try ReloadableServer("health.listen", on: local, options, HealthAPI(source.services))
+        let server = try ReloadableServer("health.listen", on: local, options, HealthAPI(source.features))
         let port = server.port
         try await server.prepare(HostPort(host: "0.0.0.0", port: port), options).cancel()
         #expect(try await health(port))
@@ -136,7 +136,7 @@ struct HTTPServerTests {
         var options = HTTPServer.Options()
         options.connectionsOfAddress = 2
         let listener = try HTTPListener.tcp(HostPort(host: "127.0.0.1", port: 0), name: "health.listen")
-        let server = try HTTPServer(listener, HealthAPI(source.services), options)
+        let server = try HTTPServer(listener, HealthAPI(source.features), options)
         let idle = (0..<2).map { _ in connected(port: server.port) }
         let another = "127.0.0.2"
         #expect(try await exchange(getRequest("/healthz"), port: server.port).hasSuffix("ok\n"))
@@ -152,7 +152,7 @@ struct HTTPServerTests {
     @Test("the Unix socket is its owner's alone, takes bodies and queries, and is gone at the end")
     func unix() async throws {
         let path = "/tmp/baton-admin-\(getpid())-\(UInt32.random(in: 0 ... .max)).sock"
-        let server = try HTTPServer(HTTPListener.unix(path), AdminAPI(source.services, scope: .local))
+        let server = try HTTPServer(HTTPListener.unix(path), AdminAPI(source.features, scope: .local))
         var status = stat()
         #expect(stat(path, &status) == 0)
         #expect(status.st_mode & 0o777 == 0o600)
@@ -170,7 +170,7 @@ struct HTTPServerTests {
     @Test("many requests at once are all answered, also those under way at the stop")
     func concurrency() async throws {
         let listener = try HTTPListener.tcp(HostPort(host: "127.0.0.1", port: 0), name: "admin.listen")
-        let server = try HTTPServer(listener, AdminAPI(source.services, scope: .local))
+        let server = try HTTPServer(listener, AdminAPI(source.features, scope: .local))
         let port = server.port
         let good = await withTaskGroup(of: Bool.self) { group in
             for _ in 0..<64 {

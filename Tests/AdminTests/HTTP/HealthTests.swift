@@ -7,7 +7,7 @@ import Testing
 @Suite("The health listener")
 struct HealthTests {
     private func answer(_ method: String, _ path: String, _ source: FixedSource = FixedSource()) async -> HTTPResponse {
-        await HealthAPI(source.services).answer(HTTPRequest(method: method, path: path))
+        await HealthAPI(source.features).answer(HTTPRequest(method: method, path: path))
     }
 
     @Test("health, readiness and metrics need no token")
@@ -20,12 +20,12 @@ struct HealthTests {
 
     @Test("a blocked event loop is a 503 that needs no task", arguments: ["/healthz", "/readyz", "/metrics"])
     func blockedLoop(path: String) {
-        var services = FixedSource().services
+        let source = FixedSource()
         let request = HTTPRequest(method: "GET", path: path)
-        #expect(HealthAPI(services).immediateAnswer(to: request)?.status == (path == "/healthz" ? 200 : nil))
-        services.loopDelay = { .seconds(6) }
-        #expect(HealthAPI(services).immediateAnswer(to: request)?.status == 503)
-        #expect(AdminAPI(services, scope: .local).immediateAnswer(to: request)?.status == 503)
+        #expect(HealthAPI(source.features).immediateAnswer(to: request)?.status == (path == "/healthz" ? 200 : nil))
+        source.state.withLock { $0.loopDelay = .seconds(6) }
+        #expect(HealthAPI(source.features).immediateAnswer(to: request)?.status == 503)
+        #expect(AdminAPI(source.features, scope: .local).immediateAnswer(to: request)?.status == 503)
     }
 
     @Test("readiness is 404 while the node drains, and 503 with the problem's name while it cannot take mail")

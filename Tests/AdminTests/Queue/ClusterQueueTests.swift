@@ -1,8 +1,9 @@
-@testable import Node
 import Primitives
 import Testing
 
 @testable import Admin
+@testable import Node
+@testable import QueueControl
 
 @Suite("The queue of a cluster")
 struct ClusterQueueTests {

@@ -2,7 +2,10 @@ import Primitives
 import Testing
 
 @testable import Admin
+@testable import ClusterStatus
 @testable import Node
+@testable import NodeServices
+@testable import QueueControl
 
 @Suite("Rules and suppressions by the API")
 struct RuleAPITests {

@@ -1,8 +1,10 @@
-@testable import Node
 import Primitives
 import Testing
 
 @testable import Admin
+@testable import ClusterStatus
+@testable import Node
+@testable import NodeServices
 
 @Suite("The status of a cluster")
 struct ClusterStatusTests {
@@ -105,7 +107,7 @@ struct ClusterStatusTests {
             $0.facts.replicas = 3
             $0.status.isReady = false
         }
-        let status: StatusAnswer = try await get("/api/v1/status", AdminAPI(source.services, scope: .local)).decoded()
+        let status: StatusAnswer = try await get("/api/v1/status", AdminAPI(source.features, scope: .local)).decoded()
         #expect(status.summary.hasSuffix("1 of 3 nodes known"))
         #expect(status.problems.map(\.name) == ["too-few-nodes"])
         #expect(
@@ -173,11 +175,11 @@ struct ClusterStatusTests {
 
     @Test("rubbish from a node is as good as no answer")
     func rubbish() async throws {
-        let peers = PeerQuestion.decode(response: Array("{\"status\":200}".utf8))
+        let peers = PeerMessage.decode(response: Array("{\"status\":200}".utf8))
         #expect(peers == nil)
-        #expect(PeerQuestion.decode(request: []) == nil)
-        let answer = await FixedSource().services.answer(peer: Array("rubbish".utf8))
-        #expect(PeerQuestion.decode(response: answer)?.status == 400)
+        #expect(PeerMessage.decode(request: []) == nil)
+        let answer = await FixedSource().features.answer(peer: Array("rubbish".utf8))
+        #expect(PeerMessage.decode(response: answer)?.status == 400)
     }
 
     @Test("clocks apart, versions apart, configurations apart, one-way networks: each has a name")

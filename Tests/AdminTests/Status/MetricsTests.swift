@@ -1,8 +1,9 @@
 import Foundation
-@testable import Node
 import Testing
 
 @testable import Admin
+@testable import ClusterStatus
+@testable import Node
 
 @Suite("Metrics")
 struct MetricsTests {
@@ -68,5 +69,5 @@ struct MetricsTests {
 }
 
 private func rendered(_ source: FixedSource) async -> String {
-    await get("/metrics", AdminAPI(source.services, scope: .local)).text
+    await get("/metrics", AdminAPI(source.features, scope: .local)).text
 }

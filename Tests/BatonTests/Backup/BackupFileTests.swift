@@ -1,4 +1,4 @@
-import Admin
+import Backup
 import FoundationEssentials
 import Primitives
 import Testing

@@ -1,6 +1,7 @@
 import Testing
 
 @testable import Admin
+@testable import ClusterStatus
 @testable import baton
 
 @Suite("baton check, wait and doctor")

@@ -1,4 +1,4 @@
-import Admin
+import ClusterStatus
 import FoundationEssentials
 import Testing
 

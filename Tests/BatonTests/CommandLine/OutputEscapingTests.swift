@@ -1,6 +1,8 @@
+import ListFiles
 import Primitives
 import Testing
 
+@testable import LoadGenerator
 @testable import baton
 
 @Suite struct OutputEscapingTests {
@@ -14,10 +16,11 @@ import Testing
 
     @Test func csvFieldsAreReadBackAndStartNoFormula() throws {
         for text in samples {
-            let table = try SeparatedTable(Array("x,\(CSV.field(text)),\(drillField(text)),y\n".utf8)) { _ in false }
+            let table = try SeparatedTable(Array("x,\(CSV.field(text)),\(singleLineField(text)),y\n".utf8)) { _ in false
+            }
             try #require(table.rows.map(\.fields.count) == [4])
             #expect(table.rows[0].fields[1] == text)
-            #expect(!drillField(text).utf8.contains(0x0a))
+            #expect(!singleLineField(text).utf8.contains(0x0a))
             for sign in ["=", "+", "-", "@", "\t=", "\r\n="] {
                 #expect(CSV.field(sign + text).utf8.first { $0 != 0x22 } == UInt8(ascii: "'"))
             }

@@ -1,81 +1,136 @@
+import Foundation
+import HTTP
+import LoadGenerator
+import Sendmail
 import Testing
 
+@testable import Admin
 @testable import baton
 
-/// Commands that are documented under another heading than their own name.
-private let sharedSections = [
-    "Queue actions": ["retry", "hold", "release", "cancel", "restore", "bounce", "redirect"].map { "queue \($0)" },
-    "baton bans": ["bans lift"], "baton key list": ["key remove"], "baton upstreams list": ["upstreams"],
-    "baton upstreams disable": ["upstreams enable"], "Commands": ["completions bash"],
-]
-
-/// Sections that refer to another section for some of their options.
-private let referrals = [
-    "baton queue summary": "baton queue list", "baton queue export": "baton queue list",
-    "Queue actions": "baton queue list", "baton queue resume": "baton queue suspend",
-    "baton suppressions remove": "baton suppressions list",
-]
-
-private func longOptions(in text: some StringProtocol) -> Set<String> {
-    Set(String(text).matches(of: /--[a-z][a-z-]*/).map { String($0.output) }).subtracting(["--help"])
-}
-
-extension CommandSpec {
-    fileprivate var name: String { path.joined(separator: " ") }
-
-    fileprivate var heading: String { sharedSections.first { $0.value.contains(name) }?.key ?? "baton \(name)" }
-
-    fileprivate var optionsInHelp: Set<String> {
-        let ownHelp = ["send": SendCommand.help, "sink": SinkCommand.help][name]
-        return ownHelp.map(longOptions) ?? Set(options.map { "--\($0.name)" })
-    }
-}
-
-@Suite("ops/docs/commands.md and --help agree")
+/// Generates ops/docs/commands.md, and the route tables of http.md and lists.md.
+@Suite("The generated pages of the manual")
 struct ReferenceTests {
-    private let page: String
-    private var sections: [String: String] = [:]
-
-    init() throws {
-        page = try repositoryFile("ops/docs/commands.md")
-        var heading = ""
-        for line in page.split(separator: "\n") {
-            if line.hasPrefix("#") { heading = String(line.drop { $0 == "#" || $0 == " " }) }
-            sections[heading, default: ""] += line + "\n"
+    /// `ops/reference` sets BATON_WRITE_REFERENCE, and the page is then rewritten.
+    private func compare(_ path: String, with generated: String) throws {
+        if ProcessInfo.processInfo.environment["BATON_WRITE_REFERENCE"] != nil {
+            return try generated.write(to: repositoryRoot.appending(path: path), atomically: true, encoding: .utf8)
         }
+        let isCurrent = try repositoryFile(path) == generated
+        #expect(isCurrent, "\(path) is out of date; run ops/reference")
     }
 
-    @Test("every command and option is documented in the command's section")
-    func complete() throws {
-        let common = try #require(sections["Connecting to a node"]) + #require(sections["Output"])
-        for command in Baton.commands {
-            let section = try #require(sections[command.heading], "no section for \(command.name)")
-            #expect(section.contains("baton \(command.name)"))
-            let referred = referrals[command.heading].flatMap { sections[$0] } ?? ""
-            let missing = command.optionsInHelp.subtracting(longOptions(in: common + section + referred))
-            #expect(missing.sorted() == [], "undocumented options of \(command.name)")
-        }
-        let section = try #require(sections["baton sendmail"])
-        for match in SendmailCommand.help.matches(of: /\x20(-[A-Za-z]+)\b/) {
-            #expect(section.contains("`\(match.output.1)"), "sendmail \(match.output.1) is undocumented")
-        }
+    @Test("commands.md is up to date")
+    func commandsPage() throws {
+        let isEmbedded = try HelpPage.markdown == repositoryFile("Sources/Program/help.md")
+        try #require(isEmbedded, "the program contains an older help.md; rebuild CEmbeddedFiles")
+        try compare("ops/docs/commands.md", with: CommandsPage.markdown)
     }
 
-    @Test("every documented command and option exists")
-    func correct() {
-        for code in page.matches(of: /```sh\n[^`]*```|`[^`\n]+`/) {
-            for words in commands(in: String(code.output)) where words != ["COMMAND", "--help"] && words != ["--help"] {
+    @Test("the route tables are up to date", arguments: ["http.md", "lists.md"])
+    func routeTable(_ page: String) throws {
+        let rows = AdminAPI.routes.routes.compactMap { route -> [String]? in
+            let isForLists = route.path.hasPrefix("lists") || route.path.hasPrefix("broadcasts")
+            guard case .role(let role) = route.access, isForLists == (page == "lists.md") else { return nil }
+            #expect(!route.summary.isEmpty, "\(route.path) has no summary")
+            let isCommand = route.summary.hasPrefix("baton ")
+            if isCommand { #expect(commands(in: route.summary).compactMap(complaint) == []) }
+            let path = route.path.replacing(/\{(\w+)\}/) { $0.output.1.uppercased() }
+            let hasDryRun = route.dryRun != nil && route.dryRun != .rejected
+            let inputs = [route.inputs, hasDryRun ? "dryRun" : ""].filter { !$0.isEmpty }.joined(separator: ", ")
+            return [
+                "\(route.method) `\(path)`", "\(role)", inputs.isEmpty ? "" : "`\(inputs)`",
+                isCommand ? "`\(route.summary.dropFirst(6))`" : route.summary,
+            ]
+        }
+        let marker = "<!-- ops/reference generates this table from AdminRoutes.swift. -->\n\n"
+        let text = try repositoryFile("ops/docs/\(page)")
+        let start = try #require(text.range(of: marker)).upperBound
+        let end = try #require(text[start...].range(of: "\n\n")).lowerBound
+        let generated = table(["`/api/v1/…`", "role", "parameters or body", "command or result"], rows)
+        try compare("ops/docs/\(page)", with: text.replacingCharacters(in: start..<end, with: generated))
+    }
+
+    @Test("help.md has one section for each command, and mentions only commands and options that exist")
+    func descriptions() {
+        let sections = HelpPage.groups.flatMap(\.sections)
+        #expect(sections.flatMap(\.commandNames).sorted() == Baton.commands.map(\.name).sorted())
+        for code in HelpPage.markdown.matches(of: /`[^`\n]+`/) {
+            for words in commands(in: String(code.output)) where !words.contains("--help") {
                 #expect(complaint(words) == nil)
             }
         }
-        let connection = Set(AdminClient.options.map { "--\($0.name)" })
-        #expect(longOptions(in: sections["Connecting to a node"] ?? "") == connection.subtracting(["--json"]))
-        for (heading, text) in sections where heading.hasPrefix("baton ") || sharedSections[heading] != nil {
-            let documented = Baton.commands.filter { $0.heading == heading }
-            #expect(!documented.isEmpty, "\(heading) is not a command")
-            let mentioned = longOptions(in: text.replacing(/baton [^`\n]*/, with: ""))
-            let unknown = mentioned.subtracting(documented.flatMap(\.optionsInHelp))
-            #expect(unknown.sorted() == [], "options under '\(heading)' that do not exist")
+        for section in sections {
+            let known = section.commands.flatMap { $0.options.map { "--\($0.name)" } }
+            let mentioned = section.body.matches(of: /`(--[a-z-]+)/).map { String($0.output.1) }
+            #expect(Set(mentioned).subtracting(known) == [], "options under '\(section.title)' that do not exist")
         }
     }
+}
+
+/// help.md with an index, and with each command's usage, examples and options.
+private enum CommandsPage {
+    private static let ownHelp = ["send": SendCommand.help, "sink": SinkCommand.help, "sendmail": SendmailCommand.help]
+
+    static var markdown: String {
+        var page =
+            "<!-- ops/reference generates this page from the program and Sources/Program/help.md. -->\n"
+            + HelpPage.markdown.replacing(/^<!--.*?-->\n/.dotMatchesNewlines(), with: "")
+        page = page.replacing("<!-- index -->", with: index).replacing("<!-- connection options -->", with: connection)
+        for section in HelpPage.groups.flatMap(\.sections) {
+            let heading = "\n### \(section.title)\n"
+            let names = section.commands.count > 1 ? "<!-- \(section.commandNames.joined(separator: ", ")) -->\n" : ""
+            page = page.replacing(heading + names, with: heading + "\n\(synopsis(section.commands))\n")
+        }
+        return page.replacing("](../../ops/docs/", with: "](").replacing("](../../ops/", with: "](../")
+    }
+
+    private static var index: String {
+        let rows = HelpPage.groups.map { group in
+            let links = group.sections.map { section in
+                "[\(section.title.trimmingPrefix("baton "))](#\(section.title.lowercased().replacing(" ", with: "-")))"
+            }
+            return [group.name, links.joined(separator: ", ")]
+        }
+        return table(["group", "commands"], rows)
+    }
+
+    private static var connection: String {
+        let offline = Baton.commands.filter { !$0.connects }.map { "`\($0.name)`" }
+        let note = "These commands do not have the options above unless their section lists them: \(listed(offline))."
+        return table(["option", "meaning"], AdminClient.options.map { ["`\($0.usage)`", escaped($0.help)] }) + "\n\n"
+            + folded(note, 132).joined(separator: "\n")
+    }
+
+    private static func synopsis(_ commands: [CommandSpec]) -> String {
+        if let help = ownHelp[commands[0].name] { return "```\n\(help)\n```" }
+        let effects = commands.map { ["`\($0.usage)`", escaped($0.summary)] }
+        let sentence = "\(effects[0][0]): \(effects[0][1])."
+        var blocks = [commands.count > 1 ? table(["command", "effect"], effects) : sentence]
+        let examples = commands.flatMap { $0.examples.suffix(commands.count > 1 ? 1 : .max) }
+        if examples != ["baton \(commands[0].name)"] {
+            blocks.append("```sh\n\(examples.joined(separator: "\n"))\n```")
+        }
+        var rows: [[String]] = []
+        for command in commands {
+            for option in command.options where !command.connects || !AdminClient.options.contains(option) {
+                let users = commands.filter { $0.options.contains(option) }.map { "`\($0.path.last ?? "")`" }
+                let scope = users.count < commands.count ? " (\(users.joined(separator: ", ")))" : ""
+                let row = ["`\(option.usage)`", escaped(option.help) + scope]
+                if !rows.contains(row) { rows.append(row) }
+            }
+        }
+        return (blocks + (rows.isEmpty ? [] : [table(["option", "meaning"], rows)])).joined(separator: "\n\n")
+    }
+
+    private static func escaped(_ text: String) -> String { text.replacing(/[*<]/) { "\\\($0.output)" } }
+}
+
+extension CommandSpec {
+    fileprivate var connects: Bool { options.contains { $0.name == "socket" } }
+}
+
+private func table(_ header: [String], _ rows: [[String]]) -> String {
+    ([header, header.map { _ in "---" }] + rows).map { cells in
+        "|" + cells.map { $0.isEmpty ? " |" : " \($0.replacing("|", with: "\\|")) |" }.joined()
+    }.joined(separator: "\n")
 }

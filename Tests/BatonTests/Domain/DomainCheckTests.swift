@@ -1,4 +1,3 @@
-import Admin
 import DNS
 import EventLoop
 import Primitives
@@ -6,6 +5,7 @@ import Relay
 import SMTP
 import Testing
 
+@testable import Admin
 @testable import baton
 
 /// Zone lines `name TYPE value` as the only DNS there is.

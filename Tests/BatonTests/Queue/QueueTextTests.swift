@@ -1,5 +1,5 @@
-import Admin
 import FoundationEssentials
+import QueueControl
 import Testing
 
 @testable import baton

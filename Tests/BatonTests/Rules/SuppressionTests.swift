@@ -1,7 +1,9 @@
 import Admin
 import FoundationEssentials
+import QueueControl
 import Testing
 
+@testable import ListFiles
 @testable import baton
 
 @Suite("Suppression lists as text")

@@ -79,8 +79,7 @@ struct RunbookTests {
     func advice() throws {
         var texts = Runbook.entries.map(\.text)
         for command in Baton.commands { texts += command.examples }
-        for (path, text) in try sources()
-        where path.hasPrefix("Node/") || path.hasPrefix("Admin/") || path.hasPrefix("Relay/") {
+        for (path, text) in try sources() where path.hasPrefix("Queue/Node/") || path.hasPrefix("Service/") {
             texts += text.matches(of: /"(?<text>[^"\n]*\bbaton [^"\n]*)"/).map { String($0.output.text) }
         }
         for path in ["ops/runbook.md", "ops/prometheus/baton.rules.yml"] { texts.append(try repositoryFile(path)) }

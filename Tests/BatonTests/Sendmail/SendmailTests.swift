@@ -1,7 +1,8 @@
+import CommandSupport
 import Primitives
 import Testing
 
-@testable import baton
+@testable import Sendmail
 
 @Suite("baton sendmail")
 struct SendmailTests {

@@ -1,4 +1,3 @@
-import Admin
 import Testing
 
 @testable import baton

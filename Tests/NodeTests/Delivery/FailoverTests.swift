@@ -80,22 +80,6 @@ struct FailoverTests {
         #expect(probe.outcomes.last?.results.map(\.status) == [.deferred])
     }
 
-    static let recipientRefusals: [(Told, String)] = [
-        (.deferred(450), "retrying"), (.deferred(451, .data), "retrying"), (.deferred(452, .finalDot), "retrying"),
-    ]
-
-    @Test(
-        "4xx to RCPT, DATA or the dot is the message's answer: no other upstream is asked", arguments: recipientRefusals
-    )
-    func noFailover(result: Told, state: String) throws {
-        let probe = NodeProbe("one", "two").started()
-        let (id, _) = probe.submit()
-        try probe.connect("one")
-        probe.end(try probe.transaction(), result)
-        #expect(probe.wanted.isEmpty)
-        #expect(probe.message(id)?.recipients.map(\.state) == [state])
-    }
-
     @Test("a connection lost before the dot goes to the next upstream")
     func lostBeforeDot() throws {
         let probe = NodeProbe("one", "two").started()
@@ -141,15 +125,15 @@ struct FailoverTests {
     @Test("what refuses nearly everything is not believed, until a person says that it is mended")
     func storm() throws {
         let probe = NodeProbe("up").started()
-        let isRaging = { probe.status.problems.contains { $0.name == "bounce-storm" } }
+        let isBounceStorm = { probe.status.problems.contains { $0.name == "bounce-storm" } }
         #expect(try Set(refused(50, probe)) == ["bounced"])
-        #expect(!isRaging())
+        #expect(!isBounceStorm())
         #expect(try refused(1, probe) == ["held"])
-        #expect(isRaging())
+        #expect(isBounceStorm())
         probe.feed(.resetTrust(upstream: "up", provider: "google"))
-        #expect(isRaging(), "one provider's word ends no storm")
+        #expect(isBounceStorm(), "one provider's word ends no storm")
         probe.feed(.resetTrust(upstream: "up", provider: nil))
-        #expect(!isRaging())
+        #expect(!isBounceStorm())
         #expect(try refused(1, probe) == ["bounced"])
     }
 

@@ -52,6 +52,8 @@ struct GreylistingTests {
     @Test("a pooled connection from another address is replaced", arguments: Upstream.Kind.allCases)
     func replaces(kind: Upstream.Kind) throws {
         let probe = node(kind)
+        // Otherwise the retry would not wait behind the slow transaction.
+        probe.enable("spare", false)
         let id = try greylist(probe)
         probe.submit()
         let pooled = try connect(probe, from: second)

@@ -192,17 +192,18 @@ struct RefusalTests {
         #expect(try refusals(of: first, at: "google", probe) > 0)
     }
 
-    @Test("refused alike by the second it bounces, and neither loses trust", arguments: doubtful)
+    @Test("mail bounces once two upstreams call it spam or all reject it, and none loses trust", arguments: doubtful)
     func refusedAlike(refusal: Told) throws {
         let probe = NodeProbe("one", "two", "three").started()
         let (id, _) = probe.submit(to: "b@gmail.com")
         try answer(id, refusal, probe)
         try answer(id, refusal, probe)
-        #expect(probe.results(id).last == "bounced", "no third is asked")
+        if refusal != spam { try answer(id, refusal, probe) }
+        #expect(probe.results(id).last == "bounced")
         for upstream in ["one", "two", "three"] { #expect(try refusals(of: upstream, at: "google", probe) == 0) }
     }
 
-    @Test("no fallback tier is asked about spam")
+    @Test("a fallback tier is asked about spam before the mail bounces")
     func fallback() throws {
         let probe = NodeProbe("one", "two") {
             $0.routes = [Route(upstreams: ["one"])]
@@ -210,7 +211,8 @@ struct RefusalTests {
         }.started()
         let (id, _) = probe.submit(to: "b@gmail.com")
         try answer(id, spam, probe)
-        #expect(probe.results(id) == ["bounced"])
+        #expect(try answer(id, spam, probe) == "two")
+        #expect(probe.results(id) == ["deferred", "bounced"])
     }
 
     @Test("ten messages that two upstreams call spam hold that client's mail for that provider, and nothing else")

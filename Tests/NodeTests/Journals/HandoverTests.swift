@@ -63,8 +63,8 @@ struct HandoverTests {
     func cacheAfterHandover() throws {
         let probe = NodeProbe("up").started()
         // More than is kept.
-        let content = String(repeating: "0123456789", count: 100_000)
-        for _ in 0..<70 { probe.submit(content: content) }
+        let content = String(repeating: "0123456789", count: 25_000)
+        for _ in 0..<280 { probe.submit(content: content) }
         probe.feed(.drain)
         probe.feed(.resume)
         probe.advance(.seconds(3))
@@ -96,7 +96,8 @@ struct HandoverTests {
                     recipient: 0, status: status, code: status == .failed ? 550 : 250, enhanced: "",
                     reply: Array("said late".utf8))
             ])
-        let frame = Frame.encode(.outcome(record), epoch: epoch, journal: journal, offset: 0)
+        var frame: [UInt8] = []
+        #expect(throws: Never.self) { try Frame.append(record, epoch: epoch, journal: journal, offset: 0, to: &frame) }
         let peer = ReplicaID(node: "b", disk: DiskID(ULID(high: 3, low: 4)))
         return .cluster(
             .received(

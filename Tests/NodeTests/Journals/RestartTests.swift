@@ -1,13 +1,14 @@
 import Journal
 import Node
 import Primitives
+import Routing
 import SMTP
 import Testing
 
 @Suite("Restart")
 struct RestartTests {
     /// A message whose attempt is on the disk and whose outcome is not.
-    private func crashedBetween(_ uncertain: NodeConfiguration.Uncertain = .resend) throws -> (NodeProbe, MessageID) {
+    private func crashedBetween(_ uncertain: UncertainPolicy = .resend) throws -> (NodeProbe, MessageID) {
         let probe = NodeProbe("up") { $0.uncertain = uncertain }.started()
         let (id, _) = probe.submit()
         try probe.connect("up")

@@ -93,10 +93,12 @@ struct CommandTests {
     func signedBounces() throws {
         let key = DomainKey(domain: "relay.example", selector: "s", key: try #require(SigningKey.generate(.ed25519)))
         let probe = NodeProbe("up") { $0.domainKeys = DomainKeys([key]) }.started()
-        // A report speaks of a hundred recipients.
-        let recipients = (0...100 * Node.signaturesPerTurn).map { Address(parsed: Array("\($0)@b".utf8)) }
-        let (id, _) = probe.submit { $0.envelope.recipients = recipients }
-        probe.command(.bounce, id)
+        let ids = (0...Node.signaturesPerTurn).map { _ in probe.submit().id }
+        probe.mutate { [now = probe.now] node, effects in
+            for id in ids {
+                node.handle(.command(Ticket(2000), Command(.bounce, id, by: "me")), at: now, into: &effects)
+            }
+        }
         let signed = probe.notices.map { notice in
             guard case .inline(let content) = notice.content else { return false }
             return content.starts(with: "DKIM-Signature: ".utf8)

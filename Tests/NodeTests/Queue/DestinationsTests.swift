@@ -253,7 +253,7 @@ struct DestinationsTests {
         ]
         for (code, enhanced, stage, wanted) in cases {
             let reply = Reply(code, EnhancedCode(leading: Array(enhanced.utf8)), text: [])
-            #expect(speaksOfDestination(reply, at: stage) == wanted, "\(code) \(enhanced) to \(stage)")
+            #expect(concernsDestination(reply, at: stage) == wanted, "\(code) \(enhanced) to \(stage)")
         }
     }
 }

@@ -34,7 +34,22 @@ struct QueueWalkTests {
             walk.add(id, key)
         }
         #expect(walk.matched == 20_000)
-        #expect(walk.oldest.map(\.slot) == [1, 2, 3])
+        #expect(walk.pending.count == 3)
+        #expect((0..<3).map { _ in walk.pending.popFirst()?.key.slot } == [3, 2, 1])
+    }
+
+    @Test("one turn builds the status of a limited number of recipients, and skips messages that have left the queue")
+    func budget() {
+        let probe = NodeProbe("up").started()
+        let ids = (0..<30).map { _ in probe.submit(to: "a@b.example", "b@b.example").id }
+        var walk = QueueWalk(QueueFilter(), limit: 25)
+        var built: [Int] = []
+        while !probe.node.look(&walk, most: 10, at: probe.now) {
+            built.append(walk.messages.count)
+            if built.count == 3 { probe.command(.cancel, ids[0]) }
+        }
+        #expect(built == [0, 0, 5, 10, 15, 20])
+        #expect(probe.node.found(walk).messages.map(\.id) == Array(ids[1..<25]))
     }
 
     @Test(
@@ -55,7 +70,7 @@ struct QueueWalkTests {
         #expect(all.matched == 11 && all.messages.count == 5)
         var walk = QueueWalk(filter, limit: 5)
         while !probe.node.look(&walk, most: 7, at: probe.now) {}
-        let found = probe.node.found(walk, at: probe.now)
+        let found = probe.node.found(walk)
         #expect(found.messages.map(\.id) == all.messages.map(\.id) && found.matched == all.matched)
     }
 }

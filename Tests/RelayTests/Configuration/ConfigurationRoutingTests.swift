@@ -30,6 +30,29 @@ struct ConfigurationRoutingTests {
         return (reading.errors + reading.warnings).map(\.description)
     }
 
+    @Test("Amazon SES is recognised by its host or its feedback")
+    func amazonSES() {
+        #expect(Upstream(name: "a", addresses: ["email-smtp-fips.us-east-1.amazonaws.com:587"]).isAmazonSES)
+        var upstream = Upstream(name: "a", addresses: ["ec2-1.amazonaws.com:25"])
+        #expect(!upstream.isAmazonSES)
+        upstream.feedback = UpstreamFeedback(.ses)
+        #expect(upstream.isAmazonSES)
+    }
+
+    @Test("a rolling rate and header edits are read, and change the checksum")
+    func providerSettings() throws {
+        let checksums = try [
+            #"rate: "9/d""#, #"rate: "9/24h""#, #"rate: "9/d", singleSignature: false"#,
+            #"rate: "9/d", defaultHeaders: { "X-A": "1" }"#,
+        ].map { try read(file(upstream: $0)).gossip["sections"] }
+        #expect(Set(checksums).count == 4)
+        for wrong in [
+            #"rate: ["9/d", "9/24h"]"#, #"warmup: { from: "1/24h", to: "9/d", over: "9d" }"#,
+            #"defaultHeaders: { Subject: "x" }"#, #"defaultHeaders: { "X-A": "ä" }"#,
+            #"defaultHeaders: { "X-A": "a\nb" }"#,
+        ] { #expect(problems(file(upstream: wrong)).count == 1, "\(wrong)") }
+    }
+
     @Test("an upstream's limits, account, price, budget and warm-up plan")
     func upstream() throws {
         let configuration = try read(

@@ -1,3 +1,4 @@
+import Crashes
 import Foundation
 import Journal
 import Logging
@@ -43,7 +44,7 @@ struct TraceDraftTests {
 
         func append(_ record: Record) throws {
             let start = bytes.count
-            Frame.append(record, epoch: 1, journal: journal, offset: UInt64(start), to: &bytes)
+            try Frame.append(record, epoch: 1, journal: journal, offset: UInt64(start), to: &bytes)
             frames.append(try #require(Frame.located(bytes, in: start..<bytes.count, of: journal, at: UInt64(start))))
         }
 
@@ -58,6 +59,7 @@ struct TraceDraftTests {
             try Data(bytes).write(to: URL(filePath: directory.journalPath(journal)))
             let history = History(
                 directory: directory, limits: History.Limits(), erasures: erasures, drafts: drafts,
+                quarantine: QuarantinedItems(),
                 log: LogWriter(level: .error, format: .text, node: "a"), keepsSubjects: { subjects })
             history.keep(journal, try OpenJournal(journal, OpenFile(directory.journalPath(journal), .read)))
             let path = "\(directory.historyPath)/\(journal).journal"
@@ -76,6 +78,20 @@ struct TraceDraftTests {
             #expect(try sample.traceFile(drafts, subjects: subjects) == expected, "\(count) frames")
             #expect(drafts.take(sample.journal) == nil)
         }
+    }
+
+    @Test("a stale copy's trace ends before a message that may never have been committed")
+    func uncommittedAccept() throws {
+        let sample = try Sample()
+        let complete = try sample.traceFile()
+        let id = MessageID(ULID(high: 9000 << 16, low: 9))
+        let accept = AcceptRecord(
+            id: id, time: id.ulid.time, reversePath: nil, recipients: [Array("late@example.net".utf8)],
+            content: .inline([]), size: 0)
+        try sample.append(.accept(accept))
+        #expect(try sample.traceFile() == complete)
+        try sample.append(.retire)
+        #expect(String(decoding: try sample.traceFile(), as: UTF8.self).contains(bytes: "late@"))
     }
 
     @Test("frames that the draft has are not read again")

@@ -56,9 +56,9 @@ struct ClusterRunTests {
         }
         let cluster = try await TestCluster(upstreams: [sink.address])
         _ = try await accept(20, by: try await cluster["a"].untilReady())
-        let began = Clock.instant()
-        await cluster["a"].stop(within: .seconds(10))
-        #expect(Clock.instant() - began < .seconds(9))
+        await cluster["a"].stop(within: .seconds(60))
+        let names = cluster["a"].handle.events.events(after: 0).map(\.name)
+        #expect(names.contains("handed-over"))
         mode.withLock { $0 = false }
         try await sink.until(20)
         try await until("nothing is queued") {

@@ -1,8 +1,8 @@
-import Cluster
 import Foundation
 import Primitives
 import Testing
 
+@testable import Cluster
 @testable import EventLoop
 @testable import Relay
 

@@ -341,12 +341,12 @@ struct PeerRefusalTests {
     func nonsense() async throws {
         try await onLoop { loop in
             let a = try TestPeers("a", on: loop)
-            var damaged = Wire.encode(pulse)
+            var damaged = try Wire.encode(pulse)
             damaged[damaged.count - 1] ^= 1
             let oversized: [UInt8] = [0xff, 0xff, 0xff, 0x7f, 0, 0, 0, 0, 3]
             // Before the greeting, and after it.
             for (bytes, words) in [
-                (Wire.encode(pulse), "a message before the greeting"),
+                (try Wire.encode(pulse), "a message before the greeting"),
                 (oversized, "invalid message length of 2147483647 bytes"),
             ] {
                 let raw = try await RawPeer(a, on: loop)
@@ -363,7 +363,7 @@ struct PeerRefusalTests {
                 a.forgetEvents()
                 let raw = try await RawPeer(a, on: loop)
                 _ = try await raw.greet(a)
-                raw.connection.write(Wire.encode(everyMessage[1]) + bytes + Wire.encode(pulse))
+                raw.connection.write(try Wire.encode(everyMessage[1]) + bytes + Wire.encode(pulse))
                 try await raw.untilEnd()
                 raw.connection.close()
                 try await until("the end is told") { a.happened == ["greeted raw 5", "disconnected raw closedByUs"] }

@@ -1,8 +1,8 @@
-import Cluster
 import Foundation
 import Primitives
 import Testing
 
+@testable import Cluster
 @testable import EventLoop
 @testable import Relay
 
@@ -132,7 +132,7 @@ let everyMessage: [Message] = {
                 sentAt: Instant(nanoseconds: 2), digest: [digest], deltas: [], renewed: [item],
                 lost: [.init(journal: journal, epoch: 1, promised: 2)])),
         append(200),
-        .durable(Durable(journal: journal, epoch: .max, end: .max)),
+        .durable(Durable(journal: journal, epoch: 1 << 62 - 1, end: 1 << 62 - 1)),
         .mismatch(Mismatch(journal: journal, epoch: 1, end: 2, hint: 3, hintEpoch: 4)),
         .fenced(Fenced(journal: journal, epoch: 1, promised: 2)),
         .buried(journal), .probe(request), .claim(request),

@@ -149,11 +149,11 @@ struct AbuseTests {
 
     @Test("a client that does not read our replies is not read from, and costs no memory")
     func unread() async throws {
-        try await withNode { loop, address, runner, _ in
+        try await withNode({ $0.smtp.maximumRecipients = .max / 2 }) { loop, address, runner, _ in
             let client = try await TestClient(address, on: loop)
             try await client.begin()
             _ = try await client.ask("MAIL FROM:<a@x.example>")
-            // The same recipient again and again is no error and no limit: without a bound 40 MB of replies would wait.
+            // Repeats of a recipient are not limited here, so without backpressure 40 MB of replies would wait.
             let burst = Array(String(repeating: "RCPT TO:<b@y.example>\r\n", count: 3000).utf8)
             var sent = 0
             do throws(ConnectionError) {

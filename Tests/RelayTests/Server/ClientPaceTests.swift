@@ -28,6 +28,13 @@ struct ClientPaceTests {
         return pace
     }
 
+    @Test("terabytes of content that is only discarded do not overflow the time that a client has earned")
+    func endlessContent() {
+        var pace = atContent
+        pace.came(10 << 40, at: start)
+        #expect(pace.wait(from: start) == start + ClientPace.block)
+    }
+
     @Test("a command has five minutes as a whole, however it trickles in (RFC 5321 §4.5.3.2.7)")
     func command() {
         #expect(timeout(ClientPace(), bytes: 0, every: .days(2)) == .minutes(5))

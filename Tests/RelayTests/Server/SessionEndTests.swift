@@ -5,6 +5,7 @@ import Testing
 @testable import Configuration
 @testable import EventLoop
 @testable import Relay
+@testable import SMTPServer
 
 private let body = Array("Subject: x\r\n\r\nbody\r\n".utf8)
 
@@ -71,10 +72,8 @@ struct SessionEndTests {
             try await busy.say("\r\nx\r\n.\r\nMAIL FROM:<a@x.example>")
             #expect(try await busy.reply().hasPrefix("250 "))
             #expect(try await busy.reply().hasPrefix("421 4.3.2 "))
-            let empty = Task { await runner.loop.spawn { _ in await server.untilEmpty(within: .seconds(60)) }.value }
             busy.connection.close()
-            await empty.value
-            #expect(await runner.handle.smtpConnections() == 0)
+            try await until("the sessions have ended") { await runner.handle.smtpConnections() == 0 }
             let failure = await runner.handle.onLoop { () -> ListenError? in
                 do throws(ListenError) {
                     try server.resume()
@@ -89,6 +88,40 @@ struct SessionEndTests {
             try await next.begin()
             #expect(try await next.send(body).hasPrefix("250 "))
             try await sink.until(2)
+        }
+    }
+
+    @Test("late in a drain, NOOP gets 421, and RSET ends the session only after an accepted message")
+    func endingAtChecks() async throws {
+        try await withNode { loop, address, runner, _ in
+            let server = runner.handle.server
+            await runner.handle.onLoop { server.drain(to: .noticed) }
+            let client = try await TestClient(address, on: loop)
+            try await client.begin()
+            for command in ["NOOP", "RSET"] {
+                #expect(try await client.send(body).hasPrefix("250 "))
+                #expect(try await client.ask(command).hasPrefix("250 "))
+            }
+            await runner.handle.onLoop { server.drain(to: .endingAtChecks) }
+            #expect(try await client.ask("MAIL FROM:<@@>").hasPrefix("5"))
+            #expect(try await client.ask("RSET").hasPrefix("250 "))
+            #expect(try await client.send(body).hasPrefix("250 "))
+            await #expect(throws: ConnectionError.self) { try await client.ask("rset") }
+            let pool = try await TestClient(address, on: loop)
+            try await pool.begin()
+            #expect(try await pool.ask("NOOP").hasPrefix("421 4.3.2 "))
+        }
+    }
+
+    @Test("at the end of a drain, a session ends after its next message")
+    func endingAfterMessages() async throws {
+        try await withNode { loop, address, runner, _ in
+            let server = runner.handle.server
+            await runner.handle.onLoop { server.drain(to: .endingAfterMessages) }
+            let client = try await TestClient(address, on: loop)
+            try await client.begin()
+            #expect(try await client.send(body).hasPrefix("250 "))
+            #expect(try await client.reply().hasPrefix("421 4.3.2 "))
         }
     }
 

@@ -73,7 +73,7 @@ struct SessionTests {
         }
     }
 
-    @Test("a draining node says 421 to a session that is idle, and lets a transaction end first")
+    @Test("a draining node says 421 to a session that is idle, and lets a busy one go on")
     func draining() async throws {
         try await withNode { loop, address, runner, sink in
             let idle = try await TestClient(address, on: loop)
@@ -85,7 +85,9 @@ struct SessionTests {
             #expect(try await idle.reply().hasPrefix("421 4.3.2 "))
             #expect(try await busy.ask("DATA").hasPrefix("354 "))
             #expect(try await busy.ask("\r\nx\r\n.").hasPrefix("250 "))
-            #expect(try await busy.reply().hasPrefix("421 4.3.2 "))
+            #expect(try await busy.send(Array("\r\ny\r\n".utf8)).hasPrefix("250 "))
+            #expect(try await busy.ask("QUIT").hasPrefix("221 "))
+            busy.connection.close()
             await stopped.value
         }
     }

@@ -36,7 +36,9 @@ struct CompactionTests {
         @discardableResult
         mutating func append(_ record: Record) -> Range<UInt64> {
             offsets.append(UInt64(bytes.count))
-            Frame.append(record, epoch: 1, journal: journal, offset: UInt64(bytes.count), to: &bytes)
+            #expect(throws: Never.self) {
+                try Frame.append(record, epoch: 1, journal: journal, offset: UInt64(bytes.count), to: &bytes)
+            }
             return offsets[offsets.count - 1]..<UInt64(bytes.count)
         }
 

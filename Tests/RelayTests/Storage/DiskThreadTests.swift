@@ -138,7 +138,7 @@ struct DiskThreadTests {
         for epoch in 1...3000 {
             let record = Record.takeover(
                 TakeoverRecord(owner: disk.directory.replica, time: WallTime(milliseconds: 1)))
-            bytes += Frame.encode(record, epoch: UInt64(epoch), journal: journal, offset: UInt64(bytes.count))
+            bytes += try Frame.encode(record, epoch: UInt64(epoch), journal: journal, offset: UInt64(bytes.count))
         }
         disk.thread.enqueue(.request(.write(journal, offset: 0, bytes, DiskMark(1))))
         disk.thread.enqueue(.request(.scan(journal, scan: 5, upTo: UInt64(bytes.count))))
@@ -238,7 +238,8 @@ struct DiskThreadTests {
             let journal = JournalID(ULID(high: number << 20, low: 1))
             number += 1
             disk.thread.enqueue(.request(.write(journal, offset: 0, [1], DiskMark(1))))
-            while disk.stored(journal) == nil { usleep(1000) }
+            let end = soon()
+            while disk.stored(journal) == nil, soon(0) < end { usleep(1000) }
             return before != nil && inode(disk.directory.journalPath(journal)) == before
         }
         try await disk.until("there is another") { _ in inode(spare) != nil }

@@ -69,7 +69,7 @@ struct CostTests {
         #expect(two.overBudget(upstream: 0) == .day)
         for record in two.recordsToWrite(at: Self.noon) { store[record.key] = record.value }
 
-        // A new process of one begins with what it spent; the next day is a new one, in the same month.
+        // A restarted node resumes from its recorded spending. The next day starts at zero, but the month continues.
         one = Cost(upstreams: upstreams, me: "one")
         for (key, value) in store.sorted(by: { $0.key < $1.key }) {
             one.recordChanged(key: key, value: value, at: Self.noon)

@@ -34,7 +34,7 @@ struct LimitsClusterTests {
         simulation.startAll()
         for name in simulation.names { simulation.endless[name] = [0] }
         simulation.run(.seconds(30))
-        // The one that lends is a; it dies in every second run.
+        // Node a is the coordinator, and is the victim in every second run.
         let victim = seed.isMultiple(of: 2) ? "a" : "b"
         simulation.kill(victim, isProved: isProved)
         simulation.run(.seconds(2))
@@ -99,7 +99,7 @@ struct LimitsClusterTests {
             let longest = simulation.longestWithout[name] ?? .zero
             #expect(longest <= .seconds(5), "\(name) waited \(longest.short)")
         }
-        // A death in between: its connection is lent on.
+        // Kill a node midway: its connection must be granted to another.
         simulation.kill(simulation.names[0], isProved: true)
         simulation.run(.seconds(5))
         simulation.forgetWaits()
@@ -153,7 +153,7 @@ struct LimitsClusterTests {
         simulation.endless = ["a": [0], "b": [1], "c": [0, 1]]
         simulation.run(.seconds(30))
         let all = simulation.windows(.seconds(10), from: .seconds(5), to: .seconds(30))
-        // One says 60/s and the other 100/s: the lower is the account's.
+        // One upstream allows 60/s and the other 100/s. The account gets the lower limit.
         #expect(all.most <= 630 && all.least >= 540, "\(all)")
         for upstream in [0, 1] {
             #expect(simulation.count(from: .zero, to: .seconds(30), upstream: upstream) > 200)

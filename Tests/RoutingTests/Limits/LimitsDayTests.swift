@@ -17,7 +17,7 @@ struct LimitsDayTests {
         simulation.due = ["a": [0: 600], "b": [0: 300], "c": [0: 100]]
         simulation.run(.seconds(20))
         #expect(simulation.sent.count == 1000)
-        // All at once, and then one after the other.
+        // Kill all nodes at once, and later one after another.
         for name in simulation.names { simulation.kill(name, isProved: true) }
         simulation.run(.seconds(5))
         simulation.startAll()
@@ -33,7 +33,7 @@ struct LimitsDayTests {
         for name in simulation.names { simulation.endless[name] = [0] }
         simulation.run(.seconds(90))
         #expect(simulation.sent.count <= 3000, "\(simulation.sent.count)")
-        // What crashed processes had reserved is counted as used: five times at most a twentieth.
+        // Reservations of crashed processes count as used: at most a twentieth of the limit for each of five crashes.
         #expect(simulation.sent.count >= 2500, "\(simulation.sent.count)")
     }
 

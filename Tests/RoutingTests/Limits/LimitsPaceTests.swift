@@ -5,7 +5,8 @@ import Testing
 
 @Suite("Pace after 'too fast'")
 struct LimitsPaceTests {
-    /// The upstream says 'too fast' whenever it got more than so many in the last second.
+    /// Simulates an upstream that sends a rate-limit reply whenever it got more than `most` messages in the last
+    /// second.
     private static func simulation(_ most: Int, seed: UInt64) -> LimitsSimulation {
         var simulation = LimitsSimulation(
             nodes: 3, upstreams: [LimitsClusterTests.upstream(rates: ["200/s"])], seed: seed)
@@ -37,7 +38,7 @@ struct LimitsPaceTests {
         simulation.run(.seconds(20))
         simulation.withLimits(of: "b") { limits, now in
             limits.rateLimited(upstream: 0, provider: nil, at: now.instant)
-            // Several in one moment are one.
+            // Nearly simultaneous rate-limit replies count as one.
             limits.rateLimited(upstream: 0, provider: nil, at: now.instant + .milliseconds(100))
         }
         let slowed = simulation.time

@@ -25,7 +25,8 @@ struct LimitsReconfiguringTests {
         Now(instant: Self.start.instant + .seconds(seconds), wall: Self.start.wall + .seconds(seconds))
     }
 
-    /// How many of one recipient are granted of so many, 4 seconds apart: a day's count is written down ahead of what it allows.
+    /// Tries `count` single-recipient transactions and returns how many are granted. They are 4 s apart, so that the
+    /// daily reservation can be written ahead of them.
     private func granted(_ router: inout Router, _ upstream: Int, of count: Int, from second: Int = 0) -> Int {
         (0..<count).count { number in
             let now = time(second + 4 * number)

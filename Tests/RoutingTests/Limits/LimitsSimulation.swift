@@ -1,9 +1,10 @@
 import Primitives
 import Routing
 
-/// Several nodes' limits under one clock: gossip that is late and lossy, deaths, joins, partitions, cluster records.
+/// Simulates the limits of several nodes, with delayed and lossy gossip, crashes, joins, partitions and cluster
+/// records.
 ///
-/// Each node has clocks of its own. What it sends is written down with the true time.
+/// Each node has its own clocks. Its transactions are recorded in the simulation's true time.
 struct LimitsSimulation {
     struct Sent: Hashable {
         var at: Duration
@@ -29,9 +30,9 @@ struct LimitsSimulation {
         var heard: [String: Known] = [:]
         var nextPulse: Duration
         var nextRecords: Duration
-        /// Proved dead, as far as this one knows.
+        /// The nodes that this node knows to be dead.
         var provedDead: Set<String> = []
-        /// What came since the last pulse, where a node looks only then.
+        /// Gossip received since the last heartbeat, if `looksWithPulses` is set.
         var inbox: [(node: String, key: String, value: [UInt8])] = []
 
         init(limits: Limits, clockOffset: Int64, wallOffset: Int64, nextPulse: Duration, nextRecords: Duration) {
@@ -59,7 +60,7 @@ struct LimitsSimulation {
     var random: SeededRandom
     var loss = 0.05
     var quorum = Int.max
-    /// Nodes look at what came only when they are about to speak.
+    /// If true, nodes process received gossip only just before they publish.
     var looksWithPulses = false
     /// The true time; the wall clock begins at noon of 1 December 2026.
     private(set) var time = Duration.zero
@@ -68,25 +69,25 @@ struct LimitsSimulation {
     private var machines: [String: Machine] = [:]
     private var arrivals: [(at: Duration, what: Arrival)] = []
     private var incarnation: UInt64 = 0
-    /// Cluster records, as any node finds them at a start.
+    /// The cluster records, which a node loads when it starts.
     private(set) var records: [String: [UInt8]] = [:]
     private(set) var recordWrites: [(at: Duration, key: String)] = []
-    /// Groups that hear only each other.
+    /// A network partition: nodes can reach only those in their own group.
     var groups: [Set<String>] = []
 
-    /// What waits, by node, for each upstream; `take` is tried while there is some. Nil never ends.
+    /// The waiting mail, by node and upstream. A node keeps trying `reserve` while it has some.
     var due: [String: [Int: Int]] = [:]
     var endless: [String: Set<Int>] = [:]
     var recipients = 1
     private(set) var sent: [Sent] = []
-    /// Who holds how many connections, and what is watched of it.
+    /// The open connections, by node and upstream.
     private(set) var open: [String: [Int: Int]] = [:]
     var usesConnections: Set<Int> = []
     private(set) var longestWithout: [String: Duration] = [:]
     private var withoutSince: [String: Duration] = [:]
     private(set) var mostOpen = 0
     var provider = ProviderID.other
-    /// Called after each granted transaction: whether the upstream says 'too fast'.
+    /// Called after each granted transaction. Returns whether the upstream sends a rate-limit reply.
     var isTooFast: (@Sendable ([Sent], Duration) -> Bool)?
 
     init(nodes: Int, upstreams: [Upstream], seed: UInt64) {
@@ -119,7 +120,8 @@ struct LimitsSimulation {
 
     mutating func startAll() { for name in names { start(name) } }
 
-    /// - Parameter isProved: Others learn of it at once, as from a refused connection; else by silence.
+    /// - Parameter isProved: Whether peers notice the death at once, as from a refused connection, rather than by
+    ///   silence.
     mutating func kill(_ name: String, isProved: Bool) {
         let killed = machines[name]?.heard[name]?.incarnation ?? 0
         machines[name] = nil
@@ -169,7 +171,7 @@ struct LimitsSimulation {
                 guard let machine = machines[name] else { continue }
                 machines[name]?.limits.recordChanged(key: key, value: value, at: Self.now(time, wallStart, machine))
             case .death(let name, let dead, let incarnation):
-                // Its next process is another.
+                // The proof of death does not apply to a later process of the same node.
                 guard machines[name]?.heard[dead]?.incarnation == incarnation else { continue }
                 machines[name]?.provedDead.insert(dead)
                 tellNodes(name)
@@ -265,7 +267,7 @@ struct LimitsSimulation {
 
     private mutating func send(_ name: String, _ upstream: Int, _ now: Now) {
         if usesConnections.contains(upstream), open[name]?[upstream, default: 0] ?? 0 == 0 { return }
-        // An upstream without a limit takes no more than this in one step.
+        // Bound the transactions per step, for upstreams without a limit.
         for _ in 0..<(usesConnections.contains(upstream) ? 1 : 20) {
             let isEndless = endless[name]?.contains(upstream) == true
             guard isEndless || due[name]?[upstream] ?? 0 > 0, let machine = machines[name] else { return }
@@ -283,7 +285,7 @@ struct LimitsSimulation {
         }
     }
 
-    /// Opens what it may and closes what is too many at once: a transaction here is shorter than a step.
+    /// Opens and closes connections to match the node's share at once, because transactions are shorter than a step.
     private mutating func connect(_ name: String, _ upstream: Int, _ now: Now) {
         guard let machine = machines[name] else { return }
         let wants = endless[name]?.contains(upstream) == true || due[name]?[upstream] ?? 0 > 0
@@ -308,9 +310,9 @@ struct LimitsSimulation {
         mostOpen = 0
     }
 
-    // MARK: What was seen
+    // MARK: Measurements
 
-    /// The least and the most sent in any window of so long between two times.
+    /// The lowest and highest amounts sent in any window of this length between two times.
     func windows(_ length: Duration, from: Duration, to: Duration, upstream: Int? = nil) -> (least: Int, most: Int) {
         let step = Duration.milliseconds(100)
         var counts: [Int] = []

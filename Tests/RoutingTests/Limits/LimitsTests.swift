@@ -12,14 +12,14 @@ struct LimitsTests {
         Now(instant: start + after, wall: LimitsSimulation.noon + after)
     }
 
-    /// Every bucket is full: used once, a minute ago.
+    /// Fills every token bucket, by using it once a minute before the test starts.
     private static func warm(_ limits: inout Limits, _ providers: ProviderID...) {
         for provider in [.other] + providers {
             _ = limits.reserve(upstream: 0, provider: provider, recipients: 1, at: start + .seconds(-60))
         }
     }
 
-    /// How many of one recipient go at once.
+    /// The number of single-recipient transactions that are granted at one instant.
     private static func burst(
         _ limits: inout Limits, _ provider: ProviderID = .other, recipients: Int = 1, at now: Instant = start
     ) -> Int {
@@ -50,7 +50,7 @@ struct LimitsTests {
         var messages = Limits(upstreams: [LimitsClusterTests.upstream(rates: ["40 messages/s"])], me: "a")
         Self.warm(&messages)
         #expect(Self.burst(&messages, recipients: 10) == 10)
-        // The answer says when: then it goes.
+        // A retry at the returned time must succeed.
         guard case .wait(let until) = messages.reserve(upstream: 0, provider: .other, recipients: 1, at: Self.start)
         else {
             Issue.record("granted above the limit")
@@ -95,7 +95,7 @@ struct LimitsTests {
         #expect(Self.burst(&limits, ProviderID(number: 8)) == 1)
         #expect(Self.burst(&limits, ProviderID(number: 9)) == 1)
         #expect(Self.burst(&limits, .other) == 1)
-        // Numbers that no provider has share the long tail's.
+        // Provider numbers that are out of range share the limit of `other`.
         #expect(Self.burst(&limits, ProviderID(number: 60_000)) == 0)
     }
 
@@ -181,7 +181,7 @@ struct LimitsTests {
             _ = limits.recordsToWrite(at: now)
             _ = limits.used(upstream: 0, at: now.instant)
         }
-        // Alone again it has everything.
+        // As the only node again, it has the whole limit.
         limits.nodes(alive: ["a"], known: 1, at: Self.start + .seconds(30))
         #expect(limits.connections(upstream: 0, at: Self.start + .seconds(30)) == 20)
     }
@@ -212,8 +212,8 @@ struct LimitsTests {
                 other.absorb(from: "a", key: record.key, value: record.value, at: now)
             }
         }
-        #expect(limits.lender != nil)
-        #expect(other.standing == .following)
+        #expect(limits.coordinator != nil)
+        #expect(other.shareMode == .following)
     }
 }
 
@@ -253,7 +253,7 @@ struct ApportionmentTests {
     @Test("turns are short enough that nobody waits five seconds, half a second a hand-over")
     func turns() {
         for (total, wanting) in [(1, 2), (1, 3), (2, 3), (3, 5), (1, 5), (4, 5)] {
-            let turn = Lender.turn(of: total, among: wanting)
+            let turn = LimitCoordinator.turn(of: total, among: wanting)
             let rounds = (wanting + total - 1) / total
             let wait = turn * (rounds - 1) + .milliseconds(500) * rounds
             #expect(wait <= .seconds(5), "\(total) among \(wanting): \(wait.short)")

@@ -2,11 +2,11 @@ import Testing
 
 @testable import Routing
 
-/// What the classifier makes of providers that it does not know.
+/// Measures the classifier's accuracy on unknown providers, by five-fold cross-validation.
 ///
-/// For each fifth of the providers, words are learned from the others. A rule file is not trained, so it needs a stand-in for
-/// 'had nobody read their replies': a rule stays only if it also decides a reply of somebody else, rightly, and a word is
-/// read only if somebody else uses it too. What is left of the fifth's influence is the order of the rules, and the lists.
+/// For each fifth of the providers, the word weights are trained on the others. Rules are written by hand, so leaving a
+/// provider out is approximated: a rule is kept only if it correctly decides another provider's reply, and a word only
+/// if another provider uses it. The left-out fifth still influences the order of the rules, and the lists.
 @Suite("Replies of providers that are left out")
 struct LeftOutProvidersTests {
     typealias Sample = ReplyCorpusTests.Sample
@@ -19,7 +19,7 @@ struct LeftOutProvidersTests {
 
     private func words(_ text: String) -> [Substring] { text.lowercased().split { !$0.isLetter } }
 
-    /// With another in the place of each word that is not known.
+    /// Replaces each word of the text that is not in `known` with a meaningless one.
     private func text(_ text: String, ofWords known: Set<Substring>) -> String {
         var result = ""
         var rest = text.lowercased()[...]
@@ -36,7 +36,7 @@ struct LeftOutProvidersTests {
             code: sample.code, enhanced: sample.enhanced, text: text, provider: nil, stage: sample.stage)
     }
 
-    /// Of the rules only those that decide one of these rightly; lists of words stay.
+    /// A classifier with all word lists, but only the rules that correctly decide one of these samples.
     private func classifier(knownBy samples: [Sample], words: String) throws -> ReplyClassifier {
         let general = try ReplyClassifier(files: [(Self.rules.joined(separator: "\n"), "reply-rules.tsv")])
             .generalRulesOnly
@@ -53,7 +53,7 @@ struct LeftOutProvidersTests {
 
     @Test("each fifth of the providers, by what the others taught")
     func folds() throws {
-        // Where nobody knows who said it, it may have been one of them.
+        // Skip replies without a provider, because they may come from a left-out one.
         let named = (ReplyCorpusTests.samples + ReplyCorpusTests.fresh).filter { !$0.provider.isEmpty }
         let providers = Set(named.map(\.provider))
         let fold = Dictionary(uniqueKeysWithValues: providers.sorted().enumerated().map { ($1, $0 % 5) })

@@ -3,16 +3,16 @@ import Testing
 
 @testable import Routing
 
-/// What the classifier makes of replies that it knows: each with a label of its cause. How it does with new ones is what
-/// `LeftOutProvidersTests` measures, and what was measured whenever new ones were found and labelled before it saw them.
+/// Tests the classifier on the labelled replies that it was trained on. Accuracy on unseen replies is measured by
+/// `LeftOutProvidersTests`; the figures below come from new batches, labelled before the classifier saw them.
 ///
-/// - replies.tsv: 577 of providers and well-known servers; more-replies.tsv, fresh-replies.tsv: of other servers, in many languages.
-///   By rules alone, new ones were judged with a macro F1 of 0.63 to 0.80 (14 batches).
-/// - written-replies.tsv: no real ones. A language model wrote them in the manner of servers, so that words and their borders are
-///   learned from more than what happens to be known.
+/// - replies.tsv has 577 replies of providers and well-known servers. more-replies.tsv and fresh-replies.tsv have
+///   replies of other servers, in many languages. The rules alone scored a macro F1 of 0.63 to 0.80 on 14 new batches.
+/// - written-replies.tsv has no real replies. A language model wrote them, imitating servers, so that the training
+///   covers more wordings than the known ones.
 ///
-/// Of 776 new replies of servers in no file here, the rules alone got a macro F1 of 0.74, rules and words 0.82. A language model
-/// labelled them, and a second time 518 of them without a look at the first labels: 96 % were the same.
+/// On 776 new replies from servers outside these files, the rules alone scored a macro F1 of 0.74, and rules with word
+/// weights 0.82. A language model labelled them, and independently relabelled 518, with 96 % agreement.
 @Suite("Replies of the corpus")
 struct ReplyCorpusTests {
     struct Sample {
@@ -90,8 +90,8 @@ struct ReplyCorpusTests {
         return sample
     }
 
-    /// A file that the program is made with.
-    static func ours(_ name: String) -> String { contents("../../../Sources/Routing/Replies/" + name) }
+    /// Reads one of the tables that are compiled into the program.
+    static func ours(_ name: String) -> String { contents("../../../Sources/Queue/Routing/Replies/" + name) }
 
     static func url(_ path: String) -> URL {
         URL(filePath: #filePath).deletingLastPathComponent().appending(path: path)
@@ -118,7 +118,7 @@ struct ReplyCorpusTests {
         }
     }
 
-    /// By provider: no provider is in two.
+    /// The samples, split for cross-validation so that each provider is in only one fold.
     static let folds: [[Sample]] = {
         let providers = Set(samples.map(\.provider)).sorted()
         let fold = Dictionary(uniqueKeysWithValues: providers.enumerated().map { ($1, $0 % 5) })
@@ -159,7 +159,7 @@ struct ReplyCorpusTests {
         let samples = Self.samples + Self.otherServers + Self.fresh
         let score = Score(samples, classifier, knowingProvider: knowingProvider)
         let pair = ["policy-block taken for bad-recipient", "bad-recipient taken for policy-block"]
-        // Of some 1,900.
+        // Out of about 1,900 replies.
         #expect(score.confusions.filter { pair.contains($0) }.count <= 3)
     }
 

@@ -2,34 +2,34 @@ import Primitives
 
 @testable import Routing
 
-/// Learns the table reply-words.tsv from labelled replies: logistic regression for many classes, by stochastic gradient descent
-/// at a falling rate.
+/// Trains reply-words.tsv on labelled replies: multinomial logistic regression, by stochastic gradient descent with a
+/// decreasing learning rate.
 struct ReplyTraining {
     typealias Weights = ReplyEvidence.Weights
     typealias Sample = ReplyCorpusTests.Sample
 
     private static let rounds = 10
     private static let highestRate: Float = 2
-    /// How fast a weight that nothing speaks for is forgotten.
+    /// The weight decay (L2 regularization).
     private static let decay: Float = 1e-4
-    /// A word that fewer replies have is nobody's but theirs.
+    /// A word must occur in at least this many replies to get a weight.
     private static let fewestReplies = 2
-    /// In tenths: what says less about every class is left out of the table.
+    /// A word whose weights are all below this many tenths is left out of the table.
     private static let least = 3
 
-    /// A reply as the words' weights see it.
+    /// A reply reduced to its features, for training.
     private struct Example {
         var provider: String
         var symbols: [Int]
-        var loudness: Float
+        var lengthScale: Float
         var expected: Int
     }
 
     private let examples: [Example]
-    /// By symbol.
+    /// Indexed by symbol.
     private let names: [String]
 
-    /// From all labelled replies. Real ones count twice: they are the likeliest to come again.
+    /// The training set of all labelled replies. Real replies count twice, because they are the most likely to recur.
     static let whole: Result<ReplyTraining, any Error> = Result {
         let real = ReplyCorpusTests.samples + ReplyCorpusTests.otherServers + ReplyCorpusTests.fresh
         return try ReplyTraining(
@@ -49,15 +49,16 @@ struct ReplyTraining {
             var symbols: [Int] = []
             text.eachSymbol { if Int($0) < names.count, !names[Int($0)].isEmpty { symbols.append(Int($0)) } }
             return Example(
-                provider: sample.provider, symbols: symbols, loudness: ReplyEvidence.loudness(text), expected: expected)
+                provider: sample.provider, symbols: symbols, lengthScale: ReplyEvidence.lengthScale(text),
+                expected: expected)
         }
     }
 
-    /// Every word that may count, without weights.
+    /// A table of all candidate words, without weights.
     private static func emptyTable(_ samples: [Sample], _ rules: String) throws -> String {
         var reading = ReplyRuleReading()
         try reading.readLists(rules, named: "")
-        try reading.readRules(rules, named: "", areOurs: true)
+        try reading.readRules(rules, named: "", areBuiltIn: true)
         var replies: [String: Int] = [:]
         for sample in samples {
             let words = Set(ReplyRuleReading.canonicalWords(sample.text) + signs(sample))
@@ -76,7 +77,7 @@ struct ReplyTraining {
         return signs
     }
 
-    /// The table as reply-words.tsv has it, with nothing learned from these providers.
+    /// Trains without these providers' replies, and returns the table in the format of reply-words.tsv.
     func table(leavingOut providers: Set<String> = []) -> String {
         let weights = weights(examples.filter { !providers.contains($0.provider) })
         var lines: [String] = []
@@ -94,7 +95,7 @@ struct ReplyTraining {
     private func weights(_ examples: [Example]) -> [Weights] {
         var counts = Weights(repeating: 1)
         for example in examples { counts[example.expected] += 1 }
-        // Rare classes count for more, though not as much more as they are rarer.
+        // Weight each class by the square root of its rarity.
         let urgency = (counts.sum() / Float(ReplyEvidence.classes.count) / counts).squareRoot()
         var weights = Array(repeating: Weights.zero, count: names.count)
         var random = SeededRandom(seed: 1)
@@ -104,9 +105,9 @@ struct ReplyTraining {
                 let rate = Self.highestRate * (1 - done)
                 var sum = Weights.zero
                 for symbol in example.symbols { sum += weights[symbol] }
-                var error = ReplyEvidence.probabilities(sum * example.loudness)
+                var error = ReplyEvidence.probabilities(sum * example.lengthScale)
                 error[example.expected] -= 1
-                let step = error * (rate * example.loudness * urgency[example.expected])
+                let step = error * (rate * example.lengthScale * urgency[example.expected])
                 for symbol in example.symbols { weights[symbol] -= step + weights[symbol] * (rate * Self.decay) }
             }
         }

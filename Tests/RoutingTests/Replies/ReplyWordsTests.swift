@@ -5,17 +5,17 @@ import Testing
 
 @Suite("What words say of a reply")
 struct ReplyWordsTests {
-    /// `ops/learn` sets BATON_LEARN: then the table is written anew.
+    /// `ops/learn` sets BATON_LEARN, which makes this test rewrite the table.
     @Test("reply-words.tsv is what the labelled replies teach; if not: ops/learn")
     func table() throws {
         let learned = try ReplyTraining.whole.get().table()
         if ProcessInfo.processInfo.environment["BATON_LEARN"] != nil {
-            let file = ReplyCorpusTests.url("../../../Sources/Routing/Replies/reply-words.tsv")
+            let file = ReplyCorpusTests.url("../../../Sources/Queue/Routing/Replies/reply-words.tsv")
             return try learned.write(to: file, atomically: true, encoding: .utf8)
         }
         let known = Set(ReplyCorpusTests.ours("reply-words.tsv").split(separator: "\n"))
         let lines = Set(learned.split(separator: "\n"))
-        // Another machine's mathematics may round a few otherwise.
+        // Floating-point rounding on another machine may change a few weights.
         #expect(lines.symmetricDifference(known).count <= lines.count / 50)
     }
 

@@ -1,5 +1,6 @@
-import SMTP
 import Testing
+
+@testable import SMTP
 
 @Suite("What is noted of a header as it passes")
 struct ContentHeaderTests {
@@ -68,9 +69,9 @@ struct ContentHeaderTests {
         let header = HeaderSection(ofStuffed: content, limit: 1000)
         #expect(!header.isCut)
         #expect(String(decoding: header.bytes, as: UTF8.self).hasSuffix("<x@y>\r\n.Odd: yes\r\n"))
-        #expect(header.field("subject").map { String(decoding: $0, as: UTF8.self) } == "Grüße\taus  Köln")
-        #expect(header.field("Message-ID") == Array("<x@y>".utf8))
-        #expect(header.field("Date") == nil)
+        #expect(header.values(of: "subject") == ["Grüße\taus  Köln"])
+        #expect(header.values(of: "message-id") == ["<x@y>"])
+        #expect(header.values(of: "date") == [])
     }
 
     @Test("a header section is cut at whole lines where the limit says")

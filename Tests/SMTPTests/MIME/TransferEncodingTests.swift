@@ -17,7 +17,7 @@ enum Reader {
             }
         }
         if type.type == "message/rfc822" { return leaves(of: Array(body)) }
-        return [TransferDecoding.decoded(Array(body), in: 0..<body.count, encoding)]
+        return [TransferDecoding.decoded(Array(body)[...], encoding)]
     }
 
     private static func pieces(_ body: [UInt8], _ delimiter: [UInt8]) -> [[UInt8]] {

@@ -87,8 +87,8 @@ struct MessageRepairTests {
         let text = String(repeating: unit, count: 1500) + "."
         let output = bytes(repaired("Subject: \(text)\r\n\r\n"))
         #expect(summary(output, .reject).refusal == nil)
-        let value = try #require(HeaderSection(ofStuffed: output, limit: .max).field("Subject"))
-        #expect(DecodedText.decoded(value[...]) == bytes(text))
+        let value = try #require(HeaderSection(ofStuffed: output, limit: .max).values(of: "subject").first)
+        #expect(DecodedText.decoded(Array(value.utf8)[...]) == bytes(text))
     }
 
     @Test("an overlong address list is folded between addresses")
@@ -96,8 +96,8 @@ struct MessageRepairTests {
         let addresses = (0..<300).map { "user\($0)@y.example" }
         let output = bytes(repaired("To:\(addresses.joined(separator: ","))\r\n\r\n"))
         #expect(summary(output, .reject).refusal == nil)
-        let value = try #require(HeaderSection(ofStuffed: output, limit: .max).field("To"))
-        #expect(MailboxList.addresses(in: value) == addresses)
+        let value = try #require(HeaderSection(ofStuffed: output, limit: .max).values(of: "to").first)
+        #expect(MailboxList.addresses(in: value.utf8) == addresses)
     }
 
     @Test("large non-Latin text grows by less than half")

@@ -309,7 +309,7 @@ struct ParsedReport {
             guard encoding == "quoted-printable" else { return Part(type: type, body: text) }
             #expect(body.allSatisfy { $0.utf8.count <= 76 })
             let bytes = Array(text.utf8)
-            let decoded = TransferDecoding.decoded(bytes, in: 0..<bytes.count, "quoted-printable")
+            let decoded = TransferDecoding.decoded(bytes[...], "quoted-printable")
             return Part(type: type, body: String(decoding: decoded, as: UTF8.self))
         }
         #expect(parts.count == 3)

@@ -7,7 +7,7 @@ struct ServerClientOverrideTests {
     private static func trusted() -> ServerDialogue {
         let dialogue = ServerDialogue(relay: false)
         var policy = dialogue.session.policy
-        policy.takesClientOverride = true
+        policy.allowsXClient = true
         dialogue.session = ServerSession(policy: policy, client: ClientInfo(address: "192.0.2.1"))
         return dialogue
     }
@@ -36,14 +36,14 @@ struct ServerClientOverrideTests {
             Issue.record("the session does not start over")
             return
         }
-        #expect(client.name == .said(Array("client.example".utf8)))
-        #expect(client.address == .said(.v6(high: 0x2001_0db8_0000_0000, low: 7)))
-        #expect(client.port == .said(56324))
-        #expect(client.isExtended == .said(false))
-        #expect(client.hello == .said(Array("[192.0.2.7]".utf8)))
-        #expect(client.login == .said(Array("ann+news@x.example".utf8)))
-        #expect(client.destinationAddress == .said(.v4(0xc000_0209)))
-        #expect(client.destinationPort == .said(25))
+        #expect(client.name == .given(Array("client.example".utf8)))
+        #expect(client.address == .given(.v6(high: 0x2001_0db8_0000_0000, low: 7)))
+        #expect(client.port == .given(56324))
+        #expect(client.isExtended == .given(false))
+        #expect(client.hello == .given(Array("[192.0.2.7]".utf8)))
+        #expect(client.login == .given(Array("ann+news@x.example".utf8)))
+        #expect(client.destinationAddress == .given(.v4(0xc000_0209)))
+        #expect(client.destinationPort == .given(25))
         #expect(dialogue.say("XCLIENT ADDR=[unavailable] NAME=[TEMPUNAVAIL]") == "over")
         guard case .startOver(let unknown) = dialogue.last else {
             Issue.record("the session does not start over")

@@ -52,6 +52,26 @@ struct ServerLimitTests {
         #expect(count < 1000)
     }
 
+    @Test("a recipient cannot be repeated without end")
+    func repeatedRecipient() {
+        let dialogue = ServerDialogue.greeted(recipients: 10)
+        _ = dialogue.say(all: "MAIL FROM:<a@b>", "RCPT TO:<c@d>")
+        // Ten repeats are free. EHLO was the first of the hundred commands that move no mail.
+        for _ in 0..<10 + 98 { #expect(dialogue.say("RCPT TO:<c@d>") == "250 2.1.5") }
+        #expect(dialogue.say("RCPT TO:<c@d>") == "421 4.7.0!")
+    }
+
+    @Test("every transaction may name each of its recipients twice")
+    func recipientsNamedTwice() {
+        let dialogue = ServerDialogue.greeted(recipients: 2000)
+        for _ in 0..<2 {
+            dialogue.say("MAIL FROM:<a@b>")
+            #expect((0..<4000).allSatisfy { dialogue.say("RCPT TO:<c\($0 / 2)@d>") == "250 2.1.5" })
+            #expect(dialogue.say("DATA") == "354" && dialogue.lastEnvelope?.recipients.count == 2000)
+            dialogue.session.messageEnded(Reply(250, 2, 0, 0, "Ok"))
+        }
+    }
+
     @Test("after the last message of a session MAIL gets 421")
     func messages() {
         let dialogue = ServerDialogue(messages: 1)

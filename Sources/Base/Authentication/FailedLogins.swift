@@ -1,0 +1,47 @@
+package import Primitives
+
+/// Slows down password guessing. Each failed login from an IP address gets a longer delay, and too many guesses cause a
+/// ban.
+///
+/// A client that keeps retrying one outdated password is delayed, but not banned.
+package struct FailedLogins: Sendable {
+    /// This many different guesses within `window` cause a ban.
+    package static let maximumGuesses = 10
+    package static let window = Duration.minutes(10)
+    private static let firstDelay = Duration.milliseconds(250)
+    private static let longestDelay = Duration.seconds(8)
+    /// The limit on tracked addresses. If more than this have recent failures, delaying by address is futile, so all are dropped.
+    static let maximumAddresses = 10_000
+
+    private struct Record: Sendable {
+        var began: Instant
+        var failures = 0
+        var guesses: Set<Int> = []
+    }
+
+    private var records: [String: Record] = [:]
+
+    package init() {}
+
+    var addressCount: Int { records.count }
+
+    /// Records a failed login.
+    ///
+    /// - Parameter guess: A hash of the user name and password, to recognise a repeated attempt.
+    /// - Returns: How long to delay the reply, and whether the address is now banned.
+    package mutating func failed(from address: String, guess: Int, at now: Instant) -> (delay: Duration, isBanned: Bool)
+    {
+        if records[address] == nil, records.count >= FailedLogins.maximumAddresses {
+            records = records.filter { now - $0.value.began < FailedLogins.window }
+            if records.count >= FailedLogins.maximumAddresses { records = [:] }
+        }
+        var record = records[address] ?? Record(began: now)
+        if now - record.began >= FailedLogins.window { record = Record(began: now) }
+        record.failures += 1
+        record.guesses.insert(guess)
+        let isBanned = record.guesses.count >= FailedLogins.maximumGuesses
+        records[address] = isBanned ? nil : record
+        let delay = FailedLogins.firstDelay * (1 << min(record.failures - 1, 10))
+        return (min(delay, FailedLogins.longestDelay), isBanned)
+    }
+}

@@ -1,0 +1,172 @@
+package import Primitives
+
+/// Counts each user's mail in the last hour, to enforce cluster-wide limits per user.
+///
+/// All nodes pick the same live node to count for a user (`counter`), which makes the limit exact. Every node gossips
+/// all the counts that it knows, and merges by taking the maximum, so another node can continue when the counting node
+/// dies or restarts. Two nodes may count at once in the moments when the nodes disagree about who is alive.
+///
+/// The sliding window is estimated from two clock hours: the previous hour is weighted by its overlap with the last 60
+/// minutes.
+package struct HourlyUse: Sendable {
+    package struct Limits: Hashable, Sendable {
+        package var messages: Int?
+        package var recipients: Int?
+
+        package init(messages: Int? = nil, recipients: Int? = nil) {
+            self.messages = messages
+            self.recipients = recipients
+        }
+
+        package var isEmpty: Bool { messages == nil && recipients == nil }
+    }
+
+    package enum Taken: Hashable, Sendable {
+        case granted
+        /// The limit is reached, and the requested amount will be free after this time.
+        case wait(Duration)
+        /// The request exceeds the limit for a whole hour, so it can never be granted.
+        case never
+    }
+
+    private struct Count: Hashable, Sendable {
+        var messages = 0
+        var recipients = 0
+
+        mutating func raise(to other: Count) {
+            messages = max(messages, other.messages)
+            recipients = max(recipients, other.recipients)
+        }
+    }
+
+    private struct Entry: Sendable {
+        /// The clock hour that `present` counts, in hours since 1970.
+        var hour: Int64
+        var present = Count()
+        var past = Count()
+
+        mutating func turn(to now: Int64) {
+            guard now != hour else { return }
+            past = now == hour + 1 ? present : Count()
+            present = Count()
+            hour = now
+        }
+    }
+
+    package static let key = "users/use"
+    /// The size limit of the encoded counts, which gossip carries as one value.
+    private static let maximumBytes = 24 << 10
+    /// The limit on users in the gossip record. Those with the least mail are omitted; their counting node still knows
+    /// them.
+    private static let maximumPublishedUsers = 1000
+    private static let hour: Int64 = 3_600_000
+
+    private var entries: [String: Entry] = [:]
+
+    package init() {}
+
+    package static func counter<Node: Comparable>(of user: String, among living: [Node]) -> Node? {
+        var checksum = CRC32C()
+        checksum.update(Array(user.utf8))
+        return living.isEmpty ? nil : living.sorted()[Int(checksum.value) % living.count]
+    }
+
+    /// Adds the messages and their total of recipients to the user's count, if the limits allow all of them.
+    package mutating func reserve(
+        _ user: String, messages: Int = 1, recipients: Int, _ limits: Limits, at now: WallTime
+    ) -> Taken {
+        let taken = ask(user, messages: messages, recipients: recipients, limits, at: now)
+        if taken == .granted {
+            entries[user, default: Entry(hour: now.hour)].turn(to: now.hour)
+            entries[user]?.present.messages += messages
+            entries[user]?.present.recipients += recipients
+        }
+        return taken
+    }
+
+    /// Like `reserve`, but only checks the limits against this node's knowledge, without counting.
+    package func ask(
+        _ user: String, messages: Int = 1, recipients: Int, _ limits: Limits, at now: WallTime
+    ) -> Taken {
+        var entry = entries[user] ?? Entry(hour: now.hour)
+        entry.turn(to: now.hour)
+        let waits = [
+            HourlyUse.wait(messages, limits.messages, entry.present.messages, entry.past.messages, at: now),
+            HourlyUse.wait(recipients, limits.recipients, entry.present.recipients, entry.past.recipients, at: now),
+        ]
+        guard let longest = waits.max(), longest > .zero else { return .granted }
+        return longest > .hours(2) ? .never : .wait(longest)
+    }
+
+    /// The time until `present + past × overlap + amount` is within the limit, where overlap is the fraction of the
+    /// previous hour that lies within the last 60 minutes.
+    private static func wait(_ amount: Int, _ limit: Int?, _ present: Int, _ past: Int, at now: WallTime) -> Duration {
+        guard let limit else { return .zero }
+        guard amount <= limit else { return .days(1) }
+        let gone = Double(now.milliseconds - now.hour * hour) / Double(hour)
+        let free = Double(limit - amount)
+        if Double(present) + Double(past) * (1 - gone) <= free { return .zero }
+        let at = Double(present) <= free ? 1 - (free - Double(present)) / Double(past) : 2 - free / Double(present)
+        return max(.seconds(1), .milliseconds(Int64(((at - gone) * Double(hour)).rounded())))
+    }
+
+    // MARK: Between nodes
+
+    /// Encodes the known counts as the value of the gossip record.
+    package mutating func told(at now: WallTime) -> [UInt8] {
+        entries = entries.filter { now.hour - $0.value.hour <= 1 }
+        // Select the busiest users by a rising threshold, because sorting very many would stall the event loop.
+        var busiest = entries
+        var floor = 1
+        while busiest.count > HourlyUse.maximumPublishedUsers {
+            busiest = busiest.filter { $0.value.present.messages + $0.value.past.messages > floor }
+            floor *= 2
+        }
+        var writer = ByteWriter()
+        for (user, entry) in busiest.sorted(by: { $0.key < $1.key }) {
+            guard writer.bytes.count + user.utf8.count + 48 < HourlyUse.maximumBytes else { break }
+            writer.writeString(user)
+            writer.writeVariable(UInt64(max(0, entry.hour)))
+            for count in [entry.present, entry.past] {
+                writer.writeVariable(UInt64(count.messages))
+                writer.writeVariable(UInt64(count.recipients))
+            }
+        }
+        return writer.bytes
+    }
+
+    /// Merges another node's counts, up to the first malformed entry. The rest is skipped because its entries cannot be
+    /// located; gossip repeats all counts, so a later record supplies them.
+    package mutating func absorb(_ bytes: [UInt8], at now: WallTime) {
+        var reader = ByteReader(bytes)
+        while !reader.isAtEnd {
+            guard case (let user, var theirs)? = try? HourlyUse.entry(&reader) else { return }
+            // Ignore counts that are expired, or that lie in the future because the peer's clock is wrong.
+            guard (0...1).contains(now.hour - theirs.hour) else { continue }
+            theirs.turn(to: now.hour)
+            var mine = entries[user] ?? Entry(hour: now.hour)
+            mine.turn(to: now.hour)
+            mine.present.raise(to: theirs.present)
+            mine.past.raise(to: theirs.past)
+            entries[user] = mine
+        }
+    }
+
+    private static func entry(_ reader: inout ByteReader) throws(MalformedBytes) -> (user: String, Entry) {
+        let user = try reader.readText()
+        let hour = Int64(clamping: try reader.readVariable())
+        return (user, Entry(hour: hour, present: try count(&reader), past: try count(&reader)))
+    }
+
+    private static func count(_ reader: inout ByteReader) throws(MalformedBytes) -> Count {
+        // Cap the numbers, so that their sums cannot overflow.
+        func number(_ reader: inout ByteReader) throws(MalformedBytes) -> Int {
+            Int(min(try reader.readVariable(), 1_000_000_000_000))
+        }
+        return Count(messages: try number(&reader), recipients: try number(&reader))
+    }
+}
+
+extension WallTime {
+    fileprivate var hour: Int64 { milliseconds / 3_600_000 }
+}

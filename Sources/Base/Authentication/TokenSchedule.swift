@@ -1,0 +1,47 @@
+package import Primitives
+
+/// The current OAuth 2 access token of an upstream, and when to request the next one.
+package struct TokenSchedule: Sendable {
+    package struct Token: Hashable, Sendable {
+        package var text: String
+        package var expiry: Instant
+    }
+
+    /// The least time between token requests caused by rejections. An account problem makes an upstream reject every token.
+    private static let rejectionInterval = Duration.seconds(10)
+    private static let longestRetry = Duration.seconds(30)
+
+    package private(set) var nextRequest: Instant
+    /// Why the last request failed; nil if it succeeded.
+    package private(set) var failure: TokenRequest.Failure?
+    private var token: Token?
+    private var failures = 0
+    private var lastRejection: Instant?
+
+    package init(at now: Instant) { nextRequest = now }
+
+    package func token(at now: Instant) -> Token? { token.flatMap { now < $0.expiry ? $0 : nil } }
+
+    /// The next token is requested after half of this one's lifetime. That leaves time for retries if the endpoint is down.
+    ///
+    /// - Parameter start: When the request was sent.
+    package mutating func received(_ grant: TokenRequest.Grant, start: Instant) {
+        token = Token(text: grant.accessToken, expiry: start + grant.lifetime * 0.9)
+        nextRequest = start + grant.lifetime / 2
+        (failure, failures) = (nil, 0)
+    }
+
+    package mutating func failed(_ failure: TokenRequest.Failure, at now: Instant) {
+        self.failure = failure
+        nextRequest = now + min(.seconds(1 << min(failures, 5)), TokenSchedule.longestRetry)
+        failures += 1
+    }
+
+    /// Requests a new token early, because the upstream rejected a login with this one. It stays in use until it is replaced.
+    package mutating func rejected(_ text: String, at now: Instant) {
+        guard text == token?.text, lastRejection.map({ now - $0 >= TokenSchedule.rejectionInterval }) ?? true else {
+            return
+        }
+        (lastRejection, nextRequest) = (now, now)
+    }
+}

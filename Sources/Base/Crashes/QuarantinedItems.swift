@@ -1,0 +1,60 @@
+package import Primitives
+internal import Synchronization
+
+/// The ids of the items that are quarantined because they caused crashes. The node updates them; any thread may read them.
+package final class QuarantinedItems: Sendable {
+    private let ids = Mutex<Set<ULID>>([])
+    /// Avoids taking the lock while nothing is quarantined.
+    private let hasItems = Atomic(false)
+
+    package init() {}
+
+    package func replace(with new: Set<ULID>) {
+        ids.withLock { ids in
+            ids = new
+            hasItems.store(!new.isEmpty, ordering: .relaxed)
+        }
+    }
+
+    package func contains(_ id: ULID) -> Bool { hasItems.load(ordering: .relaxed) && ids.withLock { $0.contains(id) } }
+
+    /// Runs `work` with the message as the current activity. Skips it and returns nil if the message is quarantined.
+    @discardableResult
+    package func read<Result, Failure>(
+        _ message: MessageID?, stage: StaticString, _ work: () throws(Failure) -> Result
+    ) throws(Failure) -> Result? {
+        guard let message else { return try work() }
+        return contains(message.ulid) ? nil : try Activity(.message, message.ulid, stage).run(work)
+    }
+}
+
+/// Computes the id of a request or submission from its parts. A checksum suffices: the id includes the client, so a deliberate
+/// collision only makes that same client retry later.
+package struct ItemDigest: Sendable {
+    private let client: UInt32
+    private var checksum = CRC32C()
+    private var length: UInt64 = 0
+
+    package init(client: String) {
+        var checksum = CRC32C()
+        checksum.update(client.utf8)
+        self.client = checksum.value
+    }
+
+    package mutating func add(_ bytes: UnsafeRawBufferPointer) {
+        checksum.update(bytes.bytes)
+        length &+= UInt64(bytes.count)
+    }
+
+    package mutating func add(_ text: String) {
+        checksum.update(text.utf8)
+        add(length: UInt64(text.utf8.count))
+    }
+
+    /// Adds only a part's length, for a part that is secret or too long to read twice.
+    package mutating func add(length count: UInt64) { length = length &* 0x9e37_79b9_7f4a_7c15 &+ count }
+
+    package mutating func reset() { (checksum, length) = (CRC32C(), 0) }
+
+    package var id: ULID { ULID(high: UInt64(checksum.value) << 32 | UInt64(client), low: length) }
+}

@@ -1,0 +1,245 @@
+internal import CLinux
+internal import CTLS
+internal import Glibc
+package import Primitives
+
+/// A byte stream over TCP or a Unix socket, with or without TLS. It is confined to its loop. At most one task may read
+/// and one may write at a time.
+///
+/// `readMore` appends received bytes to `input`, where the caller consumes them. `write` only queues bytes. They are
+/// sent together at `flush`, when a read has to wait, or at the end of the loop's turn. A session must call `flush`
+/// after each burst of replies, or a peer that never reads would fill memory with them. A missed deadline leaves the
+/// connection open, so that the session can send a final reply. Cancelling the task closes it.
+///
+/// With a `pool`, the socket moves to another loop at the TLS handshake or the first large transfer (`SocketProxy`).
+/// Small plaintext exchanges stay here, because passing them to another thread costs as much as their system calls.
+package final class Connection {
+    /// The limit on unconsumed bytes in `input`.
+    package static let inputLimit = 4 << 20
+    /// By default, `flush` returns once at most this many bytes are still queued.
+    package static let lowWater = 64 << 10
+    /// A connection that has transferred this many bytes waits for the loop's next turn, so that one fast peer cannot
+    /// monopolize it.
+    static let bytesPerTurn = 512 << 10
+    /// The minimum free buffer space for a read.
+    static let smallestRead = 4 << 10
+
+    package let loop: Loop
+    package let peer: SocketAddress
+    let core: LoopCore
+    package var pool: LoopPool?
+    var proxy: SocketProxy?
+    var descriptor: Descriptor?
+    let raw: Int32
+    private(set) var token: UInt64 = 0
+
+    /// The received bytes that have not been consumed yet.
+    package var input = StreamBuffer()
+    var output = StreamBuffer()
+    var stream: TLSStream?
+
+    // Events are edge-triggered, so a readiness flag stays set until a system call shows that the socket is drained or
+    // full.
+    var readable = false
+    var writable = false
+    var peerFinished = false
+    /// Called once when the peer closes its side, or immediately if it already has. This detects a disconnect while no
+    /// task is reading. Earlier input may still be unread.
+    package var whenPeerEnds: (() -> Void)? {
+        didSet { if peerFinished { notifyPeerEnded() } }
+    }
+    /// Called when input arrives, to read it with `receivePresent`. Compared with a waiting task, this saves two task
+    /// switches.
+    package var whenReadable: (() -> Void)?
+    /// Whether cancelling a waiting task closes the connection. Turning it off saves a cancellation handler for each
+    /// wait.
+    package var heedsCancellation = true
+    /// Checked with the current time before each write to the socket, until the queued output has been sent. If it returns false,
+    /// the output is discarded and the connection ends.
+    package var sendCondition: ((Instant) -> Bool)?
+    /// Called when `sendCondition` returns false. If it is set, the output stays queued and the connection stays open.
+    var whenConditionFails: (() -> Void)?
+    var readsLarge = false
+    private var isReadLimited = false
+    var isFlushScheduled = false
+
+    /// Why the connection was closed; nil while it is open.
+    package private(set) var closedBecause: ConnectionError?
+    /// Why nothing more can be sent; nil while sending works. Input that has already arrived can still be read.
+    package internal(set) var writeFailure: ConnectionError?
+
+    var turn: UInt64 = 0
+    var bytesThisTurn = 0
+
+    enum Wake { case ready, timedOut, closed }
+    var reader: UnsafeContinuation<Wake, Never>?
+    var readDeadline = Instant.distantFuture
+    var writer: UnsafeContinuation<Wake, Never>?
+    var writeDeadline = Instant.distantFuture
+    /// The waiting writer resumes when at most this many bytes are queued.
+    var writerLevel = 0
+    /// When the deadline wheel next checks this connection's deadlines.
+    var nextCheck = Instant.distantFuture
+
+    /// Takes over a connected (or connecting) socket that is non-blocking and close-on-exec.
+    package convenience init(
+        adopting descriptor: consuming Descriptor, peer: SocketAddress, on loop: Loop
+    ) throws(ConnectionError) {
+        if case .ip = peer { descriptor.set(Int32(TCP_NODELAY), level: Int32(IPPROTO_TCP)) }
+        try self.init(borrowing: descriptor.raw, peer: peer, on: loop)
+        self.descriptor = consume descriptor
+    }
+
+    /// The caller keeps the descriptor open until the connection is closed.
+    init(borrowing raw: Int32, peer: SocketAddress, on loop: Loop) throws(ConnectionError) {
+        self.loop = loop
+        self.peer = peer
+        self.raw = raw
+        core = loop.core
+        let events = EPOLLIN.rawValue | EPOLLOUT.rawValue | EPOLLRDHUP.rawValue | EPOLLET.rawValue
+        do {
+            token = try core.register(.connection(.passUnretained(self)), descriptor: raw, events: events)
+        } catch {
+            closedBecause = .system(error)
+            throw .system(error)
+        }
+    }
+
+    deinit { shut(.closed) }
+
+    package var isOpen: Bool { closedBecause == nil }
+
+    /// The negotiated protocol and cipher; nil without TLS.
+    package var tls: TLSInfo? { stream?.info ?? proxy?.tls }
+
+    package var local: SocketAddress {
+        isOpen ? SocketAddress(of: raw, by: { getsockname($0, $1, $2) }) ?? .unix("") : .unix("")
+    }
+
+    // MARK: Closing
+
+    /// Sends what the socket accepts without waiting, then closes it. Waiting tasks resume with an error. Closing again
+    /// has no effect.
+    package func close() { shut(.closed) }
+
+    /// Closes with RST instead of FIN, discarding queued output and leaving no state in the kernel.
+    package func abort() {
+        guard isOpen else { return }
+        var linger = linger(l_onoff: 1, l_linger: 0)
+        setsockopt(raw, SOL_SOCKET, SO_LINGER, &linger, socklen_t(MemoryLayout<Glibc.linger>.size))
+        writeFailure = .closed
+        shut(.closed)
+    }
+
+    func shut(_ reason: ConnectionError) {
+        guard closedBecause == nil else { return }
+        if writeFailure == nil, !output.isEmpty { sendQueued() }
+        if writeFailure == nil { stream?.sendCloseNotify() }
+        closedBecause = reason
+        if let proxy = proxy.take() {
+            core.forget(token)
+            proxy.request { [hasFailed = writeFailure != nil] in $0.close(discardingOutput: hasFailed) }
+        } else {
+            core.unregister(token, descriptor: raw)
+        }
+        descriptor = nil
+        stream = nil
+        sendCondition = nil
+        input.release(to: core.pool)
+        output.release(to: core.pool)
+        resumeReader(.closed)
+        resumeWriter(.closed)
+    }
+
+    /// Closes the sending direction, while reading can continue. Call `flush` first.
+    package func shutdownWrite() {
+        guard isOpen, writeFailure == nil else { return }
+        sendQueued()
+        if let proxy {
+            proxy.request { $0.connection?.shutdownWrite() }
+        } else {
+            stream?.sendCloseNotify()
+            shutdown(raw, Int32(SHUT_WR))
+        }
+        writeFailure = .closed
+    }
+
+    // MARK: Reading
+
+    /// Waits for data and appends it to `input`. Returns false at the end of the stream.
+    package func readMore(deadline: Instant) async throws(ConnectionError) -> Bool {
+        while true {
+            if let closedBecause { throw closedBecause }
+            guard input.count < Connection.inputLimit else { throw .inputLimit }
+            if hasUsedTurnBudget {
+                await untilNextTurn()
+                continue
+            }
+            switch receive() {
+            case .moved(let count):
+                spend(count)
+                return true
+            case .end: return false
+            case .wouldBlock: try await untilReadable(deadline: deadline)
+            case .failed(let error): throw error
+            }
+        }
+    }
+
+    /// Limits the next read to `smallestRead` bytes, so that the rest stays in the kernel and slows the peer down.
+    package func limitNextRead() { (readsLarge, isReadLimited) = (false, true) }
+
+    /// Frees the unused part of the input buffer before a long wait.
+    package func trimInput() {
+        if input.isEmpty { input.release(to: core.pool) } else { input.shrink(core.pool) }
+    }
+
+    package enum Step: Sendable {
+        case moved(Int), end, wouldBlock
+        case failed(ConnectionError)
+    }
+
+    func receive() -> Step {
+        if let proxy = readsLarge ? moveToPool() : proxy { return receive(from: proxy) }
+        // Use a large buffer while reads keep filling it, and a small one for command traffic.
+        var room = input.reserve(readsLarge ? 64 << 10 : Connection.smallestRead, from: core.pool)
+        if isReadLimited { room = .init(rebasing: room.prefix(Connection.smallestRead)) }
+        let step: Step
+        if let stream {
+            step = stream.read(into: room)
+        } else {
+            step = receivePlain(into: room)
+        }
+        if case .moved(let count) = step {
+            input.filled(count)
+            (readsLarge, isReadLimited) = (count == room.count, false)
+        }
+        return step
+    }
+
+    private func receivePlain(into room: UnsafeMutableRawBufferPointer) -> Step {
+        while readable {
+            let count = recv(raw, room.baseAddress, room.count, 0)
+            if count > 0 {
+                if count < room.count, !peerFinished { readable = false }
+                return .moved(count)
+            }
+            if count == 0 { return .end }
+            switch errno {
+            case EINTR: continue
+            case EAGAIN: readable = false
+            default: return .failed(.reset(errno))
+            }
+        }
+        return .wouldBlock
+    }
+
+    func untilReadable(deadline: Instant) async throws(ConnectionError) {
+        if !output.isEmpty { sendQueued() }
+        trimInput()
+        precondition(reader == nil, "two tasks read from one connection")
+        readDeadline = deadline
+        scheduleCheck(at: deadline)
+        try check(await suspend(to: .read))
+    }
+}

@@ -1,0 +1,84 @@
+internal import Primitives
+
+/// How a connection moves its socket to a `LoopPool`, and then reads and writes through a `SocketProxy`.
+extension Connection {
+    /// Moves the socket to `pool`, if there is one. Returns its proxy, even if it had moved earlier; nil if it has not moved.
+    @discardableResult
+    func moveToPool() -> SocketProxy? {
+        guard proxy == nil, let pool, isOpen, stream == nil, writer == nil else { return proxy }
+        core.stopEvents(of: raw)
+        let proxy = SocketProxy(for: PooledSocket(descriptor.take(), of: self, on: pool.nextLoop()), on: loop)
+        self.proxy = proxy
+        proxy.request { [raw, peer] in $0.open(raw, peer: peer) }
+        sendQueued()
+        if reader != nil || whenReadable != nil { proxy.read(large: readsLarge) }
+        return proxy
+    }
+
+    /// Runs `work` on the loop that has the socket, which saves passing each read between two threads. It gets a connection
+    /// with this one's unread input, and may only read from it.
+    ///
+    /// - Precondition: No read is outstanding. After a read has timed out, the pool is still waiting for its input.
+    package func withSocket<Value: Sendable>(
+        _ work: @escaping @Sendable (Connection) async throws(ConnectionError) -> Value
+    ) async throws(ConnectionError) -> Value {
+        guard let proxy else { return try await work(self) }
+        precondition(!proxy.isReading, "an earlier read would take the input")
+        sendQueued()
+        let unread = PooledSocket.Input(.wouldBlock, from: self)
+        let (value, rest) = try await proxy.run { socket throws(ConnectionError) in
+            socket.append(unread)
+            return (try await work(socket), PooledSocket.Input(.wouldBlock, from: socket))
+        }
+        if let closedBecause { throw closedBecause }
+        append(rest)
+        return value
+    }
+
+    /// Appends what the pool has read to `input`. If nothing has arrived yet, asks the pool to read.
+    func receive(from proxy: SocketProxy) -> Step {
+        guard let arrived = proxy.input.take() else {
+            proxy.read(large: readsLarge)
+            return .wouldBlock
+        }
+        proxy.isReading = false
+        append(arrived)
+        return arrived.step
+    }
+
+    private func append(_ arrived: PooledSocket.Input) {
+        readsLarge = arrived.isFull
+        if input.isEmpty { swap(&input, &arrived.bytes) }
+        arrived.bytes.withUnreadBytes { if !$0.isEmpty { input.append($0, from: core.pool) } }
+        arrived.bytes.release(to: core.pool)
+    }
+
+    func inputArrived(_ input: PooledSocket.Input) {
+        proxy?.input = input
+        read()
+    }
+
+    /// Passes the queued output to the pool.
+    func sendQueued(through proxy: SocketProxy) {
+        var permit: Instant?
+        if let condition = sendCondition {
+            proxy.condition = condition
+            permit = self.permit(by: condition)
+            guard permit != nil else { return }
+        }
+        proxy.write(output.withUnreadBytes { Array($0)[...] }, permit: permit)
+    }
+
+    func renewPermit() {
+        guard let proxy, let permit = proxy.condition.flatMap(permit) else { return }
+        proxy.request { $0.renew(permit: permit) }
+    }
+
+    /// Returns the time until which the pool may send. If the condition will not hold by then, ends the connection instead.
+    private func permit(by condition: (Instant) -> Bool) -> Instant? {
+        let end = Clock.instant() + SocketProxy.permitTime
+        if condition(end) { return end }
+        withholdOutput()
+        return nil
+    }
+}

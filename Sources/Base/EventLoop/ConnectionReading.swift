@@ -1,0 +1,33 @@
+package import Primitives
+
+/// Reading with the `whenReadable` callback instead of a waiting task.
+extension Connection {
+    /// Appends the data that has already arrived to `input`. After `wouldBlock`, `whenReadable` is called when there is
+    /// more. Queued output is sent at the end of the turn.
+    package func receivePresent() -> Step {
+        if let closedBecause { return .failed(closedBecause) }
+        guard input.count < Connection.inputLimit else { return .failed(.inputLimit) }
+        if hasUsedTurnBudget {
+            core.readInNextTurn(token)
+            return .wouldBlock
+        }
+        let step = receive()
+        switch step {
+        case .moved(let count): spend(count)
+        case .wouldBlock: if input.isEmpty { input.release(to: core.pool) } else { input.shrink(core.pool) }
+        case .end, .failed: break
+        }
+        return step
+    }
+
+    /// Waits until the connection is closed or the deadline passes. For callers that read with `whenReadable`.
+    package func untilClosed(orAt deadline: Instant) async {
+        precondition(reader == nil && !heedsCancellation, "only one task waits, and is never cancelled")
+        readDeadline = deadline
+        scheduleCheck(at: deadline)
+        _ = await withUnsafeContinuation { continuation in
+            reader = continuation
+            if !isOpen { resumeReader(.closed) }
+        }
+    }
+}

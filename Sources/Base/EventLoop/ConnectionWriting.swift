@@ -1,0 +1,127 @@
+internal import Glibc
+package import Primitives
+
+extension Connection {
+    /// Queues bytes. They are sent at `flush`, when a read has to wait, or at the end of the loop's turn.
+    package func write(_ bytes: [UInt8]) {
+        if bytes.count < BufferPool.pieceSize { bytes.withUnsafeBytes { write($0) } } else { write(bytes[...]) }
+    }
+
+    package func write(_ bytes: ArraySlice<UInt8>) {
+        guard bytes.count >= BufferPool.pieceSize, sendCondition == nil, let proxy = moveToPool() else {
+            return bytes.withUnsafeBytes { write($0) }
+        }
+        sendQueued()
+        if writeFailure == nil { proxy.write(bytes) }
+    }
+
+    package func write(_ bytes: UnsafeRawBufferPointer) {
+        guard isOpen, writeFailure == nil, !bytes.isEmpty else { return }
+        var rest = bytes
+        // If nothing is queued, send a large piece directly instead of copying it to the buffer.
+        if bytes.count >= BufferPool.pieceSize, output.isEmpty, stream == nil, proxy == nil, sendCondition == nil {
+            if case .moved(let count) = sendPlain(bytes) { rest = UnsafeRawBufferPointer(rebasing: bytes[count...]) }
+            if rest.isEmpty || writeFailure != nil { return }
+        }
+        output.append(rest, from: core.pool)
+        if output.count >= Connection.lowWater {
+            sendQueued()
+        } else if !isFlushScheduled {
+            isFlushScheduled = true
+            core.scheduleFlush(token)
+        }
+    }
+
+    package enum FlushLevel: Sendable { case empty, lowWater }
+
+    /// Sends the queued output, and waits until it has drained to `level`. This applies a slow reader's backpressure.
+    package func flush(until level: FlushLevel = .lowWater, deadline: Instant) async throws(ConnectionError) {
+        let limit = level == .empty ? 0 : Connection.lowWater
+        if let closedBecause { throw closedBecause }
+        if !output.isEmpty { sendQueued() }
+        while true {
+            if let closedBecause { throw closedBecause }
+            if let writeFailure { throw writeFailure }
+            if queuedOutput <= limit { break }
+            if let proxy {
+                try await proxy.run { socket throws(ConnectionError) in
+                    try await socket.flush(until: level, deadline: deadline)
+                }
+            } else {
+                try await untilWritable(level: limit, deadline: deadline)
+            }
+        }
+        if hasUsedTurnBudget { await untilNextTurn() }
+    }
+
+    /// The number of unsent bytes. For a pooled socket it may include bytes that were sent since the last read or
+    /// flush.
+    package var queuedOutput: Int { output.count + (proxy?.unsent ?? 0) }
+
+    func untilWritable(level: Int, deadline: Instant) async throws(ConnectionError) {
+        precondition(writer == nil, "two tasks write to one connection")
+        writerLevel = level
+        writeDeadline = deadline
+        scheduleCheck(at: deadline)
+        try check(await suspend(to: .write))
+    }
+
+    /// Sends until the queue is empty or the socket's buffer is full.
+    func sendQueued() {
+        while !output.isEmpty, writeFailure == nil {
+            if let proxy {
+                sendQueued(through: proxy)
+                break
+            }
+            if let sendCondition, !sendCondition(Clock.instant()) {
+                if let whenConditionFails { return whenConditionFails() }
+                withholdOutput()
+                break
+            }
+            let step = output.withUnreadBytes { bytes in stream?.write(bytes) ?? sendPlain(bytes) }
+            switch step {
+            case .moved(let count):
+                output.consume(count)
+                spend(count)
+            case .wouldBlock: return
+            case .end: failWriting(.closed)
+            case .failed(let error): failWriting(error)
+            }
+        }
+        sendCondition = nil
+        output.release(to: core.pool)
+    }
+
+    /// Shuts the socket down without sending the queued output. The reading task then sees EOF and closes the
+    /// connection.
+    func withholdOutput() {
+        shutdown(raw, Int32(SHUT_RDWR))
+        failWriting(.closed)
+    }
+
+    private func sendPlain(_ bytes: UnsafeRawBufferPointer) -> Step {
+        while writable {
+            let count = send(raw, bytes.baseAddress, bytes.count, Int32(MSG_NOSIGNAL))
+            // After a short send the caller sends again until EAGAIN, which guarantees that epoll reports another edge.
+            if count >= 0 { return .moved(count) }
+            switch errno {
+            case EINTR: continue
+            case EAGAIN: writable = false
+            default:
+                failWriting(.reset(errno))
+                return .failed(.reset(errno))
+            }
+        }
+        return .wouldBlock
+    }
+
+    func failWriting(_ error: ConnectionError) {
+        if writeFailure == nil { writeFailure = error }
+        resumeWriter(.ready)
+    }
+
+    func flushAtEndOfTurn() {
+        isFlushScheduled = false
+        if isOpen, !output.isEmpty { sendQueued() }
+    }
+}

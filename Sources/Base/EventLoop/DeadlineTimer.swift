@@ -1,0 +1,37 @@
+package import Primitives
+
+/// A single loop timer for the earliest of many changing deadlines. Confined to its loop.
+package final class DeadlineTimer {
+    private let loop: Loop
+    private let work: () -> Void
+    private var token: TimerToken?
+    private var instant = Instant.distantFuture
+
+    /// - Parameter work: May find that nothing is due, because the timer still fires for a deadline that was postponed.
+    package init(on loop: Loop, _ work: @escaping () -> Void) {
+        self.loop = loop
+        self.work = work
+    }
+
+    /// Makes the timer fire no later than `deadline`, but at least 1 ms from now, so that an overdue deadline cannot
+    /// spin the loop.
+    package func fire(by deadline: Instant) {
+        let wanted = max(deadline, Clock.instant() + .milliseconds(1))
+        // Never postpone a pending timer. If every turn took over 1 ms, as when signing mail, it would be postponed forever.
+        guard wanted < instant else { return }
+        cancel()
+        instant = wanted
+        token = loop.timer(at: wanted) { [weak self] in
+            guard let self else { return }
+            token = nil
+            instant = .distantFuture
+            work()
+        }
+    }
+
+    package func cancel() {
+        if let token { loop.cancel(token) }
+        token = nil
+        instant = .distantFuture
+    }
+}

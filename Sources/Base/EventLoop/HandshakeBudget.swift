@@ -1,0 +1,42 @@
+internal import Primitives
+
+/// Limits the time that a loop spends on clients' TLS handshakes in each turn, and queues the rest in order.
+///
+/// Each handshake costs a signature: 0.25 ms with a 2,048-bit RSA key, 4 ms with 4,096 bits. A flood of them would
+/// otherwise delay the loop's established connections. Outgoing handshakes and those between nodes are exempt.
+struct HandshakeBudget {
+    /// The budget for one turn of the loop. The last handshake that starts within it may overrun it.
+    static let timePerTurn = Duration.milliseconds(2)
+
+    private var waiting = Deque<UnsafeContinuation<Void, Never>>()
+    private var left = timePerTurn
+
+    var hasWaiting: Bool { !waiting.isEmpty }
+
+    /// Renews the budget at the start of a turn, and resumes the first waiting handshake. `spend` resumes further ones.
+    mutating func turn() {
+        left = HandshakeBudget.timePerTurn
+        waiting.popFirst()?.resume()
+    }
+
+    /// Whether a handshake may run now. If not, call `wait` first. In both cases call `spend` afterwards.
+    var isFree: Bool { waiting.isEmpty && left > .zero }
+
+    mutating func wait(_ task: UnsafeContinuation<Void, Never>) { waiting.append(task) }
+
+    mutating func spend(_ time: Duration) {
+        left -= time
+        if left > .zero { waiting.popFirst()?.resume() }
+    }
+}
+
+extension Connection {
+    /// Runs one step of a client's handshake, once the loop's handshake budget allows it.
+    func handshakeStepWithinBudget(in stream: TLSStream) async throws(ConnectionError) -> TLSStream.Step {
+        if !core.handshakes.isFree { await withUnsafeContinuation { core.handshakes.wait($0) } }
+        let began = Clock.instant()
+        defer { core.handshakes.spend(Clock.instant() - began) }
+        if let closedBecause { throw closedBecause }
+        return stream.handshake()
+    }
+}

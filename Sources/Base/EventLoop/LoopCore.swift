@@ -1,0 +1,137 @@
+internal import CLinux
+internal import Glibc
+internal import Primitives
+
+/// The state of a loop that only its own thread accesses: event sources, deadlines and timers.
+final class LoopCore {
+    private let epoll: Int32
+    private let events = UnsafeMutablePointer<epoll_event>.allocate(capacity: Loop.eventsPerTurn)
+    private var slots = Slots()
+    let pool = BufferPool()
+    var timers = TimerHeap()
+    private var wheel = DeadlineWheel(now: Clock.instant())
+    private var due: [UInt64] = []
+    var hooks: [() -> Void] = []
+    var endOfTurn: [() -> Void] = []
+    /// Tasks that used up their budget for this turn, and resume in the next.
+    private var postponed: [UnsafeContinuation<Void, Never>] = []
+    /// Connections that read through `whenReadable` and used up their budget for this turn.
+    private var unread: [UInt64] = []
+    var handshakes = HandshakeBudget()
+    /// Connections whose queued output is to be flushed at the end of the turn.
+    private var written: [UInt64] = []
+    /// This turn's work for other loops.
+    private var outboxes: [(loop: Loop, work: [LoopExecutor.Work])] = []
+    private(set) var turn: UInt64 = 0
+
+    init(epoll: Int32) { self.epoll = epoll }
+
+    deinit { events.deallocate() }
+
+    // MARK: Events
+
+    /// Delivers a descriptor's events to `source` until `unregister` is called with the returned token.
+    func register(_ source: Slots.Source, descriptor: Int32, events: UInt32) throws(SystemError) -> UInt64 {
+        let token = slots.add(source)
+        var event = epoll_event(events: events, data: epoll_data_t(u64: token))
+        guard epoll_ctl(epoll, EPOLL_CTL_ADD, descriptor, &event) == 0 else {
+            let error = SystemError("epoll_ctl")
+            slots.remove(token)
+            throw error
+        }
+        return token
+    }
+
+    /// Stops a descriptor's events. Call this before the descriptor is closed.
+    func unregister(_ token: UInt64, descriptor: Int32) {
+        forget(token)
+        stopEvents(of: descriptor)
+    }
+
+    func forget(_ token: UInt64) { slots.remove(token) }
+
+    func stopEvents(of descriptor: Int32) { epoll_ctl(epoll, EPOLL_CTL_DEL, descriptor, nil) }
+
+    func connection(_ token: UInt64) -> Connection? { slots.connection(token) }
+    func listener(_ token: UInt64) -> Listener? { slots.listener(token) }
+
+    /// Waits for events, and dispatches them to their sources.
+    func poll(timeout: Int32) {
+        let count = epoll_wait(epoll, events, Int32(Loop.eventsPerTurn), timeout)
+        turn &+= 1
+        guard count > 0 else { return }
+        for index in 0..<Int(count) {
+            let event = events[index]
+            guard event.data.u64 != Slots.wakeUp, let source = slots[event.data.u64] else { continue }
+            switch source {
+            case .connection(let connection): connection.takeUnretainedValue().handleEvents(event.events)
+            case .listener(let listener): listener.takeUnretainedValue().handleEvents()
+            case .watched(let watched): watched.handleEvents()
+            case .free: break
+            }
+        }
+    }
+
+    /// The epoll timeout: the milliseconds until the next timer or deadline, rounded up and at most an hour; -1 if
+    /// there is none.
+    func timeout() -> Int32 {
+        let next = min(timers.nextInstant(), wheel.nextInstant)
+        guard next != .distantFuture else { return -1 }
+        let nanoseconds = next.nanoseconds - Clock.instant().nanoseconds
+        return nanoseconds <= 0 ? 0 : Int32(min((nanoseconds + 999_999) / 1_000_000, 3_600_000))
+    }
+
+    // MARK: Deadlines
+
+    /// Schedules a check of a connection's deadlines for `instant`, and returns the time at which it will actually run.
+    func scheduleDeadlineCheck(_ token: UInt64, at instant: Instant) -> Instant { wheel.add(token, at: instant) }
+
+    func fireDeadlines(at now: Instant) {
+        wheel.takeDue(at: now, into: &due)
+        for token in due { slots.connection(token)?.checkDeadlines(at: now) }
+        due.removeAll(keepingCapacity: due.count < 1024)
+    }
+
+    // MARK: Turns
+
+    var hasPostponed: Bool { !postponed.isEmpty || !unread.isEmpty || handshakes.hasWaiting }
+
+    func postpone(_ task: UnsafeContinuation<Void, Never>) { postponed.append(task) }
+
+    func readInNextTurn(_ token: UInt64) { unread.append(token) }
+
+    func resumePostponed() {
+        handshakes.turn()
+        if !unread.isEmpty {
+            let tokens = unread
+            unread = []
+            for token in tokens { slots.connection(token)?.read() }
+        }
+        guard !postponed.isEmpty else { return }
+        for task in postponed { task.resume() }
+        postponed.removeAll(keepingCapacity: true)
+    }
+
+    func scheduleFlush(_ token: UInt64) { written.append(token) }
+
+    /// Sends each connection's unflushed output at the end of the turn, in one system call per connection.
+    func flushWritten() {
+        guard !written.isEmpty else { return }
+        for token in written { slots.connection(token)?.flushAtEndOfTurn() }
+        written.removeAll(keepingCapacity: true)
+    }
+
+    func send(_ work: @escaping LoopExecutor.Work, to loop: Loop) {
+        if let index = outboxes.firstIndex(where: { $0.loop === loop }) {
+            outboxes[index].work.append(work)
+        } else {
+            outboxes.append((loop, [work]))
+        }
+    }
+
+    func flushOutboxes() {
+        guard !outboxes.isEmpty else { return }
+        for (loop, work) in outboxes { loop.executor.post(all: work) }
+        outboxes.removeAll(keepingCapacity: true)
+    }
+}

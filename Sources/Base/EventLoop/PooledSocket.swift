@@ -1,0 +1,112 @@
+internal import Primitives
+
+/// The pool's side of a connection whose socket has moved there. It carries out the requests of the connection's `SocketProxy`.
+///
+/// It reads only on request, and only as much as the connection itself would. A pool therefore adds no buffers, and the
+/// memory limits of the connection's owner stay exact.
+// Sendable: after `init`, its variables are used only on `loop`.
+final class PooledSocket: @unchecked Sendable {
+    let loop: Loop
+    private let home: Loop
+    /// Identifies the connection on its home loop.
+    private let token: UInt64
+    /// Stays open until `close`, even after an error, because the home loop still sets socket options on this descriptor.
+    private var descriptor: Descriptor?
+    private(set) var connection: Connection?
+    private var written = 0
+    private var isAwaitingPermit = false
+
+    /// A connection's unread input on its way to another loop.
+    // Sendable: filled on one loop, and then used only on the other.
+    final class Input: @unchecked Sendable {
+        var bytes = StreamBuffer()
+        let step: Connection.Step
+        let isFull: Bool
+
+        init(_ step: Connection.Step, from connection: Connection) {
+            self.step = step
+            isFull = connection.readsLarge
+            guard !connection.input.isEmpty else {
+                connection.input.release(to: connection.core.pool)
+                return
+            }
+            connection.input.shrink(connection.core.pool)
+            swap(&bytes, &connection.input)
+        }
+    }
+
+    init(_ descriptor: consuming Descriptor?, of connection: Connection, on loop: Loop) {
+        self.descriptor = descriptor
+        self.loop = loop
+        home = connection.loop
+        token = connection.token
+    }
+
+    func open(_ raw: Int32, peer: SocketAddress) {
+        do {
+            let connection = try Connection(borrowing: raw, peer: peer, on: loop)
+            // Try the socket at once instead of waiting for epoll. If it is not ready, that wastes only one system call.
+            (connection.readable, connection.writable) = (true, true)
+            connection.heedsCancellation = false
+            connection.whenPeerEnds = { [unowned self] in report { $0.peerEnded() } }
+            connection.whenConditionFails = { [unowned self] in requestPermit() }
+            self.connection = connection
+        } catch {
+            report { $0.shut(error) }
+        }
+    }
+
+    func close(discardingOutput: Bool) {
+        if discardingOutput { connection?.failWriting(.closed) }
+        connection?.close()
+        connection = nil
+        descriptor = nil
+    }
+
+    func read(large: Bool) {
+        connection?.readsLarge = large
+        connection?.whenReadable = { [unowned self] in receive() }
+        receive()
+    }
+
+    private func receive() {
+        guard let connection else { return }
+        let step = connection.receivePresent()
+        if case .wouldBlock = step { return }
+        connection.whenReadable = nil
+        let input = Input(step, from: connection)
+        report { $0.inputArrived(input) }
+    }
+
+    /// - Parameter permit: The deadline for sending the bytes. After it, the home loop must recheck its `sendCondition`.
+    func write(_ bytes: ArraySlice<UInt8>, permit: Instant?) {
+        if let permit { connection?.sendCondition = { $0 <= permit } }
+        written += bytes.count
+        connection?.write(bytes)
+    }
+
+    private func requestPermit() {
+        guard !isAwaitingPermit else { return }
+        isAwaitingPermit = true
+        report { $0.renewPermit() }
+    }
+
+    func renew(permit: Instant) {
+        isAwaitingPermit = false
+        guard let connection, connection.sendCondition != nil else { return }
+        connection.sendCondition = { $0 <= permit }
+        connection.becameWritable()
+    }
+
+    /// Runs `work` on the home loop, unless the connection has closed there. Each report also carries the count of
+    /// bytes sent.
+    func report(_ work: @escaping @Sendable (Connection) -> Void = { _ in }) {
+        let (sent, failure) = (written - (connection?.queuedOutput ?? 0), connection?.writeFailure)
+        loop.send(to: home) { [token] home in
+            guard let connection = home.core.connection(token) else { return }
+            connection.proxy?.sent = sent
+            if let failure { connection.failWriting(failure) }
+            work(connection)
+        }
+    }
+}

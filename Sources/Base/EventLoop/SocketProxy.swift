@@ -1,0 +1,75 @@
+internal import Primitives
+
+/// The stand-in for a connection's socket after it has moved to a `LoopPool`. Confined to the connection's loop.
+///
+/// Requests to the pool and its reports back stay in order, and are sent in one batch per turn and loop (`Loop.send`).
+final class SocketProxy {
+    /// How long the pool may send output that has a `sendCondition` before the home loop must check that condition again.
+    static let permitTime = Duration.milliseconds(50)
+
+    private let home: Loop
+    private let socket: PooledSocket
+    var tls: TLSInfo?
+    /// A read was requested, and its result has not been consumed.
+    var isReading = false
+    var input: PooledSocket.Input?
+    /// The `sendCondition` of the last output that had one.
+    var condition: ((Instant) -> Bool)?
+    private var written = 0
+    /// The number of bytes sent, as of the pool's last report.
+    var sent = 0
+
+    init(for socket: PooledSocket, on home: Loop) {
+        self.socket = socket
+        self.home = home
+    }
+
+    var unsent: Int { written - sent }
+
+    func request(_ work: @escaping @Sendable (PooledSocket) -> Void) {
+        home.send(to: socket.loop) { [socket] _ in work(socket) }
+    }
+
+    func read(large: Bool) {
+        guard !isReading else { return }
+        isReading = true
+        request { $0.read(large: large) }
+    }
+
+    func write(_ bytes: ArraySlice<UInt8>, permit: Instant? = nil) {
+        written += bytes.count
+        request { $0.write(bytes, permit: permit) }
+    }
+
+    /// Runs an operation on the socket's loop. Closing the connection ends it; cancelling the task does not.
+    func run<Value: Sendable>(
+        _ operation: @escaping @Sendable (Connection) async throws(ConnectionError) -> Value
+    ) async throws(ConnectionError) -> Value {
+        let result: Result<Value, ConnectionError> = await withUnsafeContinuation { continuation in
+            request { [home] socket in
+                socket.loop.spawnLocal {
+                    let result = await SocketProxy.result(of: operation, on: socket.connection)
+                    socket.report()
+                    socket.loop.send(to: home) { _ in continuation.resume(returning: result) }
+                }
+            }
+        }
+        return try result.get()
+    }
+
+    private static func result<Value>(
+        of operation: (Connection) async throws(ConnectionError) -> Value, on connection: Connection?
+    ) async -> Result<Value, ConnectionError> {
+        guard let connection else { return .failure(.closed) }
+        do {
+            return .success(try await operation(connection))
+        } catch {
+            return .failure(error)
+        }
+    }
+
+    /// Cancels the outstanding read, before an operation that reads from the socket itself.
+    func cancelRead() {
+        if isReading { request { $0.connection?.whenReadable = nil } }
+    }
+}

@@ -1,0 +1,56 @@
+/// The open connections of one server. When it is full, it closes the unauthenticated connection that has been idle longest.
+///
+/// Rejecting new connections instead would let anyone lock out every client behind the same load balancer.
+struct ConnectionTable {
+    /// Identifies a connection until it is removed.
+    typealias Key = Int
+
+    private struct Entry {
+        let socket: Int32
+        let address: String
+        var isProtected = false
+        /// The value of `clock` when the connection last made progress.
+        var lastUse: UInt64
+    }
+
+    private let limit: Int
+    /// The limit on connections from one address; 0 means no limit.
+    private let limitPerAddress: Int
+    private var entries: [Key: Entry] = [:]
+    private var clock: UInt64 = 0
+
+    init(limit: Int, limitPerAddress: Int) {
+        self.limit = limit
+        self.limitPerAddress = limitPerAddress
+    }
+
+    /// Adds a connection, and returns a socket to close, if any: the new one if its address is at its limit and all are protected.
+    mutating func add(_ key: Key, socket: Int32, address: String) -> Int32? {
+        clock += 1
+        entries[key] = Entry(socket: socket, address: address, lastUse: clock)
+        guard limitPerAddress > 0 else { return makeRoom() }
+        let sameAddress = entries.filter { $0.value.address == address }
+        return sameAddress.count > limitPerAddress ? evictOldest(of: sameAddress) : makeRoom()
+    }
+
+    mutating func remove(_ key: Key) { entries[key] = nil }
+
+    /// Notes progress on a connection, and whether it is protected from eviction. Returns a socket to close, if the table is full.
+    mutating func use(_ key: Key, isProtected: Bool) -> Int32? {
+        clock += 1
+        entries[key]?.lastUse = clock
+        entries[key]?.isProtected = isProtected
+        return isProtected ? nil : makeRoom()
+    }
+
+    /// Evicts nothing while most connections are authenticated, because the few new ones would only evict each other.
+    private mutating func makeRoom() -> Int32? {
+        guard entries.count >= limit, entries.count(where: { !$0.value.isProtected }) > limit / 4 else { return nil }
+        return evictOldest(of: entries)
+    }
+
+    private mutating func evictOldest(of candidates: [Key: Entry]) -> Int32? {
+        let oldest = candidates.lazy.filter { !$0.value.isProtected }.min { $0.value.lastUse < $1.value.lastUse }
+        return oldest.flatMap { entries.removeValue(forKey: $0.key)?.socket }
+    }
+}

@@ -1,0 +1,96 @@
+internal import EventLoop
+internal import Glibc
+package import Primitives
+internal import Synchronization
+
+/// Tracks a listener's clients and load balancers, so that a drain can wait for them. It survives replacing the server.
+package final class HTTPClients: Sendable {
+    /// Identifies a connection until it is closed.
+    typealias Key = Int
+
+    package struct Client: Sendable {
+        package let address: String
+        package let opened: Instant
+        package fileprivate(set) var requests = 0
+        fileprivate let socket: Int32
+        /// Since when the connection has been idle; nil during a request.
+        fileprivate var silentSince: Instant?
+        fileprivate var pauses = ClientPauses()
+    }
+
+    private struct State {
+        var clients: [Key: Client] = [:]
+        var balancers = BalancerWatch()
+        var lastRequest: Instant?
+        var isDraining = false
+    }
+
+    /// The listener's key in the configuration.
+    package let listener: String
+    private let state = Mutex(State())
+
+    package init(listener: String) { self.listener = listener }
+
+    /// While true, each response closes its connection, so that the client reconnects through the load balancer.
+    package var isDraining: Bool {
+        get { state.withLock { $0.isDraining } }
+        set { state.withLock { $0.isDraining = newValue } }
+    }
+
+    package var all: [Client] { state.withLock { Array($0.clients.values) } }
+    /// The time of the last response, not counting readiness checks.
+    package var lastRequest: Instant? { state.withLock { $0.lastRequest } }
+
+    package func isInRotation(at now: Instant) -> Bool { state.withLock { $0.balancers.isInRotation(at: now) } }
+
+    /// Closes the connections whose clients have been silent for so long that no further request is expected.
+    package func closeIdle(at now: Instant) { close { client, since in client.pauses.isIdle(since: since, at: now) } }
+
+    /// Closes the connections that are between two requests.
+    package func closeKeptAlive() { close { client, _ in client.requests > 0 } }
+
+    private func close(where isUnwanted: (Client, _ silentSince: Instant) -> Bool) {
+        // libmicrohttpd calls `closed` before it closes a socket, so while the lock is held, none of these descriptors can have
+        // been reused.
+        state.withLock { state in
+            for client in state.clients.values {
+                if let since = client.silentSince, isUnwanted(client, since) {
+                    shutdown(client.socket, Int32(SHUT_RDWR))
+                }
+            }
+        }
+    }
+
+    // MARK: On the daemon's thread
+
+    func opened(_ key: Key, socket: Int32, address: String) {
+        let now = Clock.instant()
+        state.withLock { $0.clients[key] = Client(address: address, opened: now, socket: socket, silentSince: now) }
+    }
+
+    func requestBegan(on key: Key) {
+        state.withLock { state in
+            guard let since = state.clients[key]?.silentSince.take() else { return }
+            state.clients[key]?.pauses.add(Clock.instant() - since)
+        }
+    }
+
+    func responding(on key: Key, with response: HTTPResponse) {
+        let now = Clock.instant()
+        state.withLock { state in
+            guard response.isReadinessCheck else { return state.lastRequest = now }
+            // Ignore checks over a Unix socket, where the address is empty: they cannot come from a load balancer.
+            guard let address = state.clients[key]?.address, !address.isEmpty else { return }
+            state.balancers.checked(by: address, isReady: response.status == 200, at: now)
+        }
+    }
+
+    func requestEnded(on key: Key) {
+        state.withLock { state in
+            state.clients[key]?.requests += 1
+            state.clients[key]?.silentSince = Clock.instant()
+        }
+    }
+
+    func closed(_ key: Key) { state.withLock { $0.clients[key] = nil } }
+}

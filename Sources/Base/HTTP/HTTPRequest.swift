@@ -1,0 +1,46 @@
+package import Primitives
+
+package struct HTTPRequest: Sendable {
+    package var method: String
+    /// Percent-decoded, without the query.
+    package var path: String
+    package var query: [(name: String, value: String)] = []
+    package var body: [UInt8] = []
+    /// Replaces `body` on servers that have a `spoolDirectory`.
+    package var spooled: RequestBody?
+    /// The SHA-256 of the body as it was sent, if `spooled` was decompressed.
+    package var compressedBodyHash: [UInt8]?
+    package var isTLS = false
+    /// The request was HEAD, which `method` shows as GET.
+    package var isHead = false
+    /// The token of `Authorization: Bearer`.
+    package var bearer: [UInt8]?
+
+    // Only on servers with `wantsHeaders`.
+    package var headers: [(name: String, value: String)] = []
+    package var client = ""
+    /// The client's socket, which stays open until the response is sent.
+    package var socket: Int32?
+
+    /// The name of the authenticated user; nil on listeners without authentication.
+    package var user: String?
+
+    // Set by `RouteTable`.
+    /// The path segment that matched the route's `{placeholder}`.
+    package internal(set) var parameter = ""
+    /// The route's action in the audit log.
+    package internal(set) var auditAction: String?
+
+    package init(method: String, path: String, query: [(name: String, value: String)] = [], body: [UInt8] = []) {
+        self.method = method
+        self.path = path
+        self.query = query
+        self.body = body
+    }
+
+    package func value(_ name: String) -> String? { query.first { $0.name == name }?.value }
+
+    package func header(_ name: String) -> String? {
+        headers.first { $0.name.lowercased() == name.lowercased() }?.value
+    }
+}

@@ -1,0 +1,51 @@
+internal import Glibc
+internal import Primitives
+internal import Synchronization
+
+/// The threads for tasks that do not belong on the event loop, such as HTTP requests.
+///
+/// Swift's global executor would abort the process when file descriptors run out: while tasks wait for a thread, libdispatch
+/// opens files in /proc, and crashes if it cannot (`_dispatch_workq_count_runnable_workers`).
+package final class TaskPool: TaskExecutor {
+    package static let shared = TaskPool(threads: max(4, processorCount))
+
+    private let jobs = Mutex(Deque<UnownedJob>())
+    /// Counts the jobs. A POSIX semaphore is thread-safe, and this one is never freed.
+    private nonisolated(unsafe) let pending = UnsafeMutablePointer<sem_t>.allocate(capacity: 1)
+
+    private init(threads: Int) {
+        sem_init(pending, 0, 0)
+        for _ in 0..<threads { _ = SystemThread("baton-tasks") { self.work() } }
+    }
+
+    package func enqueue(_ job: consuming ExecutorJob) {
+        let job = UnownedJob(job)
+        jobs.withLock { $0.append(job) }
+        sem_post(pending)
+    }
+
+    /// Starts `work` and returns when it ends or the time is up. In the second case the work continues.
+    package static func wait(atMost limit: Duration, for work: @escaping @Sendable () async -> Void) async {
+        let (stream, end) = AsyncStream<Never>.makeStream()
+        Task(executorPreference: shared) {
+            await work()
+            end.finish()
+        }
+        let timer = Task(executorPreference: shared) {
+            try await Task.sleep(for: limit)
+            end.finish()
+        }
+        for await _ in stream {}
+        timer.cancel()
+    }
+
+    private func work() {
+        while true {
+            // A signal can interrupt the wait.
+            guard sem_wait(pending) == 0 else { continue }
+            jobs.withLock { $0.popFirst() }?.runSynchronously(on: asUnownedTaskExecutor())
+        }
+    }
+}
+
+package let processorCount = max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN)))

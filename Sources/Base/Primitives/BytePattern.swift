@@ -1,0 +1,30 @@
+/// Finds a pattern in linear time, also in text that nearly matches everywhere (Knuth, Morris and Pratt, 1977).
+package struct BytePattern: Sendable {
+    private let bytes: [UInt8]
+    /// For each prefix, the length of the longest shorter prefix that it ends with.
+    private var borders: [Int] = [0]
+
+    package init(_ text: String) {
+        bytes = Array(text.utf8)
+        for byte in bytes.dropFirst() { borders.append(extend(borders[borders.count - 1], by: byte)) }
+    }
+
+    /// Nil if there is no occurrence from this position on, or the pattern is empty.
+    package func firstRange(in text: [UInt8], from start: Int = 0) -> Range<Int>? {
+        guard let first = bytes.first else { return nil }
+        var (position, matched) = (start, 0)
+        while position < text.count {
+            let byte = text[position]
+            position += 1
+            if matched > 0 || byte == first { matched = extend(matched, by: byte) }
+            if matched == bytes.count { return position - matched..<position }
+        }
+        return nil
+    }
+
+    private func extend(_ length: Int, by byte: UInt8) -> Int {
+        var length = length
+        while length > 0, bytes[length] != byte { length = borders[length - 1] }
+        return bytes[length] == byte ? length + 1 : 0
+    }
+}

@@ -1,0 +1,24 @@
+/// Measures JSON without parsing it. Decoding JSON of unknown structure with `JSONDecoder` throws several errors per value, each
+/// with the whole path to that value, so callers check these figures first.
+package struct JSONSize {
+    /// The number of JSON values, including nested ones. It is an overestimate: each empty list or object counts twice.
+    package private(set) var values = 1
+    package private(set) var depth = 0
+
+    package init(of json: [UInt8]) {
+        var (level, isInString, isEscaped) = (0, false, false)
+        for byte in json {
+            switch byte {
+            case _ where isEscaped: isEscaped = false
+            case UInt8(ascii: "\""): isInString.toggle()
+            case _ where isInString: isEscaped = byte == UInt8(ascii: "\\")
+            case UInt8(ascii: "["), UInt8(ascii: "{"):
+                (level, values) = (level + 1, values + 1)
+                depth = max(depth, level)
+            case UInt8(ascii: "]"), UInt8(ascii: "}"): level -= 1
+            case UInt8(ascii: ","): values += 1
+            default: break
+            }
+        }
+    }
+}

@@ -1,0 +1,243 @@
+/// Formats log events into a reusable buffer, one line each, as `key=value` pairs or JSON objects (`logs.md`, 'Log
+/// lines').
+///
+/// Control characters are escaped, so that text from a peer can neither forge a line nor move a terminal's cursor.
+package struct LogText: ~Copyable {
+    package enum Format: String, Hashable, Sendable { case text, json }
+
+    package let format: Format
+    private var memory = UnsafeMutablePointer<UInt8>.allocate(capacity: LogText.smallest)
+    private var capacity = LogText.smallest
+    private var count = 0
+    /// The formatted timestamp of `stampedSecond`, without its milliseconds. It is cached because many lines share it.
+    private let stamp = UnsafeMutablePointer<UInt8>.allocate(capacity: LogText.stampSize)
+    private var stampedSecond = Int64.min
+
+    private static let smallest = 64 << 10
+    /// The length of a timestamp such as `2026-11-24T12:04:31.`.
+    private static let stampSize = 20
+    /// The extra bytes that `room` reserves for a field's separators and quotes, or for a number or an ID.
+    private static let overhead = 64
+
+    package init(_ format: Format) { self.format = format }
+
+    deinit {
+        memory.deallocate()
+        stamp.deallocate()
+    }
+
+    /// Begins a line for an event such as `accepted`, stamped in UTC.
+    package mutating func begin(_ event: StaticString, at wall: WallTime) {
+        room(event.utf8CodeUnitCount)
+        if format == .json { append(#"{"time":""#) }
+        appendTime(wall)
+        append(format == .json ? #"","event":""# : " ")
+        append(event)
+        if format == .json { append(0x22) }
+    }
+
+    /// Writes text at the start of the next line, before its timestamp. Call it before `begin`.
+    package mutating func prefix(_ text: StaticString) {
+        room(text.utf8CodeUnitCount)
+        append(text)
+    }
+
+    package mutating func end() {
+        room(0)
+        if format == .json { append(0x7d) }
+        append(0x0a)
+    }
+
+    /// Calls `body` with the buffered lines. The pointer is valid only during the call.
+    package borrowing func withBytes<Result>(_ body: (UnsafeRawBufferPointer) -> Result) -> Result {
+        body(UnsafeRawBufferPointer(start: memory, count: count))
+    }
+
+    package mutating func clear() { count = 0 }
+
+    /// The length of the buffered lines, in bytes.
+    package var size: Int { count }
+
+    // MARK: Fields
+
+    // These overloads are not generic: called unspecialized from another module, they would dominate the cost of a log line.
+    package mutating func add(_ key: StaticString, _ value: [UInt8]) { value.withUnsafeBytes { add(key, bytes: $0) } }
+
+    package mutating func add(_ key: StaticString, _ value: ArraySlice<UInt8>) {
+        value.withUnsafeBytes { add(key, bytes: $0) }
+    }
+
+    package mutating func add(_ key: StaticString, _ value: String) {
+        var value = value
+        value.withUTF8 { add(key, bytes: UnsafeRawBufferPointer($0)) }
+    }
+
+    package mutating func add(_ key: StaticString, _ value: Int) {
+        beginField(key, 0)
+        append(number: value)
+    }
+
+    package mutating func add(_ key: StaticString, _ value: ULID) {
+        beginField(key, 0)
+        if format == .json { append(0x22) }
+        value.write(to: memory + count)
+        count += ULID.textSize
+        if format == .json { append(0x22) }
+    }
+
+    /// Adds a number with three decimals, such as `2.413`. In JSON it is a string.
+    package mutating func add(_ key: StaticString, thousandths: Int64) {
+        beginField(key, 0)
+        if format == .json { append(0x22) }
+        append(thousandths: thousandths)
+        if format == .json { append(0x22) }
+    }
+
+    /// Adds two numbers with three decimals, as `0.012/0/0.345`. The middle 0 is constant, and only keeps the log format stable.
+    package mutating func add(_ key: StaticString, thousandths first: Int64, _ second: Int64) {
+        beginField(key, 0)
+        if format == .json { append(0x22) }
+        append(thousandths: first)
+        append("/0/")
+        append(thousandths: second)
+        if format == .json { append(0x22) }
+    }
+
+    @inline(__always)
+    private mutating func beginField(_ key: StaticString, _ size: Int) {
+        let length = key.utf8CodeUnitCount
+        room(size + length)
+        guard format == .text else { return beginMember(key) }
+        let start = memory + count
+        count &+= length &+ 2
+        (start[0], start[length &+ 1]) = (0x20, 0x3d)
+        (start + 1).update(from: key.utf8Start, count: length)
+    }
+
+    private mutating func beginMember(_ key: StaticString) {
+        append(#",""#)
+        append(key)
+        append(#"":"#)
+    }
+
+    private mutating func add(_ key: StaticString, bytes value: UnsafeRawBufferPointer) {
+        beginField(key, value.count)
+        var isQuoted = format == .json || value.isEmpty
+        // Fast path: one pass shows whether the value is a single word of printable ASCII, as most are.
+        let isUnusual = value.hasByte {
+            $0 | $0 &+ UInt64(repeating: 1) | $0.bytes(below: 0x23) | $0.bytes(equalTo: 0x3d) | $0.bytes(equalTo: 0x5c)
+        }
+        if isUnusual {
+            guard value.isASCII, !value.hasControl,
+                !value.hasByte({ $0.bytes(equalTo: 0x22) | $0.bytes(equalTo: 0x5c) })
+            else { return appendEscaped(value) }
+            isQuoted = isQuoted || value.hasByte { $0.bytes(equalTo: 0x20) | $0.bytes(equalTo: 0x3d) }
+        }
+        if isQuoted { append(0x22) }
+        UnsafeMutableRawBufferPointer(start: memory + count, count: value.count).copyMemory(from: value)
+        count += value.count
+        if isQuoted { append(0x22) }
+    }
+
+    private mutating func appendEscaped(_ value: UnsafeRawBufferPointer) {
+        append(0x22)
+        // Replace invalid UTF-8 first, because JSON parsers would reject the whole line.
+        let text = String(decoding: value, as: UTF8.self)
+        // In the worst case each byte becomes a six-character escape.
+        room(6 * text.utf8.count)
+        for scalar in text.unicodeScalars {
+            switch scalar.value {
+            case 0x22: append(#"\""#)
+            case 0x5c: append(#"\\"#)
+            case 0x0a: append(#"\n"#)
+            case 0x0d: append(#"\r"#)
+            case 0x09: append(#"\t"#)
+            case let value where scalar.isTerminalControl:
+                append(#"\u"#)
+                for shift in [12, 8, 4, 0] as [UInt32] {
+                    let digit = UInt8(truncatingIfNeeded: value >> shift & 15)
+                    append(digit < 10 ? 0x30 + digit : 0x57 + digit)
+                }
+            default: for byte in UTF8.encode(scalar) ?? UTF8.encodedReplacementCharacter { append(byte) }
+            }
+        }
+        append(0x22)
+    }
+
+    // MARK: Unchecked appends, for which `room` has reserved space
+
+    @inline(__always)
+    private mutating func room(_ size: Int) {
+        if capacity - count < size + LogText.overhead { grow(by: size) }
+    }
+
+    private mutating func grow(by size: Int) {
+        capacity = max(2 * capacity, count + size + LogText.overhead)
+        let larger = UnsafeMutablePointer<UInt8>.allocate(capacity: capacity)
+        larger.update(from: memory, count: count)
+        memory.deallocate()
+        memory = larger
+    }
+
+    @inline(__always)
+    private mutating func append(_ byte: UInt8) {
+        memory[count] = byte
+        count += 1
+    }
+
+    @inline(__always)
+    private mutating func append(_ text: StaticString) {
+        (memory + count).update(from: text.utf8Start, count: text.utf8CodeUnitCount)
+        count += text.utf8CodeUnitCount
+    }
+
+    private mutating func append(number: Int) {
+        if (0..<10).contains(number) { return append(0x30 + UInt8(number)) }
+        if number < 0 { append(0x2d) }
+        var rest = number.magnitude
+        var size = 1
+        while rest >= 10 {
+            rest /= 10
+            size += 1
+        }
+        append(digits: number.magnitude, size)
+    }
+
+    private mutating func append(thousandths: Int64) {
+        // A negative duration means that the clock was stepped, so log zero.
+        let value = Int(max(0, thousandths))
+        append(number: value / 1000)
+        append(0x2e)
+        append(digits: value % 1000, 3)
+    }
+
+    @inline(__always)
+    private mutating func append(digits number: some BinaryInteger, _ size: Int) {
+        var rest = UInt(number)
+        let start = memory + count
+        for position in (0..<size).reversed() {
+            start[position] = 0x30 + UInt8(truncatingIfNeeded: rest % 10)
+            rest /= 10
+        }
+        count += size
+    }
+
+    private mutating func appendTime(_ wall: WallTime) {
+        let (second, millisecond) = wall.milliseconds.quotientAndRemainder(dividingBy: 1000)
+        guard second == stampedSecond, millisecond >= 0 else {
+            var text = wall.rfc3339
+            text.withUTF8 { text in
+                guard let start = text.baseAddress else { return }
+                stamp.update(from: start, count: LogText.stampSize)
+                (memory + count).update(from: start, count: text.count)
+                count += text.count
+            }
+            stampedSecond = millisecond < 0 ? .min : second
+            return
+        }
+        (memory + count).update(from: stamp, count: LogText.stampSize)
+        count += LogText.stampSize
+        append(digits: millisecond, 3)
+        append(0x5a)
+    }
+}

@@ -1,0 +1,113 @@
+#include <string.h>
+
+#include "CEmbeddedFiles.h"
+
+#pragma clang diagnostic ignored "-Wc23-extensions"
+
+// Every file of Admin/Dashboard/Web. A macro cannot produce #embed, so a new file needs its own entry here;
+// Tests/Integration/dashboard.py fails if one is missing.
+static const struct {
+    const char *path;
+    const unsigned char *text;
+} files[] = {
+    {"/actions.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/actions.js" suffix(, 0)
+    }},
+    {"/api.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/api.js" suffix(, 0)
+    }},
+    {"/axes.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/axes.js" suffix(, 0)
+    }},
+    {"/chart.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/chart.js" suffix(, 0)
+    }},
+    {"/csv.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/csv.js" suffix(, 0)
+    }},
+    {"/dashboard.css", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/dashboard.css" suffix(, 0)
+    }},
+    {"/dashboard.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/dashboard.js" suffix(, 0)
+    }},
+    {"/elements.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/elements.js" suffix(, 0)
+    }},
+    {"/format.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/format.js" suffix(, 0)
+    }},
+    {"/forms.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/forms.js" suffix(, 0)
+    }},
+    {"/history.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/history.js" suffix(, 0)
+    }},
+    {"/index.html", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/index.html" suffix(, 0)
+    }},
+    {"/live.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/live.js" suffix(, 0)
+    }},
+    {"/patch.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/patch.js" suffix(, 0)
+    }},
+    {"/queue-actions.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/queue-actions.js" suffix(, 0)
+    }},
+    {"/status.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/status.js" suffix(, 0)
+    }},
+    {"/table.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/table.js" suffix(, 0)
+    }},
+    {"/pages/audit.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/pages/audit.js" suffix(, 0)
+    }},
+    {"/pages/broadcasts.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/pages/broadcasts.js" suffix(, 0)
+    }},
+    {"/pages/cluster.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/pages/cluster.js" suffix(, 0)
+    }},
+    {"/pages/domains.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/pages/domains.js" suffix(, 0)
+    }},
+    {"/pages/list.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/pages/list.js" suffix(, 0)
+    }},
+    {"/pages/mail.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/pages/mail.js" suffix(, 0)
+    }},
+    {"/pages/message.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/pages/message.js" suffix(, 0)
+    }},
+    {"/pages/overview.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/pages/overview.js" suffix(, 0)
+    }},
+    {"/pages/queue.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/pages/queue.js" suffix(, 0)
+    }},
+    {"/pages/report.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/pages/report.js" suffix(, 0)
+    }},
+    {"/pages/router.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/pages/router.js" suffix(, 0)
+    }},
+    {"/pages/suppressions.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/pages/suppressions.js" suffix(, 0)
+    }},
+    {"/pages/users.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/pages/users.js" suffix(, 0)
+    }},
+    {"/pages/webhooks.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/pages/webhooks.js" suffix(, 0)
+    }},
+};
+
+const char *baton_dashboard_file(const char *path) {
+    for (size_t index = 0; index < sizeof files / sizeof files[0]; index++) {
+        if (strcmp(files[index].path, path) == 0) return (const char *)files[index].text;
+    }
+    return NULL;
+}

@@ -1,0 +1,126 @@
+package import Primitives
+internal import SMTP
+
+package struct ContactError: Error, Hashable, Sendable, CustomStringConvertible {
+    package let description: String
+
+    init(_ description: String) { self.description = description }
+}
+
+/// A member of a list.
+package struct Contact: Hashable, Sendable {
+    package struct Attribute: Hashable, Sendable {
+        package var name: String
+        package var value: String
+
+        package init(_ name: String, _ value: String) { (self.name, self.value) = (name, value) }
+    }
+
+    package static let maximumAttributes = 100
+    /// The limit for all attribute names and values together, in bytes.
+    package static let maximumSize = 16 << 10
+    private static let maximumName = 64
+    /// The fixed columns of an export, which cannot be attribute names.
+    private static let reservedNames = ["email", "unsubscribed"]
+
+    package let address: String
+    package let added: WallTime
+    /// No two names are equal without regard to case, and no value is empty.
+    package private(set) var attributes: [Attribute] = []
+
+    package init(address: String, added: WallTime) throws(ContactError) {
+        // Text that was copied from a web page may have invisible characters around it.
+        let address = address.trimmingScalars { !$0.isASCII && $0.properties.isDefaultIgnorableCodePoint }
+        guard let parsed = try? Address(path: address.utf8), parsed.hasDomain else {
+            throw ContactError(
+                address.isEmpty ? "the address is missing" : "\(address.prefix(300)) is not a valid address")
+        }
+        (self.address, self.added) = (parsed.description, added)
+    }
+
+    /// Sets these attributes and keeps the others. An empty value removes one.
+    package mutating func merge(_ changes: [Attribute]) throws(ContactError) {
+        guard changes.count <= Contact.maximumAttributes else { throw Contact.tooLarge }
+        var merged = attributes
+        for change in changes {
+            try Contact.check(attributeName: change.name)
+            if let index = merged.firstIndex(where: { $0.name.utf8.equalsIgnoringCase(change.name.utf8) }) {
+                merged[index].value = change.value
+            } else {
+                merged.append(change)
+            }
+        }
+        merged.removeAll { $0.value.isEmpty }
+        let size = merged.reduce(0) { $0 + $1.name.utf8.count + $1.value.utf8.count }
+        guard merged.count <= Contact.maximumAttributes, size <= Contact.maximumSize else { throw Contact.tooLarge }
+        attributes = merged
+    }
+
+    private static let tooLarge = ContactError(
+        "a contact can have at most \(maximumAttributes) attributes, with \(maximumSize) bytes in total")
+
+    /// Throws unless the name can be used in templates and filters.
+    package static func check(attributeName name: String) throws(ContactError) {
+        guard (1...maximumName).contains(name.utf8.count), name.unicodeScalars.allSatisfy(\.isInName) else {
+            throw ContactError(
+                "\"\(name.prefix(100))\": the name of an attribute must have 1 to \(maximumName) letters, digits or underscores"
+            )
+        }
+        guard !reservedNames.contains(where: { $0.utf8.equalsIgnoringCase(name.utf8) }) else {
+            throw ContactError("\(name) cannot be the name of an attribute; choose another")
+        }
+    }
+
+    /// Turns a column heading into an attribute name: `First Name` becomes `first_name`. A valid name stays as it is.
+    package static func attributeName(forHeading heading: String) -> String {
+        let words = heading.unicodeScalars.split { !$0.isInName }.map(String.init)
+        return words == [heading] ? heading : words.joined(separator: "_").lowercased()
+    }
+
+    // MARK: Storage
+
+    package static let idLength = 15
+
+    /// The id under which an address is stored in the lists of one API key. It is a hash, because the store keeps the keys of
+    /// removed entries, and would otherwise retain the addresses of deleted contacts.
+    package static func id(of address: String, key: String) -> String {
+        Base64.encodeForURL(Array(SHA256.hash(Array("\(key)\t\(asciiSpelling(of: address))".utf8)).prefix(11)))
+    }
+
+    /// The stored form: the address, `added`, and then each attribute's name and value. `FilterMatcher` reads it too.
+    package var encoded: [UInt8] {
+        var writer = ByteWriter(reserving: 128)
+        writer.writeString(address)
+        writer.writeVariable(UInt64(bitPattern: added.milliseconds))
+        for attribute in attributes {
+            writer.writeString(attribute.name)
+            writer.writeString(attribute.value)
+        }
+        return writer.bytes
+    }
+
+    package init(encoded: [UInt8]) throws(MalformedBytes) {
+        var reader = ByteReader(encoded)
+        address = try reader.readText()
+        added = WallTime(milliseconds: Int64(bitPattern: try reader.readVariable()))
+        while !reader.isAtEnd { attributes.append(Attribute(try reader.readText(), try reader.readText())) }
+    }
+}
+
+extension Unicode.Scalar {
+    var isInName: Bool {
+        guard isASCII else { return properties.isXIDContinue }
+        return (0x61...0x7a).contains(UInt8(value).lowercased) || (0x30...0x39).contains(value) || self == "_"
+    }
+}
+
+extension UInt8 {
+    var lowercased: UInt8 { (0x41...0x5a).contains(self) ? self | 0x20 : self }
+}
+
+extension Collection<UInt8> {
+    /// Ignores the case of ASCII letters only.
+    func equalsIgnoringCase(_ other: some Collection<UInt8>) -> Bool {
+        count == other.count && zip(self, other).allSatisfy { $0.lowercased == $1.lowercased }
+    }
+}

@@ -1,0 +1,75 @@
+internal import Primitives
+
+/// A condition on contacts, such as `country = "DE" and clicked within 90d` (`lists.md`, 'Segments').
+package struct Filter: Sendable {
+    enum Field: Hashable, Sendable {
+        case email, added, opened, clicked
+        case attribute(Int)
+
+        var isTime: Bool { self == .added || self == .opened || self == .clicked }
+    }
+
+    enum Order: Sendable {
+        case less, atMost, equal, atLeast, greater
+
+        func holds<Value: Comparable>(_ a: Value, _ b: Value) -> Bool {
+            switch self {
+            case .less: a < b
+            case .atMost: a <= b
+            case .equal: a == b
+            case .atLeast: a >= b
+            case .greater: a > b
+            }
+        }
+    }
+
+    /// The operand of `contains`, prepared for a search in linear time.
+    struct SearchText: Equatable, Sendable {
+        private let text: String
+        private let pattern: BytePattern
+
+        init(_ bytes: [UInt8]) {
+            text = String(decoding: bytes, as: UTF8.self)
+            pattern = BytePattern(text)
+        }
+
+        func occurs(in value: [UInt8]) -> Bool { text.isEmpty || pattern.firstRange(in: value) != nil }
+
+        static func == (a: SearchText, b: SearchText) -> Bool { a.text.utf8.elementsEqual(b.text.utf8) }
+    }
+
+    /// A test of one field. Text operands are in lower case.
+    enum Test: Equatable, Sendable {
+        case exists
+        case text(Order, [UInt8])
+        case number(Order, Double)
+        case time(Order, WallTime)
+        case within(Duration)
+        case contains(SearchText), startsWith([UInt8]), endsWith([UInt8])
+    }
+
+    indirect enum Expression: Equatable, Sendable {
+        case test(Field, Test)
+        case not(Expression)
+        case all([Expression]), any([Expression])
+    }
+
+    let expression: Expression
+    let attributes: [String]
+    package let usesOpens: Bool
+    package let usesClicks: Bool
+
+    package init(_ text: String) throws(ContactError) {
+        var parser = try FilterParser(text)
+        expression = try parser.parse()
+        attributes = parser.attributes
+        (usesOpens, usesClicks) = (parser.fields.contains(.opened), parser.fields.contains(.clicked))
+    }
+}
+
+extension Filter: Equatable {
+    /// Filters are equal if they differ only in spacing, quotes and case.
+    package static func == (a: Filter, b: Filter) -> Bool {
+        a.expression == b.expression && a.attributes.elementsEqual(b.attributes) { $0.utf8.equalsIgnoringCase($1.utf8) }
+    }
+}

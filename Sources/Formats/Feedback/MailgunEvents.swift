@@ -1,0 +1,61 @@
+package import Primitives
+internal import SMTP
+
+/// Reads Mailgun's webhooks. A request has one event, and an HMAC over a timestamp and a token.
+package enum MailgunEvents {
+    /// The maximum age of a signature, which limits replay attacks. Mailgun itself retries for eight hours.
+    static let maximumAge = Duration.hours(24)
+    private static let key = "baton-id"
+
+    /// A header field with Baton's message id, which Mailgun returns in its events. The application's own fields of
+    /// this name still apply (documentation.mailgun.com, 'Attaching Metadata to Messages').
+    package static func field(naming message: MessageID) -> String {
+        "X-Mailgun-Variables: {\"\(key)\": \"\(message)\"}\r\n"
+    }
+
+    package static func read(_ request: EventRequest, secret: [UInt8], at now: WallTime) -> EventsReading {
+        guard let json = JSON(parsing: request.body, maximumValues: JSON.maximumUnverifiedValues),
+            let signature = json["signature"]
+        else {
+            return .forged("no signature")
+        }
+        let (timestamp, token) = (signature["timestamp"].string, signature["token"].string)
+        let expected = hmacSHA256(key: secret, Array((timestamp + token).utf8))
+        guard
+            constantTimeEqual(Array(hexadecimal(expected).utf8), Array(signature["signature"].string.lowercased().utf8))
+        else { return .forged("the signature does not match the key in secretFile") }
+        guard let signedAt = WallTime(seconds: Double(timestamp)), now - signedAt <= maximumAge,
+            signedAt - now <= .hours(1)
+        else {
+            return .forged("the signature's timestamp \(timestamp) is too old or in the future")
+        }
+        guard let event = json["event-data"] else { return .malformed("expected event-data") }
+        let kind: FeedbackKind
+        switch event["event"].string {
+        case "delivered": kind = .delivered
+        case "failed": kind = event["severity"].string == "temporary" ? .deferred : .bounced
+        case "rejected": kind = .bounced
+        case "complained": kind = .complained
+        default: return .events([], others: 1)
+        }
+        var report = ReportedEvent(kind, recipient: event["recipient"].string)
+        let status = event["delivery-status"]
+        let words = status?["message"].string ?? ""
+        report.set(
+            reply: words.isEmpty ? status?["description"].string ?? "" : words,
+            status: status?["enhanced-code"].string ?? "")
+        // Codes from 600 on are Mailgun's own, not SMTP reply codes.
+        if report.code == nil, let code = status?["code"]?.double.flatMap({ Int(exactly: $0) }),
+            (200..<600).contains(code)
+        {
+            report.code = code
+        }
+        if report.text.isEmpty { report.text = event["reject"]?["reason"].string ?? event["reason"].string }
+        report.remoteHost = status?["mx-host"].string ?? ""
+        report.messageID = ReportedEvent.bracketed(event["message"]?["headers"]?["message-id"].string ?? "")
+        report.sentID = ULID(text: event["user-variables"]?[key].string ?? "").map(MessageID.init)
+        report.eventID = event["id"].string
+        report.at = WallTime(seconds: event["timestamp"]?.double)
+        return .events([report], others: 0)
+    }
+}

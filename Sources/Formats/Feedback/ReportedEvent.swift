@@ -1,0 +1,139 @@
+package import Primitives
+package import SMTP
+
+/// An upstream's report about one recipient of one message, before it is matched to that message.
+///
+/// Texts are truncated when they are set, so that an event always fits into a record and into a request to another
+/// node.
+package struct ReportedEvent: Hashable, Sendable {
+    package var kind: FeedbackKind
+    /// The recipient's address, in the upstream's spelling.
+    package var recipient: String { didSet { recipient = recipient.truncated(toBytes: ReportedEvent.textLimit) } }
+    /// The upstream's id for the message, as in its `250` reply; empty if the event has none.
+    package var remoteID = "" { didSet { remoteID = remoteID.truncated(toBytes: ReportedEvent.textLimit) } }
+    /// The message's Message-ID with its angle brackets; empty if the event has none.
+    package var messageID = "" { didSet { messageID = messageID.truncated(toBytes: ReportedEvent.textLimit) } }
+    /// Baton's id for the message, which was sent in a header field; nil if the event does not return it.
+    package var sentID: MessageID?
+    /// The decoded tag from the envelope sender (VERP); nil if the event has none.
+    package var tag: EnvelopeTags.Tag?
+    /// The upstream's id for the event, which stays the same when it is sent again; empty if it has none.
+    package var eventID = "" { didSet { eventID = eventID.truncated(toBytes: ReportedEvent.nameLimit) } }
+    /// When the event happened; nil if the upstream does not say.
+    package var at: WallTime?
+    /// The codes and text of the mailbox provider's reply, as far as the event has them.
+    package var code: Int?
+    package var enhanced: EnhancedCode?
+    package var text = "" { didSet { text = text.truncated(toBytes: ReportedEvent.textLimit) } }
+    /// The host that gave the reply.
+    package var remoteHost = "" { didSet { remoteHost = remoteHost.truncated(toBytes: ReportedEvent.nameLimit) } }
+    /// The event is recorded but not acted on (no suppression), because its recipient or its meaning is uncertain.
+    package var isOnlyRecorded = false
+
+    /// Whether this is a bounce for a transaction with several recipients that does not say which of them failed.
+    package var isUnattributed: Bool { kind == .bounced && recipient.isEmpty && tag != nil && tag?.recipient == nil }
+
+    /// The limit for each text, in bytes.
+    package static let textLimit = 1024
+    private static let nameLimit = 255
+
+    package init(_ kind: FeedbackKind, recipient: String) {
+        self.kind = kind
+        self.recipient = recipient.truncated(toBytes: ReportedEvent.textLimit)
+    }
+
+    /// Sets the codes and the text from a quoted reply, which may lack codes, and from a separate enhanced status code.
+    mutating func set(reply: String, status: String = "") {
+        var words = Array(reply.utf8.characterSafePrefix(ReportedEvent.textLimit))[...]
+        if words.starts(with: Array("smtp;".utf8)) { words = words.dropFirst(5) }
+        enhanced = EnhancedCode(leading: Array(status.utf8))
+        if let spoken = SpokenReply(words) {
+            code = spoken.code
+            enhanced = spoken.enhanced ?? enhanced
+            words = spoken.text[...]
+        } else if let found = EnhancedCode(leading: words.drop { $0 == 0x20 }) {
+            enhanced = found
+            words = words.drop { $0 == 0x20 }.drop { $0 != 0x20 }.drop { $0 == 0x20 }
+        }
+        text = String(decoding: words, as: UTF8.self)
+    }
+
+    /// Adds the angle brackets that a Message-ID has in the header, if they are missing.
+    static func bracketed(_ messageID: String) -> String {
+        messageID.isEmpty || messageID.hasPrefix(bytes: "<")
+            ? messageID : "<\(messageID.truncated(toBytes: textLimit))>"
+    }
+}
+
+/// The result of reading an upstream's webhook request.
+package enum EventsReading: Hashable, Sendable {
+    /// The delivery events, and the number of other events, such as opens and clicks.
+    case events([ReportedEvent], others: Int)
+    /// The signature or the secret is missing or wrong.
+    case forged(String)
+    /// The request is not in the expected format.
+    case malformed(String)
+
+    /// A request with more events than this is malformed.
+    package static let maximumEvents = 10_000
+}
+
+/// The headers and body of an upstream's webhook request.
+package struct EventRequest: Sendable {
+    package var headers: [(name: String, value: String)]
+    package var body: [UInt8]
+
+    package init(headers: [(name: String, value: String)], body: [UInt8]) {
+        self.headers = headers
+        self.body = body
+    }
+
+    func header(_ name: String) -> String? { headers.first { $0.name.lowercased() == name }?.value }
+}
+
+extension WallTime {
+    /// Parses a time such as `2026-11-30T12:00:00.655Z`, with any fraction and offset; nil if it is not one.
+    init?(timestamp text: String) {
+        let bytes = Array(text.utf8)
+        func number(_ range: Range<Int>) -> Int64? {
+            guard range.upperBound <= bytes.count, bytes[range].allSatisfy({ (0x30...0x39).contains($0) }) else {
+                return nil
+            }
+            return bytes[range].reduce(0) { $0 * 10 + Int64($1 - 0x30) }
+        }
+        guard bytes.count >= 19, bytes[4] == 0x2d, bytes[7] == 0x2d, bytes[13] == 0x3a, bytes[16] == 0x3a,
+            let year = number(0..<4), let month = number(5..<7), let day = number(8..<10), let hour = number(11..<13),
+            let minute = number(14..<16), let second = number(17..<19), (1...12).contains(month), (1...31).contains(day)
+        else { return nil }
+        // Civil date to days (Howard Hinnant, 'chrono-Compatible Low-Level Date Algorithms', 2014).
+        let y = month <= 2 ? year - 1 : year
+        let era = y / 400
+        let yearOfEra = y - era * 400
+        let dayOfYear = (153 * (month + (month > 2 ? -3 : 9)) + 2) / 5 + day - 1
+        let days = era * 146_097 + yearOfEra * 365 + yearOfEra / 4 - yearOfEra / 100 + dayOfYear - 719_468
+        var seconds = days * 86_400 + hour * 3600 + minute * 60 + second
+        var rest = 19
+        var milliseconds: Int64 = 0
+        if rest < bytes.count, bytes[rest] == 0x2e {
+            var scale: Int64 = 100
+            rest += 1
+            while rest < bytes.count, let digit = number(rest..<rest + 1) {
+                milliseconds += digit * scale
+                scale /= 10
+                rest += 1
+            }
+        }
+        if rest + 6 == bytes.count, bytes[rest] == 0x2b || bytes[rest] == 0x2d, let hours = number(rest + 1..<rest + 3),
+            let minutes = number(rest + 4..<rest + 6)
+        {
+            seconds -= (bytes[rest] == 0x2b ? 1 : -1) * (hours * 3600 + minutes * 60)
+        }
+        self.init(milliseconds: seconds * 1000 + milliseconds)
+    }
+
+    /// Converts Unix time; nil unless it is between 1970 and the year 10000.
+    init?(seconds: Double?) {
+        guard let seconds, seconds > 0, seconds < 253_402_300_800 else { return nil }
+        self.init(milliseconds: Int64(seconds * 1000))
+    }
+}

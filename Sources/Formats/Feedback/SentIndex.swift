@@ -1,0 +1,181 @@
+package import Primitives
+
+/// An index of the deliveries of the last seven days to upstreams that send reports, by the identifiers that a report
+/// may use.
+///
+/// It keeps only hashes, each of an identifier together with the recipient, since a report is about one recipient.
+/// Everything else about a message is read from its journal or the history. A delivery takes about 150 bytes; beyond
+/// the limit, the oldest are dropped.
+package struct SentIndex: Sendable {
+    /// An identifier by which a report may refer to a message.
+    package enum Name: Hashable, Sendable {
+        case remoteID(String, upstream: String)
+        case messageID(String, upstream: String)
+        case message(MessageID)
+        /// The message and the recipient's index, from a tagged sender.
+        case index(MessageID, Int)
+    }
+
+    package struct Sent: Hashable, Sendable {
+        package var message: MessageID
+        package var journal: JournalID
+        package var recipient: Int
+        package var at: WallTime
+        /// Whether this node sent the message. Other nodes' deliveries are known from the copies of their journals.
+        package var isOwn: Bool
+        /// The SMTP user or API key that submitted the message; empty if there is none.
+        package var user: String
+
+        package init(
+            message: MessageID, journal: JournalID, recipient: Int, at: WallTime, isOwn: Bool, user: String = ""
+        ) {
+            self.message = message
+            self.journal = journal
+            self.recipient = recipient
+            self.at = at
+            self.isOwn = isOwn
+            self.user = user
+        }
+    }
+
+    package static let limit = 1_000_000
+    package static let lifetime = Duration.days(7)
+    /// The most identifiers that one delivery can have.
+    package static let maximumNames = 4
+
+    private struct Entry: Sendable {
+        var message: ULID
+        var journal: ULID
+        var milliseconds: Int64
+        var recipient: UInt32
+        var isOwn: Bool
+        /// An index into `users`. At 16 bits it fits into the entry's padding.
+        var user: UInt16
+        var names: (Int, Int, Int, Int)
+    }
+
+    private let limit: Int
+    private var entries = Deque<Entry>()
+    /// The number of the oldest entry. The entries are numbered consecutively.
+    private var first: UInt32 = 0
+    private var entryNumbers: [Int: UInt32] = [:]
+    private var users = [""]
+    private var userIndices: [String: UInt16] = ["": 0]
+
+    package init(limit: Int = SentIndex.limit) { self.limit = limit }
+
+    package var count: Int { entries.count }
+
+    package mutating func add(_ sent: Sent, to address: some Collection<UInt8>, names: [Name]) {
+        forget(before: sent.at)
+        let user = index(ofUser: sent.user)
+        var hashes = [0, 0, 0, 0]
+        let number = first &+ UInt32(truncatingIfNeeded: entries.count)
+        for (position, name) in names.prefix(SentIndex.maximumNames).enumerated() {
+            let hash = SentIndex.hash(name, address)
+            hashes[position] = hash
+            entryNumbers[hash] = number
+        }
+        entries.append(
+            Entry(
+                message: sent.message.ulid, journal: sent.journal.ulid, milliseconds: sent.at.milliseconds,
+                recipient: UInt32(clamping: sent.recipient), isOwn: sent.isOwn, user: user,
+                names: (hashes[0], hashes[1], hashes[2], hashes[3])))
+    }
+
+    /// The delivery with this identifier and recipient; nil if it is unknown or has expired.
+    package func find(_ name: Name, to address: some Collection<UInt8>, at now: WallTime) -> Sent? {
+        guard let number = entryNumbers[SentIndex.hash(name, address)] else { return nil }
+        let position = Int(number &- first)
+        guard position < entries.count else { return nil }
+        let entry = entries[position]
+        let at = WallTime(milliseconds: entry.milliseconds)
+        guard now - at <= SentIndex.lifetime else { return nil }
+        return Sent(
+            message: MessageID(entry.message), journal: JournalID(entry.journal), recipient: Int(entry.recipient),
+            at: at, isOwn: entry.isOwn, user: users[Int(entry.user)])
+    }
+
+    /// The user's index in `users`. Once that holds 65,535 names, new users get 0 (unknown) until the process restarts.
+    private mutating func index(ofUser user: String) -> UInt16 {
+        if let index = userIndices[user] { return index }
+        guard let index = UInt16(exactly: users.count) else { return 0 }
+        users.append(user)
+        userIndices[user] = index
+        return index
+    }
+
+    private mutating func forget(before now: WallTime) {
+        while let oldest = entries.first,
+            entries.count >= limit || now - WallTime(milliseconds: oldest.milliseconds) > SentIndex.lifetime
+        {
+            _ = entries.popFirst()
+            for name in [oldest.names.0, oldest.names.1, oldest.names.2, oldest.names.3]
+            where entryNumbers[name] == first {
+                entryNumbers[name] = nil
+            }
+            first &+= 1
+        }
+    }
+
+    /// The hash of a `Name.index` omits the address, so it matches however the report spells the recipient.
+    private static func hash(_ name: Name, _ address: some Collection<UInt8>) -> Int {
+        var hasher = Hasher()
+        hasher.combine(name)
+        if case .index = name { return hasher.finalize() }
+        for byte in address { hasher.combine(lower(byte)) }
+        return hasher.finalize()
+    }
+}
+
+/// The events that were already recorded. Beyond the limit, the oldest are dropped.
+package struct HeardEvents: Sendable {
+    /// Events are remembered for as long as an envelope tag is valid, because a duplicate report can arrive until then.
+    package static let lifetime = EnvelopeTags.lifetime
+    package static let limit = 1_000_000
+
+    private let limit: Int
+    private var heard: Set<Int> = []
+    private var order = Deque<(hash: Int, at: WallTime)>()
+
+    package init(limit: Int = HeardEvents.limit) { self.limit = limit }
+
+    /// Whether an event with the same id, or with the same message, recipient and kind, was already recorded.
+    package func knows(_ record: FeedbackRecord) -> Bool {
+        HeardEvents.hashes(record).contains { heard.contains($0) }
+    }
+
+    package mutating func add(_ record: FeedbackRecord) {
+        for hash in HeardEvents.hashes(record) where heard.insert(hash).inserted { order.append((hash, record.heard)) }
+        while let oldest = order.first, order.count > limit || record.heard - oldest.at > Self.lifetime {
+            _ = order.popFirst()
+            heard.remove(oldest.hash)
+        }
+    }
+
+    /// Forgets an event whose record could not be written, so that a retry is not taken for a duplicate.
+    package mutating func remove(_ record: FeedbackRecord) {
+        for hash in HeardEvents.hashes(record) { heard.remove(hash) }
+    }
+
+    /// Adds events that were recorded before the process started.
+    package mutating func merge(_ earlier: HeardEvents) {
+        var all = earlier
+        for position in 0..<order.count where all.heard.insert(order[position].hash).inserted {
+            all.order.append(order[position])
+        }
+        self = all
+    }
+
+    private static func hashes(_ record: FeedbackRecord) -> [Int] {
+        var outcome = Hasher()
+        outcome.combine(record.message)
+        outcome.combine(record.kind)
+        for byte in record.recipient { outcome.combine(lower(byte)) }
+        guard !record.eventID.isEmpty else { return [outcome.finalize()] }
+        var name = Hasher()
+        name.combine(record.upstream)
+        name.combine(record.eventID)
+        return [outcome.finalize(), name.finalize()]
+    }
+}

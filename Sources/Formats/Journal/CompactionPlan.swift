@@ -1,0 +1,87 @@
+package import Primitives
+
+/// Why a replica of a journal cannot be compacted. The replica is left unchanged.
+package struct CompactionError: Error, Hashable, Sendable, CustomStringConvertible {
+    package var description: String
+}
+
+/// Determines which frames a journal replica may drop, given a committed checkpoint (`queue.md`, 'Compaction').
+///
+/// The frames of the messages that the checkpoint lists, of their bounces, and about the journal itself are kept unchanged.
+/// Replaying them therefore gives the same queue as before, even if the checkpoint is damaged later.
+package struct CompactionPlan: Sendable {
+    /// The ranges to drop, in file order, including the gaps that the copy already has.
+    package private(set) var gaps: [Gap] = []
+
+    private struct Place {
+        var range: Range<UInt64>
+        var epoch: UInt64
+        var isKept: Bool
+    }
+
+    /// Reads and verifies the copy up to the end of the checkpoint frame.
+    ///
+    /// - Parameter visit: Called with each frame, and whether all messages that it concerns are retained.
+    package init(
+        _ journal: JournalID, checkpoint: Range<UInt64>, read: (_ offset: UInt64, _ count: Int) throws -> [UInt8],
+        visit: (ScannedFrame, _ isRetained: Bool) throws -> Void = { _, _ in }
+    ) throws {
+        var retained = try CompactionPlan.retained(by: checkpoint, of: journal, read: read)
+        var places: [Place] = []
+        // Each `body` frame's index in `places`, by content offset, so that the later `accept` frame can mark it as kept.
+        var bodies: [UInt64: Int] = [:]
+        let scan = try scanJournal(
+            journal, length: checkpoint.upperBound, afterDamage: .stop, window: 1 << 20, read: read
+        ) { frame in
+            let messages = frame.record.messages
+            var isKept = messages.contains(where: retained.contains)
+            // An outcome frame doubles as its bounce's `accept`. If it is kept, the bounce's later frames must be kept too.
+            if isKept, case .outcome(let outcome) = frame.record, let notice = outcome.notice {
+                retained.insert(notice.id)
+            }
+            switch frame.record {
+            case .open, .takeover, .replicas, .seal, .retire: isKept = true
+            // The owner writes the current cursor again directly before each checkpoint, so older cursors can be dropped.
+            case .cursor: isKept = frame.end == checkpoint.lowerBound
+            case .checkpoint: isKept = frame.end == checkpoint.upperBound
+            case .body: if let content = frame.content { bodies[content.lowerBound] = places.count }
+            case .accept(let accept):
+                guard isKept, case .pieces(_, let pieces) = accept.content else { break }
+                for piece in pieces { if let index = bodies[piece.offset] { places[index].isKept = true } }
+            case .unknown(let kind): throw CompactionError(description: "it has a frame of the unknown kind \(kind)")
+            case .attempt, .outcome, .hold, .release, .cancel, .redirect, .abort, .gap, .position: break
+            }
+            places.append(Place(range: frame.offset..<frame.end, epoch: frame.header.epoch, isKept: isKept))
+            try visit(frame, !messages.isEmpty && messages.allSatisfy(retained.contains))
+        }
+        guard scan.end == checkpoint.upperBound else {
+            throw CompactionError(description: scan.damage?.description ?? "its frames end at byte \(scan.end)")
+        }
+        for place in places where !place.isKept { drop(place) }
+    }
+
+    private static func retained(
+        by checkpoint: Range<UInt64>, of journal: JournalID, read: (UInt64, Int) throws -> [UInt8]
+    ) throws -> Set<MessageID> {
+        var retained: Set<MessageID>?
+        _ = try scanJournal(
+            journal, from: checkpoint.lowerBound, length: checkpoint.upperBound, afterDamage: .stop, read: read
+        ) { frame in
+            if case .checkpoint(let ids) = frame.record, frame.end == checkpoint.upperBound { retained = Set(ids) }
+        }
+        guard let retained else {
+            throw CompactionError(description: "no intact checkpoint at byte \(checkpoint.lowerBound)")
+        }
+        return retained
+    }
+
+    private mutating func drop(_ place: Place) {
+        if let last = gaps.last, last.range.upperBound == place.range.lowerBound, last.epoch == place.epoch,
+            place.range.upperBound - last.range.lowerBound <= Gap.maximumLength
+        {
+            gaps[gaps.count - 1].range = last.range.lowerBound..<place.range.upperBound
+        } else {
+            gaps.append(Gap(place.range, epoch: place.epoch))
+        }
+    }
+}

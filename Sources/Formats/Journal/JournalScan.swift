@@ -1,0 +1,363 @@
+internal import CByteScan
+package import Primitives
+
+/// An intact frame that a scan found. Mail content is not loaded: an accept has only a `range` or `pieces`, and a
+/// `body` record has no bytes.
+package struct ScannedFrame: Hashable, Sendable {
+    package var offset: UInt64
+    package var header: FrameHeader
+    package var record: Record
+    /// The offsets of the content of a `body` frame, or of an `accept` frame with inline content.
+    package var content: Range<UInt64>?
+    /// Whether this is a `body` frame with a valid header and a body of zeros, followed by intact frames. Its disk
+    /// space may have been freed (hole punching); `PunchedBodies` verifies that. The record's stream number is then
+    /// meaningless.
+    package var isPunched = false
+
+    /// Where the next frame begins.
+    package var end: UInt64 { offset + UInt64(header.frameLength) }
+}
+
+/// A range of a journal file without intact frames.
+package struct Damage: Hashable, Sendable, CustomStringConvertible {
+    package enum Reason: Hashable, Sendable {
+        /// The bytes are neither a valid header nor zeros.
+        case badHeader
+        /// The header is valid, but the body fails its checksum.
+        case badBody
+        /// The file ends within a frame.
+        case truncated
+        /// A header of zeros, which marks the end, is followed by other bytes.
+        case bytesAfterEnd
+        /// A frame of an older epoch than the one before it.
+        case epochWentBack
+        /// The checksums are valid, but the body cannot be decoded. This indicates a bug in the writer.
+        case malformed(String)
+        /// The frame has a newer format, so this version cannot find the next one.
+        case newerFormat(UInt8)
+    }
+
+    /// Where the first bad frame begins: the end of the intact frames before it.
+    package var at: UInt64
+    /// Where the next intact frame or the trailing zeros begin; the end of the file if the scan did not search for
+    /// them.
+    package var end: UInt64
+    /// What is wrong with the first bad frame.
+    package var reason: Reason
+    /// The kinds of all lost frames; nil unless all their headers were valid.
+    package var kinds: [UInt8]?
+
+    package var description: String {
+        let what =
+            switch reason {
+            case .badHeader: "invalid frame header"
+            case .badBody: "a frame's body does not match its checksum"
+            case .truncated: "the file ends within a frame"
+            case .bytesAfterEnd: "unexpected data after the zero padding"
+            case .epochWentBack: "a frame from an older epoch"
+            case .malformed(let why): "a malformed frame (\(why))"
+            case .newerFormat(let format): "a frame in format \(format), written by a newer version of baton"
+            }
+        return "\(what) at byte \(at)"
+    }
+}
+
+/// The summary of a scan: where the intact frames end, and what damage was found.
+package struct ScanResult: Hashable, Sendable {
+    /// The end of the unbroken run of intact frames from the start. The copy is truncated or continued here.
+    package var end: UInt64
+    /// The highest epoch of the frames before `end`.
+    package var epoch: UInt64
+    /// The damaged ranges in file order. Without `resynchronize` there is at most one.
+    package var gaps: [Damage]
+    /// The end of the last intact frame, which may lie beyond the damage.
+    package var lastEnd: UInt64
+
+    package var damage: Damage? { gaps.first }
+    package var framesAfterDamage: Bool { lastEnd > end }
+
+    /// Reports truncation if the frames end before `known`, an offset that the file is known to have reached.
+    package mutating func require(end known: UInt64) {
+        if gaps.isEmpty, end < known { gaps = [Damage(at: end, end: known, reason: .truncated)] }
+    }
+}
+
+/// What a scan does when it finds a bad frame.
+package enum AfterDamage: Hashable, Sendable {
+    /// Stops the scan. Other replicas supply the remaining frames.
+    case stop
+    /// Searches for the next intact frame. Used if the journal has no other replica.
+    case resynchronize
+}
+
+/// Scans an untrusted journal file and passes each intact frame to `frame`, in order.
+///
+/// Zeros from a frame boundary to the end of the file are a clean end. `read` returns the bytes at an offset, or fewer
+/// at the end of the file. Each call asks for at most `window` bytes, or for one frame.
+///
+/// - Parameters:
+///   - start: A frame boundary to begin at; `epoch` is then the epoch of the frame before it.
+///   - length: The file's length.
+package func scanJournal(
+    _ journal: JournalID, from start: UInt64 = 0, epoch: UInt64 = 0, length: UInt64, afterDamage: AfterDamage,
+    window: Int = 4 << 20, read: (_ offset: UInt64, _ count: Int) throws -> [UInt8],
+    frame: (ScannedFrame) throws -> Void
+) throws -> ScanResult {
+    var scanner = Scanner(journal: journal, window: max(window, FrameHeader.size), length: length, epoch: epoch)
+    var progress = Progress(result: ScanResult(end: start, epoch: epoch, gaps: [], lastEnd: start))
+    var position = start
+    scan: while true {
+        switch try scanner.examine(position, read) {
+        case .frame(let scanned):
+            position = scanned.end
+            scanner.epoch = scanned.header.epoch
+            try progress.accept(scanned, frame)
+        case .end:
+            progress.giveUpPunched()
+            break scan
+        case .bad(let reason, let kind, let next):
+            progress.damaged(at: position, reason, kind)
+            if case .newerFormat = reason { break scan }
+            guard afterDamage == .resynchronize else { break scan }
+            if let next { position = next } else { position = try scanner.nextMagic(after: position, read) }
+        }
+    }
+    guard var gap = progress.gap else { return progress.result }
+    gap.end = scanner.length
+    if afterDamage == .resynchronize { gap.end = try scanner.endOfBytes(from: gap.at, to: position, read) }
+    progress.result.gaps.append(gap)
+    return progress.result
+}
+
+/// Skips up to `count` frames from the start of a file, reading only their headers. Stops at an invalid header.
+package func skipFrames(
+    _ count: UInt64, of journal: JournalID, length: UInt64, window: Int,
+    read: (_ offset: UInt64, _ count: Int) throws -> [UInt8]
+) throws -> (count: UInt64, end: UInt64) {
+    var scanner = Scanner(journal: journal, window: window, length: length, epoch: 0)
+    var skipped: (count: UInt64, end: UInt64) = (0, 0)
+    while skipped.count < count, let header = try scanner.header(at: skipped.end, read) {
+        skipped = (skipped.count + 1, skipped.end + UInt64(header.frameLength))
+    }
+    return skipped
+}
+
+/// The scan's result so far, and the state that only the next intact frame can resolve.
+private struct Progress {
+    var result: ScanResult
+    /// The current damaged range, whose end is not known yet.
+    var gap: Damage?
+    /// Punched frames (zeroed bodies) that no intact frame follows yet. Space is freed only after a later frame has finished the
+    /// message, so if no such frame follows, the zeros come from a torn write.
+    private var punched: [ScannedFrame] = []
+
+    init(result: ScanResult) { self.result = result }
+
+    mutating func accept(_ scanned: ScannedFrame, _ frame: (ScannedFrame) throws -> Void) throws {
+        guard !scanned.isPunched else { return punched.append(scanned) }
+        if var gap {
+            gap.end = punched.first?.offset ?? scanned.offset
+            result.gaps.append(gap)
+            self.gap = nil
+        }
+        if !punched.isEmpty {
+            for earlier in punched { try frame(earlier) }
+            punched = []
+        }
+        result.lastEnd = scanned.end
+        if result.gaps.isEmpty {
+            result.end = scanned.end
+            result.epoch = scanned.header.epoch
+        }
+        try frame(scanned)
+    }
+
+    mutating func damaged(at position: UInt64, _ reason: Damage.Reason, _ kind: UInt8?) {
+        giveUpPunched()
+        if gap == nil {
+            gap = Damage(at: position, end: position, reason: reason, kinds: kind.map { [$0] })
+        } else if let kind {
+            gap?.kinds?.append(kind)
+        } else {
+            gap?.kinds = nil
+        }
+    }
+
+    mutating func giveUpPunched() {
+        let lost = punched
+        punched = []
+        for frame in lost { damaged(at: frame.offset, .badBody, frame.header.kind) }
+    }
+}
+
+/// Reads a journal file through a sliding buffer and classifies the bytes at an offset.
+private struct Scanner {
+    enum Found {
+        case frame(ScannedFrame)
+        case end
+        /// `kind` is set if the header is valid. `next` is where to continue; if nil, search for the next magic number.
+        case bad(Damage.Reason, kind: UInt8?, next: UInt64?)
+    }
+
+    typealias Read = (UInt64, Int) throws -> [UInt8]
+
+    let journal: JournalID
+    let window: Int
+    var length: UInt64
+    var epoch: UInt64
+    /// The size of the next read, at most `window`. It is reduced after a gap, since another gap may follow soon.
+    private var readAhead: Int
+    private var start: UInt64 = 0
+    private var bytes: [UInt8] = []
+
+    init(journal: JournalID, window: Int, length: UInt64, epoch: UInt64) {
+        self.journal = journal
+        self.window = window
+        readAhead = window
+        self.length = length
+        self.epoch = epoch
+    }
+
+    mutating func examine(_ position: UInt64, _ read: Read) throws -> Found {
+        guard let index = try load(position, FrameHeader.size, read) else {
+            guard let index = try load(position, Int(remaining(position)), read) else { return .end }
+            let rest = bytes[index..<index + Int(remaining(position))]
+            return rest.allSatisfy { $0 == 0 } ? .end : .bad(.truncated, kind: nil, next: length)
+        }
+        switch FrameHeader.parse(bytes, at: index, journal: journal, offset: position) {
+        case .zeros:
+            guard let next = try firstNonzero(from: position, read) else { return .end }
+            return .bad(.bytesAfterEnd, kind: nil, next: next)
+        case .bad: return .bad(.badHeader, kind: nil, next: nil)
+        case .newerFormat(let format): return .bad(.newerFormat(format), kind: nil, next: nil)
+        case .header(let header): return try examineBody(header, position, read)
+        }
+    }
+
+    mutating func header(at position: UInt64, _ read: Read) throws -> FrameHeader? {
+        guard let index = try load(position, FrameHeader.size, read),
+            case .header(let header) = FrameHeader.parse(bytes, at: index, journal: journal, offset: position)
+        else { return nil }
+        return header
+    }
+
+    private mutating func examineBody(_ header: FrameHeader, _ position: UInt64, _ read: Read) throws -> Found {
+        // A stale frame that an incomplete truncation left here. Its length is not trusted: search byte by byte for the
+        // next.
+        guard header.epoch >= epoch else { return .bad(.epochWentBack, kind: nil, next: nil) }
+        if header.isGap {
+            readAhead = min(window, 16 << 10)
+            let record = header.flags == 0 ? Record.gap : .unknown(kind: header.kind)
+            return .frame(ScannedFrame(offset: position, header: header, record: record))
+        }
+        guard let index = try load(position, header.frameLength, read) else {
+            return .bad(.truncated, kind: header.kind, next: length)
+        }
+        let body = index + FrameHeader.size..<index + header.frameLength
+        let bodyOffset = position + UInt64(FrameHeader.size)
+        let (isIntact, isZero) = bytes.withUnsafeBytes { all in
+            let body = UnsafeRawBufferPointer(rebasing: all[body])
+            let checksum = FrameHeader.bodyChecksum(body, journal: journal, offset: position)
+            let isIntact = checksum == header.bodyChecksum
+            return (isIntact, !isIntact && !body.isEmpty && body.allSatisfy { $0 == 0 })
+        }
+        var frame = ScannedFrame(offset: position, header: header, record: .unknown(kind: header.kind))
+        guard isIntact else {
+            guard isZero, header.kind == FrameKind.body.rawValue, header.flags == 0 else {
+                return .bad(.badBody, kind: header.kind, next: position + UInt64(header.frameLength))
+            }
+            frame.record = .body(StreamID(0), [])
+            frame.isPunched = true
+            return .frame(frame)
+        }
+        guard header.flags == 0 else { return .frame(frame) }
+        do {
+            frame.record = try Frame.decodeRecord(
+                kind: header.kind, body: bytes, in: body, at: bodyOffset, content: .located)
+        } catch {
+            return .bad(.malformed(error.reason), kind: header.kind, next: frame.end)
+        }
+        switch frame.record {
+        case .accept(let accept):
+            if case .range(let offset, let count) = accept.content { frame.content = offset..<offset + count }
+        case .body:
+            let number = Frame.streamNumberLength(bytes, in: body)
+            frame.content = bodyOffset + UInt64(number)..<frame.end
+        default: break
+        }
+        return .frame(frame)
+    }
+
+    /// The offset of the next magic number after `position`, or the file's length if there is none.
+    mutating func nextMagic(after position: UInt64, _ read: Read) throws -> UInt64 {
+        let magic = FrameHeader.magic
+        let first = UInt8(truncatingIfNeeded: magic)
+        var position = position + 1
+        while let found = try firstByte(from: position, read, where: { $0 == first }) {
+            guard let index = try load(found, FrameHeader.size, read) else { break }
+            let value = bytes.withUnsafeBytes { $0.loadUnaligned(fromByteOffset: index, as: UInt32.self) }
+            if UInt32(littleEndian: value) == magic { return found }
+            position = found + 1
+        }
+        return length
+    }
+
+    /// The offset after the last nonzero byte between `start` and `end`.
+    mutating func endOfBytes(from start: UInt64, to end: UInt64, _ read: Read) throws -> UInt64 {
+        var end = min(end, length)
+        while end > start {
+            let count = min(end - start, UInt64(window))
+            guard let index = try load(end - count, Int(count), read) else { break }
+            if let last = bytes[index..<index + Int(count)].lastIndex(where: { $0 != 0 }) {
+                return end - count + UInt64(last - index) + 1
+            }
+            end -= count
+        }
+        return end
+    }
+
+    /// Vectorised, because a journal ends with up to a megabyte of zeros.
+    private mutating func firstNonzero(from position: UInt64, _ read: Read) throws -> UInt64? {
+        var position = position
+        while let index = try load(position, 1, read) {
+            // The C function reads only within the count that it is given.
+            let offset = bytes.withUnsafeBytes { baton_first_outside($0.baseAddress, index, $0.count, 0, 0) }
+            position = start + UInt64(offset)
+            if offset < bytes.count { return position }
+        }
+        return nil
+    }
+
+    private mutating func firstByte(
+        from position: UInt64, _ read: Read, where matches: (UInt8) -> Bool
+    ) throws -> UInt64? {
+        var position = position
+        while let index = try load(position, 1, read) {
+            let offset = bytes.withUnsafeBytes { all in all[index...].firstIndex(where: matches) }
+            if let offset { return start + UInt64(offset) }
+            position = start + UInt64(bytes.count)
+        }
+        return nil
+    }
+
+    private func remaining(_ position: UInt64) -> UInt64 { position < length ? length - position : 0 }
+
+    /// Buffers `count` bytes (at least one) from `position` and returns their index in `bytes`; nil if the file is too
+    /// short.
+    private mutating func load(_ position: UInt64, _ count: Int, _ read: Read) throws -> Int? {
+        guard count > 0, UInt64(count) <= remaining(position) else { return nil }
+        if position >= start, position - start <= UInt64(bytes.count),
+            bytes.count - Int(position - start) >= count
+        {
+            return Int(position - start)
+        }
+        let wanted = Int(min(UInt64(max(readAhead, count)), remaining(position)))
+        readAhead = min(window, readAhead * 2)
+        bytes = try read(position, wanted)
+        start = position
+        if bytes.count > wanted { bytes.removeLast(bytes.count - wanted) }
+        // The file is shorter than the caller said.
+        if bytes.count < wanted { length = position + UInt64(bytes.count) }
+        return bytes.count >= count ? 0 : nil
+    }
+}

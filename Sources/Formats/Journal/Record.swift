@@ -1,0 +1,282 @@
+package import Primitives
+
+/// The decoded body of one frame (`queue.md`, 'Frames').
+package enum Record: Hashable, Sendable {
+    // Frames for the journal's lifecycle (`protocol.md`).
+    indirect case open(OpenRecord)
+    case takeover(TakeoverRecord)
+    case replicas([ReplicaID])
+    case seal
+    case retire
+    // Compaction.
+    /// Every message that was accepted before this frame and is not listed is finished, and its frames may be dropped.
+    case checkpoint(retained: [MessageID])
+    /// Replaces dropped frames (`Gap`).
+    case gap
+    /// Only in history files: the offset that the next frame had in its journal.
+    case position(UInt64)
+    /// The state of the journal's producer (`queue.md`, 'Producers').
+    indirect case cursor(CursorRecord)
+    // A chunk of a large message that is still being received, or the abort of such a transfer.
+    case body(StreamID, [UInt8])
+    case abort(StreamID)
+    // Frames that accept a message or change its delivery state.
+    indirect case accept(AcceptRecord)
+    case attempt(AttemptRecord)
+    case outcome(OutcomeRecord)
+    indirect case hold(CommandRecord)
+    indirect case release(CommandRecord)
+    indirect case cancel(CommandRecord)
+    indirect case redirect(CommandRecord, upstream: String)
+    /// A frame kind from a newer version. The frame is kept and replicated, but this node never takes over its journal.
+    case unknown(kind: UInt8)
+}
+
+/// Identifies a large message while it is being received. The number is unique within one epoch of a journal.
+package struct StreamID: Hashable, Sendable {
+    package var number: UInt64
+    package init(_ number: UInt64) { self.number = number }
+}
+
+/// The first frame of every journal.
+package struct OpenRecord: Hashable, Sendable {
+    package var cluster: String
+    package var origin: ReplicaID
+    package var replicas: [ReplicaID]
+    package var time: WallTime
+
+    package init(cluster: String, origin: ReplicaID, replicas: [ReplicaID], time: WallTime) {
+        self.cluster = cluster
+        self.origin = origin
+        self.replicas = replicas
+        self.time = time
+    }
+}
+
+/// The first frame of every later epoch. It also seals the journal against new messages.
+package struct TakeoverRecord: Hashable, Sendable {
+    package var owner: ReplicaID
+    package var time: WallTime
+
+    package init(owner: ReplicaID, time: WallTime) {
+        self.owner = owner
+        self.time = time
+    }
+}
+
+package struct CursorRecord: Hashable, Sendable {
+    /// The producer's position, opaque to the queue. Empty if the journal has no producer, or the producer has finished.
+    package var value: [UInt8]
+    /// While true, none of the journal's messages is delivered.
+    package var isPaused: Bool
+
+    package init(_ value: [UInt8] = [], isPaused: Bool = false) { (self.value, self.isPaused) = (value, isPaused) }
+}
+
+/// An accepted message. The client gets its `250` once this frame is committed.
+package struct AcceptRecord: Hashable, Sendable {
+    /// Where the content is stored. It is always in dot-stuffed wire form, without the final dot line.
+    package enum Content: Hashable, Sendable {
+        /// The content itself, stored as the frame's last field.
+        case inline([UInt8])
+        /// The location of inline content in the journal. Readers that need only the envelope get this in place of
+        /// `inline`.
+        case range(offset: UInt64, count: UInt64)
+        /// The locations, in order, of content that is stored in `body` frames of the same journal.
+        case pieces(StreamID, [ContentPiece])
+    }
+
+    // These properties use `Optional<T>`, not `T?`, for speed: a `T?` property is first set to nil, and the initializer then copies
+    // the whole record.
+    package var id: MessageID
+    package var time: WallTime
+    /// Nil is the null reverse-path.
+    package var reversePath: Optional<[UInt8]>
+    package var recipients: [[UInt8]]
+    package var isEightBit: Bool
+    package var isInternationalized: Bool
+    /// The length of the header fields that Baton prepended to the client's content, such as `Received`.
+    package var prefixCount: UInt64
+    package var content: Content
+    /// The size of the message as the client sent it, without dot-stuffing and the prepended fields.
+    package var size: UInt64
+    /// Used to detect that a client submits this message again. If nil, a resubmission is accepted as a new message.
+    package var fingerprint: Optional<Fingerprint>
+    /// The value of the Message-ID header field, for searches.
+    package var messageIDField: [UInt8]
+    /// The header fields that routes match on, as `name:value` with a lowercase name. They are stored here so that a
+    /// new owner can route the message without reading its content.
+    package var headerFields: [[UInt8]]
+    package var clientAddress: String
+    package var helo: [UInt8]
+    package var user: String
+    package var tls: String
+    /// In a bounce or delay warning, the id of the original message.
+    package var concerns: MessageID?
+    /// Set when a message of a damaged journal was accepted again and may have been delivered already.
+    package var isUncertain = false
+    /// A hash of the `From` address, by which deliveries are scheduled; 0 if it is unknown.
+    package var author: UInt32 = 0
+    /// The ESMTP parameters that the client gave with the envelope.
+    package var options: EnvelopeOptions
+    /// The cursor of the journal's producer after this message; empty for other mail.
+    package var cursor: [UInt8] = []
+    /// Fields from newer versions, preserved unchanged.
+    package var unknownFields: [UnknownField] = []
+
+    package init(
+        id: MessageID, time: WallTime, reversePath: [UInt8]?, recipients: [[UInt8]], content: Content, size: UInt64,
+        isEightBit: Bool = false, isInternationalized: Bool = false, prefixCount: UInt64 = 0,
+        fingerprint: Fingerprint? = nil, messageIDField: [UInt8] = [], headerFields: [[UInt8]] = [],
+        clientAddress: String = "", helo: [UInt8] = [], user: String = "", tls: String = "",
+        options: EnvelopeOptions = EnvelopeOptions()
+    ) {
+        self.id = id
+        self.time = time
+        self.reversePath = reversePath
+        self.recipients = recipients
+        self.content = content
+        self.size = size
+        self.isEightBit = isEightBit
+        self.isInternationalized = isInternationalized
+        self.prefixCount = prefixCount
+        self.fingerprint = fingerprint
+        self.messageIDField = messageIDField
+        self.headerFields = headerFields
+        self.clientAddress = clientAddress
+        self.helo = helo
+        self.user = user
+        self.tls = tls
+        self.options = options
+    }
+}
+
+/// The location in the journal of one chunk of a large message.
+package struct ContentPiece: Hashable, Sendable {
+    package var offset: UInt64
+    package var count: UInt32
+    package init(offset: UInt64, count: UInt32) {
+        self.offset = offset
+        self.count = count
+    }
+}
+
+/// A tagged field that this version does not know.
+package struct UnknownField: Hashable, Sendable {
+    package var tag: UInt64
+    package var bytes: [UInt8]
+}
+
+/// Begins one delivery transaction. It must be committed before the final dot is sent.
+package struct AttemptRecord: Hashable, Sendable {
+    package var message: MessageID
+    /// Counts the transactions of the message, from 1.
+    package var number: UInt32
+    package var time: WallTime
+    package var upstream: String
+    /// Indices into the accept's recipients.
+    package var recipients: [UInt32]
+
+    package init(message: MessageID, number: UInt32, time: WallTime, upstream: String, recipients: [UInt32]) {
+        self.message = message
+        self.number = number
+        self.time = time
+        self.upstream = upstream
+        self.recipients = recipients
+    }
+}
+
+/// Ends one delivery transaction. With `attempt` 0 it records results that had no transaction, such as an expiry or a
+/// bounce by command.
+package struct OutcomeRecord: Hashable, Sendable {
+    package var message: MessageID
+    package var attempt: UInt32
+    package var time: WallTime
+    package var upstream: String
+    /// The upstream's `host[address]:port`; empty if there was no connection.
+    package var remote: String
+    package var results: [RecipientResult]
+    /// A bounce or delay warning that this outcome causes. This frame also serves as its `accept`.
+    @Rare package var notice: AcceptRecord? = nil
+
+    package init(
+        message: MessageID, attempt: UInt32, time: WallTime, upstream: String, remote: String,
+        results: [RecipientResult]
+    ) {
+        self.message = message
+        self.attempt = attempt
+        self.time = time
+        self.upstream = upstream
+        self.remote = remote
+        self.results = results
+    }
+}
+
+package struct RecipientResult: Hashable, Sendable {
+    package enum Status: UInt8, Hashable, Sendable {
+        case delivered = 1, deferred, failed
+        /// The transaction ended before the final dot.
+        case notSent
+        /// The final dot was sent and no reply came.
+        case unanswered
+        /// The message's lifetime in the queue ended.
+        case expired
+    }
+
+    package var recipient: UInt32
+    package var status: Status
+    /// The SMTP reply code; 0 if there was no reply.
+    package var code: UInt16
+    /// The enhanced status code, such as `5.1.1`; empty if the reply had none.
+    package var enhanced: String
+    package var reply: [UInt8]
+    /// When the recipient is retried; nil if its status is final or it is held.
+    package var due: WallTime?
+    /// The number of delivery attempts begun for this recipient so far.
+    package var tries: UInt32
+    /// The recipient is held for the operator, because `delivery.uncertain` is "hold".
+    package var isHeld = false
+    /// The recipient failed without a delivery attempt, because it is on the suppression list.
+    package var isSuppressed = false
+    /// The upstream has taken over the DSNs that the sender requested (RFC 3461 §5.2.1). This is stored because a node
+    /// that receives the result as a late outcome never saw the upstream's connection.
+    package var isReportedOn = false
+    /// Set if the recipient was greylisted: the source address of the connection, or empty if the system chose it.
+    @Rare package var greylistedSource: String? = nil
+
+    package init(
+        recipient: UInt32, status: Status, code: UInt16 = 0, enhanced: String = "", reply: [UInt8] = [],
+        due: WallTime? = nil, tries: UInt32 = 0, isHeld: Bool = false
+    ) {
+        self.recipient = recipient
+        self.status = status
+        self.code = code
+        self.enhanced = enhanced
+        self.reply = reply
+        self.due = due
+        self.tries = tries
+        self.isHeld = isHeld
+    }
+}
+
+/// A command on a message, issued by the operator or by the node itself (`by` is then "baton").
+package struct CommandRecord: Hashable, Sendable {
+    package var message: MessageID
+    /// Indices into the accept's recipients; empty means every unfinished one.
+    package var recipients: [UInt32]
+    package var time: WallTime
+    package var by: String
+    package var reason: String
+    /// In a hold: the recipients were cancelled and can be restored until this time. Older readers see a plain hold.
+    package var removal: WallTime?
+    /// Only used with `removal`: whether the message has unfinished recipients besides the cancelled ones.
+    package var isPartial = false
+
+    package init(message: MessageID, recipients: [UInt32] = [], time: WallTime, by: String, reason: String = "") {
+        self.message = message
+        self.recipients = recipients
+        self.time = time
+        self.by = by
+        self.reason = reason
+    }
+}

@@ -1,0 +1,361 @@
+package import Primitives
+
+/// Whether decoding copies mail content, or only locates it.
+package enum ContentReading: Hashable, Sendable {
+    /// The record includes the content.
+    case kept
+    /// The record omits the content: an accept has only its `range`, and a `body` record has no bytes.
+    case located
+}
+
+extension Frame {
+    /// Decodes a frame's body from untrusted bytes. `offset` is where the body begins in the journal.
+    ///
+    /// A kind that this version does not know is returned as `unknown`.
+    package static func decodeRecord(
+        kind: UInt8, body bytes: [UInt8], in range: Range<Int>? = nil, at offset: UInt64, content: ContentReading
+    ) throws(MalformedBytes) -> Record {
+        guard let known = FrameKind(rawValue: kind) else { return .unknown(kind: kind) }
+        var reader = RecordReader(
+            fields: ByteReader(bytes, in: range ?? 0..<bytes.count), bodyOffset: offset, content: content)
+        let record = try reader.record(known)
+        return record
+    }
+
+    /// The encoded length of the stream number that starts a `body` frame. The writer may not have used the shortest
+    /// form.
+    static func streamNumberLength(_ bytes: [UInt8], in range: Range<Int>) -> Int {
+        (bytes[range].firstIndex { $0 & 0x80 == 0 } ?? range.upperBound - 1) + 1 - range.lowerBound
+    }
+}
+
+/// Decodes one frame's body. No allocation exceeds the body's size, whatever its counts claim.
+private struct RecordReader {
+    var fields: ByteReader
+    /// The journal offset of the body, which starts at index `bodyStart` of the reader's bytes.
+    let bodyOffset: UInt64
+    let bodyStart: Int
+    let content: ContentReading
+
+    init(fields: ByteReader, bodyOffset: UInt64, content: ContentReading) {
+        self.fields = fields
+        self.bodyOffset = bodyOffset
+        bodyStart = fields.position
+        self.content = content
+    }
+
+    mutating func record(_ kind: FrameKind) throws(MalformedBytes) -> Record {
+        switch kind {
+        case .open:
+            let record = OpenRecord(
+                cluster: try fields.readText(), origin: try replica(), replicas: try replicas(), time: try time())
+            try skipFields()
+            return .open(record)
+        case .takeover:
+            let record = TakeoverRecord(owner: try replica(), time: try time())
+            try skipFields()
+            return .takeover(record)
+        case .replicas:
+            let list = try replicas()
+            try skipFields()
+            return .replicas(list)
+        case .seal:
+            try skipFields()
+            return .seal
+        case .retire:
+            try skipFields()
+            return .retire
+        case .checkpoint:
+            var retained: [MessageID] = []
+            for _ in 0..<(try counted(try fields.readVariable(), in: fields, each: 16)) {
+                retained.append(MessageID(try fields.readULID()))
+            }
+            try skipFields()
+            return .checkpoint(retained: retained)
+        case .gap:
+            try skipFields()
+            return .gap
+        case .position:
+            let offset = try fields.readCounter()
+            try skipFields()
+            return .position(offset)
+        case .cursor:
+            let cursor = CursorRecord(try fields.readBytes(), isPaused: try fields.read(UInt8.self) != 0)
+            try skipFields()
+            return .cursor(cursor)
+        case .body:
+            let stream = StreamID(try fields.readVariable())
+            return .body(stream, content == .kept ? Array(fields.bytes[fields.position..<fields.end]) : [])
+        case .abort:
+            let stream = StreamID(try fields.readVariable())
+            try skipFields()
+            return .abort(stream)
+        case .accept: return .accept(try accept(until: fields.end))
+        case .acceptWithCursor:
+            let cursor = try fields.readBytes()
+            guard !cursor.isEmpty else { throw MalformedBytes("the cursor of an accept record is empty") }
+            var accept = try accept(until: fields.end)
+            accept.cursor = cursor
+            return .accept(accept)
+        case .attempt: return .attempt(try attempt())
+        case .outcome: return .outcome(try outcome())
+        case .hold: return .hold(try command())
+        case .release: return .release(try command())
+        case .cancel: return .cancel(try command())
+        case .redirect:
+            let record = try commandFields()
+            let upstream = try fields.readText()
+            try skipFields()
+            return .redirect(record, upstream: upstream)
+        }
+    }
+
+    private mutating func accept(until end: Int) throws(MalformedBytes) -> AcceptRecord {
+        var accept = AcceptRecord(
+            id: MessageID(try fields.readULID()), time: try time(), reversePath: nil, recipients: [],
+            content: .inline([]), size: 0)
+        var hasContent = false
+        while fields.position < end {
+            let tag = try fields.readVariable()
+            let range = try fields.readStringRange()
+            guard range.upperBound <= end else { throw MalformedBytes("a field extends beyond its record") }
+            switch tag {
+            case AcceptTag.reversePath: accept.reversePath = bytes(range)
+            case AcceptTag.recipient: accept.recipients.append(bytes(range))
+            case AcceptTag.eightBit: accept.isEightBit = true
+            case AcceptTag.internationalized: accept.isInternationalized = true
+            case AcceptTag.prefixCount:
+                var value = ByteReader(fields.bytes, in: range)
+                accept.prefixCount = try value.readVariable()
+            case AcceptTag.size:
+                var value = ByteReader(fields.bytes, in: range)
+                accept.size = try value.readVariable()
+            case AcceptTag.fingerprint:
+                var value = ByteReader(fields.bytes, in: range)
+                // A fingerprint of an unknown kind, from a newer version, is ignored.
+                if let kind = Fingerprint.Kind(rawValue: try value.read(UInt8.self)) {
+                    accept.fingerprint = Fingerprint(kind, high: try value.read(), low: try value.read())
+                }
+            case AcceptTag.messageIDField: accept.messageIDField = bytes(range)
+            case AcceptTag.clientAddress: accept.clientAddress = text(range)
+            case AcceptTag.helo: accept.helo = bytes(range)
+            case AcceptTag.user: accept.user = text(range)
+            case AcceptTag.tls: accept.tls = text(range)
+            case AcceptTag.concerns:
+                var value = ByteReader(fields.bytes, in: range)
+                accept.concerns = MessageID(try value.readULID())
+            case AcceptTag.uncertain: accept.isUncertain = true
+            case AcceptTag.headerField: accept.headerFields.append(bytes(range))
+            case AcceptTag.author:
+                var value = ByteReader(fields.bytes, in: range)
+                accept.author = try narrow(try value.readVariable())
+            case AcceptTag.pieces:
+                accept.content = try pieces(range)
+                hasContent = true
+            case AcceptTag.content:
+                accept.content =
+                    switch content {
+                    case .kept: .inline(bytes(range))
+                    case .located:
+                        .range(
+                            offset: bodyOffset &+ UInt64(range.lowerBound - bodyStart), count: UInt64(range.count))
+                    }
+                hasContent = true
+            default:
+                if try !readOption(tag, range, of: accept.recipients.count, into: &accept.options) {
+                    accept.unknownFields.append(UnknownField(tag: tag, bytes: bytes(range)))
+                }
+            }
+        }
+        // Even an empty message has a content field. Without one, this version would wrongly deliver an empty message.
+        guard hasContent else { throw MalformedBytes("an accept record has no content") }
+        return accept
+    }
+
+    /// Decodes an envelope option. Returns false for an unknown tag or value, which the caller then preserves
+    /// unchanged.
+    private func readOption(
+        _ tag: UInt64, _ range: Range<Int>, of recipients: Int, into options: inout EnvelopeOptions
+    ) throws(MalformedBytes) -> Bool {
+        var value = ByteReader(fields.bytes, in: range)
+        switch tag {
+        case AcceptTag.returned:
+            options.returned = .init(rawValue: try value.read())
+            return options.returned != nil
+        case AcceptTag.envelopeID: options.envelopeID = bytes(range)
+        case AcceptTag.transportSecurity:
+            options.tls = .init(rawValue: try value.read())
+            return options.tls != nil
+        case AcceptTag.priority: options.priority = Int8(bitPattern: try value.read())
+        case AcceptTag.holdInterval: options.hold = .interval(try narrow(try value.readVariable()))
+        case AcceptTag.holdUntil:
+            options.hold = .until(WallTime(milliseconds: Int64(bitPattern: try value.read(UInt64.self))))
+        case AcceptTag.recipientOptions:
+            let index: UInt32 = try narrow(try value.readVariable())
+            let notify: UInt8 = try value.read()
+            guard Int(index) < recipients else { throw MalformedBytes("options refer to an unknown recipient") }
+            options.set(
+                RecipientOptions(
+                    notify: notify & 0x80 == 0 ? nil : .init(rawValue: notify & 0x7f),
+                    originalRecipient: bytes(value.position..<range.upperBound)), of: Int(index))
+        default: return false
+        }
+        return true
+    }
+
+    private func pieces(_ range: Range<Int>) throws(MalformedBytes) -> AcceptRecord.Content {
+        var reader = ByteReader(fields.bytes, in: range)
+        let stream = StreamID(try reader.readVariable())
+        let count = try counted(try reader.readVariable(), in: reader, each: 2)
+        var pieces: [ContentPiece] = []
+        pieces.reserveCapacity(count)
+        for _ in 0..<count {
+            let offset = try reader.readCounter()
+            pieces.append(ContentPiece(offset: offset, count: try narrow(try reader.readVariable())))
+        }
+        return .pieces(stream, pieces)
+    }
+
+    private mutating func attempt() throws(MalformedBytes) -> AttemptRecord {
+        let record = AttemptRecord(
+            message: MessageID(try fields.readULID()), number: try narrow(try fields.readVariable()), time: try time(),
+            upstream: try fields.readText(), recipients: try indices())
+        try skipFields()
+        return record
+    }
+
+    private mutating func outcome() throws(MalformedBytes) -> OutcomeRecord {
+        var record = OutcomeRecord(
+            message: MessageID(try fields.readULID()), attempt: try narrow(try fields.readVariable()), time: try time(),
+            upstream: try fields.readText(), remote: try fields.readText(), results: [])
+        // Each result takes at least five bytes: length, index, status, code and tries.
+        let count = try counted(try fields.readVariable(), in: fields, each: 5)
+        record.results.reserveCapacity(count)
+        for _ in 0..<count { record.results.append(try result(try fields.readStringRange())) }
+        while !fields.isAtEnd {
+            let tag = try fields.readVariable()
+            let range = try fields.readStringRange()
+            if tag == OutcomeTag.notice {
+                var inner = self
+                inner.fields = ByteReader(fields.bytes, in: range)
+                record.notice = try inner.accept(until: range.upperBound)
+            }
+        }
+        return record
+    }
+
+    private func result(_ range: Range<Int>) throws(MalformedBytes) -> RecipientResult {
+        var reader = ByteReader(fields.bytes, in: range)
+        let recipient: UInt32 = try narrow(try reader.readVariable())
+        guard let status = RecipientResult.Status(rawValue: try reader.read()) else {
+            throw MalformedBytes("unknown recipient status")
+        }
+        var result = RecipientResult(
+            recipient: recipient, status: status, code: try narrow(try reader.readVariable()),
+            tries: try narrow(try reader.readVariable()))
+        while !reader.isAtEnd {
+            let tag = try reader.readVariable()
+            let value = try reader.readStringRange()
+            switch tag {
+            case ResultTag.enhanced: result.enhanced = text(value)
+            case ResultTag.reply: result.reply = bytes(value)
+            case ResultTag.due:
+                var number = ByteReader(fields.bytes, in: value)
+                result.due = WallTime(milliseconds: Int64(bitPattern: try number.read(UInt64.self)))
+            case ResultTag.held: result.isHeld = true
+            case ResultTag.suppressed: result.isSuppressed = true
+            case ResultTag.reportedOn: result.isReportedOn = true
+            case ResultTag.greylistedSource: result.greylistedSource = text(value)
+            default: break
+            }
+        }
+        return result
+    }
+
+    private mutating func command() throws(MalformedBytes) -> CommandRecord {
+        var record = try commandFields()
+        while !fields.isAtEnd {
+            let tag = try fields.readVariable()
+            let range = try fields.readStringRange()
+            guard tag == CommandTag.removal || tag == CommandTag.partialRemoval else { continue }
+            record.isPartial = tag == CommandTag.partialRemoval
+            var value = ByteReader(fields.bytes, in: range)
+            record.removal = WallTime(milliseconds: Int64(bitPattern: try value.read(UInt64.self)))
+        }
+        return record
+    }
+
+    private mutating func commandFields() throws(MalformedBytes) -> CommandRecord {
+        let message = MessageID(try fields.readULID())
+        let time = try time()
+        return CommandRecord(
+            message: message, recipients: try indices(), time: time, by: try fields.readText(),
+            reason: try fields.readText())
+    }
+
+    private mutating func replica() throws(MalformedBytes) -> ReplicaID {
+        ReplicaID(node: try fields.readText(), disk: DiskID(try fields.readULID()))
+    }
+
+    private mutating func replicas() throws(MalformedBytes) -> [ReplicaID] {
+        let count = try counted(try fields.readVariable(), in: fields, each: 17)
+        var list: [ReplicaID] = []
+        list.reserveCapacity(count)
+        for _ in 0..<count { list.append(try replica()) }
+        return list
+    }
+
+    private mutating func indices() throws(MalformedBytes) -> [UInt32] {
+        let count = try counted(try fields.readVariable(), in: fields, each: 1)
+        var list: [UInt32] = []
+        list.reserveCapacity(count)
+        for _ in 0..<count { list.append(try narrow(try fields.readVariable())) }
+        return list
+    }
+
+    private mutating func time() throws(MalformedBytes) -> WallTime {
+        WallTime(milliseconds: Int64(bitPattern: try fields.read(UInt64.self)))
+    }
+
+    /// Skips the tagged fields that newer versions may have added. Any other trailing bytes are malformed.
+    private mutating func skipFields() throws(MalformedBytes) {
+        while !fields.isAtEnd {
+            _ = try fields.readVariable()
+            _ = try fields.readStringRange()
+        }
+    }
+
+    /// Rejects a count that the remaining bytes cannot hold, before memory is reserved for it.
+    private func counted(_ count: UInt64, in reader: ByteReader, each size: Int) throws(MalformedBytes) -> Int {
+        guard count <= UInt64(reader.remaining / size) else {
+            throw MalformedBytes("a count exceeds the remaining data")
+        }
+        return Int(count)
+    }
+
+    private func narrow<T: FixedWidthInteger>(_ value: UInt64) throws(MalformedBytes) -> T {
+        guard let narrow = T(exactly: value) else { throw MalformedBytes("a number is too large") }
+        return narrow
+    }
+
+    private func bytes(_ range: Range<Int>) -> [UInt8] { fields.bytes(in: range) }
+
+    private func text(_ range: Range<Int>) -> String { fields.text(in: range) }
+}
+
+extension Frame {
+    /// Decodes the frame in `range` of `bytes` without copying its content; nil if the range is not exactly one frame.
+    package static func located(
+        _ bytes: [UInt8], in range: Range<Int>, of journal: JournalID, at offset: UInt64
+    ) -> ScannedFrame? {
+        guard range.count >= FrameHeader.size,
+            case .header(let header) = FrameHeader.parse(
+                bytes, at: range.lowerBound, journal: journal, offset: offset),
+            header.storedLength == range.count,
+            let record = try? decodeRecord(
+                kind: header.kind, body: bytes, in: range.lowerBound + FrameHeader.size..<range.upperBound,
+                at: offset + UInt64(FrameHeader.size), content: .located)
+        else { return nil }
+        return ScannedFrame(offset: offset, header: header, record: record)
+    }
+}

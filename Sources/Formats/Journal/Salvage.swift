@@ -1,0 +1,269 @@
+package import Primitives
+
+// A single node has no other copy to repair a damaged journal from, so it salvages what is readable. Every unfinished
+// message is accepted again into a new journal, with its id and its unfinished recipients. A recipient is uncertain if
+// one of its attempts or outcomes could lie in a damaged range (`queue.md`, 'Recovery').
+
+/// A message of a damaged journal that must be accepted again.
+package struct SalvagedMessage: Hashable, Sendable {
+    /// The original accept, whose content refers to offsets in the damaged file. For a bounce it comes from an outcome
+    /// frame.
+    package var accept: AcceptRecord
+    /// The offset of the frame that accepted the message.
+    package var offset: UInt64
+    /// The unfinished recipients, in order of their indices.
+    package var recipients: [SalvagedRecipient]
+
+    package var isUncertain: Bool { recipients.contains { $0.isUncertain } }
+}
+
+package struct SalvagedRecipient: Hashable, Sendable {
+    package var index: UInt32
+    /// The retry state from the last outcome.
+    package var tries: UInt32 = 0
+    package var due: WallTime?
+    package var isHeld = false
+    /// The upstream that the operator chose in place of the configured route.
+    package var redirect: String?
+    /// Whether the recipient may already have received the message.
+    package var isUncertain = false
+}
+
+/// The messages that can and cannot be recovered from a damaged journal.
+package struct SalvageReport: Hashable, Sendable {
+    /// The recoverable messages, in the order of their acceptance.
+    package var messages: [SalvagedMessage] = []
+    /// Unfinished messages whose content lies partly in a damaged range.
+    package var unreadable: [MessageID] = []
+    /// Messages whose `accept` frame is lost, but which later frames show as attempted and unfinished. A lost message that no
+    /// intact frame mentions cannot be listed.
+    package var lost: [MessageID] = []
+    /// Frame kinds that this version does not know. If there are any, only a newer version may salvage the journal.
+    package var unknownKinds: Set<UInt8> = []
+    package var unexplainedPunches: [Range<UInt64>] = []
+}
+
+/// How to interpret bad bytes after the last intact frame. A torn write and a flipped bit in the last frame look the
+/// same.
+package enum TailReading: Hashable, Sendable {
+    /// A crash tore frames that were not yet committed, so no delivery attempt among them can have sent its final dot.
+    case torn
+    /// The bad bytes may have been committed frames.
+    case damaged
+}
+
+/// Replays the intact frames of a damaged journal to find the messages that must be accepted again.
+package struct Salvage: Sendable {
+    fileprivate struct Message {
+        var accept: AcceptRecord
+        var offset: UInt64
+        /// An element is nil once its recipient is finished.
+        var recipients: [SalvagedRecipient?]
+        var unfinished: Int
+        /// For each recipient, the offset of the last frame that treats it as unfinished.
+        var lastSeen: [UInt64]
+        var attempts: [Attempt] = []
+        /// Numbers of attempts whose outcome was seen.
+        var outcomes: Set<UInt32> = []
+        var mayBeDelivered: Set<UInt32> = []
+    }
+
+    fileprivate struct Attempt {
+        var number: UInt32
+        var offset: UInt64
+        var recipients: [UInt32]
+    }
+
+    private var messages: [MessageID: Message] = [:]
+    private var finished: Set<MessageID> = []
+    /// Messages whose accept was not seen, with their recipients that are not known to be finished.
+    private var orphans: [MessageID: Set<UInt32>] = [:]
+    /// Maps the start offset of each intact `body` frame's content to its end.
+    private var bodies: [UInt64: UInt64] = [:]
+    private var punched = PunchedBodies()
+    private var unknownKinds: Set<UInt8> = []
+
+    package init() {}
+
+    package mutating func add(_ frame: ScannedFrame) {
+        punched.add(frame)
+        switch frame.record {
+        case .accept(let accept): begin(accept, at: frame.offset)
+        case .attempt(let attempt): begin(attempt, at: frame.offset)
+        case .outcome(let outcome):
+            end(outcome, at: frame.offset)
+            if let notice = outcome.notice { begin(notice, at: frame.offset) }
+        case .hold(let command): carryOut(command, frame.offset) { $0?.isHeld = true }
+        case .release(let command): carryOut(command, frame.offset) { $0?.isHeld = false }
+        case .redirect(let command, let upstream): carryOut(command, frame.offset) { $0?.redirect = upstream }
+        case .cancel(let command): carryOut(command, frame.offset) { $0 = nil }
+        case .body:
+            if let content = frame.content, !frame.isPunched { bodies[content.lowerBound] = content.upperBound }
+        case .unknown(let kind): unknownKinds.insert(kind)
+        case .checkpoint(let ids):
+            // Messages that the checkpoint omits are finished, even if compaction dropped the frames that say so.
+            let retained = Set(ids)
+            finished.formUnion(Set(messages.keys).union(orphans.keys).subtracting(retained))
+            messages = messages.filter { retained.contains($0.key) }
+            orphans = orphans.filter { retained.contains($0.key) }
+        case .open, .takeover, .replicas, .seal, .retire, .abort, .gap, .position, .cursor: break
+        }
+    }
+
+    /// Produces the report from the added frames and the damage that the scan found.
+    package consuming func finish(_ scan: ScanResult, tail: TailReading) -> SalvageReport {
+        var report = SalvageReport(unknownKinds: unknownKinds, unexplainedPunches: punched.unexplained)
+        report.lost = orphans.filter { !$0.value.isEmpty }.keys.sorted()
+        let gaps = scan.gaps.filter { gap in
+            gap.couldHoldAnEnd && (tail == .damaged || gap.at < scan.lastEnd)
+        }
+        for message in messages.values.sorted(by: { ($0.offset, $0.accept.id) < ($1.offset, $1.accept.id) }) {
+            guard hasContent(message.accept) else {
+                report.unreadable.append(message.accept.id)
+                continue
+            }
+            var recipients = message.recipients.compactMap { $0 }
+            let (doubted, certainFrom) = (message.doubted, message.certainFrom(gaps))
+            for position in recipients.indices {
+                let index = recipients[position].index
+                recipients[position].isUncertain = doubted.contains(index) || message.lastSeen[Int(index)] < certainFrom
+            }
+            report.messages.append(
+                SalvagedMessage(accept: message.accept, offset: message.offset, recipients: recipients))
+        }
+        report.unreadable.sort()
+        return report
+    }
+
+    private mutating func begin(_ accept: AcceptRecord, at offset: UInt64) {
+        orphans[accept.id] = nil
+        guard messages[accept.id] == nil, !finished.contains(accept.id) else { return }
+        let indices = accept.recipients.indices.map { UInt32($0) }
+        var message = Message(
+            accept: accept, offset: offset, recipients: indices.map { SalvagedRecipient(index: $0) },
+            unfinished: indices.count, lastSeen: indices.map { _ in offset })
+        if accept.isUncertain { message.mayBeDelivered = Set(indices) }
+        messages[accept.id] = message
+    }
+
+    private mutating func begin(_ attempt: AttemptRecord, at offset: UInt64) {
+        guard messages[attempt.message] != nil else {
+            if !finished.contains(attempt.message) {
+                orphans[attempt.message, default: []].formUnion(attempt.recipients)
+            }
+            return
+        }
+        messages[attempt.message]?.attempts.append(
+            Attempt(number: attempt.number, offset: offset, recipients: attempt.recipients))
+        update(attempt.message, attempt.recipients, offset) { $0?.isHeld = false }
+    }
+
+    private mutating func end(_ outcome: OutcomeRecord, at offset: UInt64) {
+        guard messages[outcome.message] != nil else {
+            if finished.contains(outcome.message) { return }
+            for result in outcome.results {
+                if result.status.isFinal {
+                    orphans[outcome.message]?.remove(result.recipient)
+                } else {
+                    orphans[outcome.message, default: []].insert(result.recipient)
+                }
+            }
+            return
+        }
+        if outcome.attempt > 0 { messages[outcome.message]?.outcomes.insert(outcome.attempt) }
+        for result in outcome.results {
+            if result.status == .unanswered { messages[outcome.message]?.mayBeDelivered.insert(result.recipient) }
+            update(outcome.message, [result.recipient], offset) { recipient in
+                guard !result.status.isFinal else { return recipient = nil }
+                recipient?.tries = result.tries
+                recipient?.due = result.due
+                recipient?.isHeld = result.isHeld
+                recipient?.redirect = nil
+            }
+        }
+    }
+
+    private mutating func carryOut(
+        _ command: CommandRecord, _ offset: UInt64, _ change: (inout SalvagedRecipient?) -> Void
+    ) {
+        // Without the accept, a command does not show which recipients exist or are unfinished, so it is ignored.
+        guard let message = messages[command.message] else { return }
+        let all = message.accept.recipients.indices.map { UInt32($0) }
+        update(command.message, command.recipients.isEmpty ? all : command.recipients, offset, change)
+    }
+
+    /// Applies `change` to those of the recipients that are unfinished, and drops the message when none is left.
+    private mutating func update(
+        _ id: MessageID, _ recipients: [UInt32], _ offset: UInt64, _ change: (inout SalvagedRecipient?) -> Void
+    ) {
+        guard var message = messages.removeValue(forKey: id) else { return }
+        for recipient in recipients {
+            guard let index = Int(exactly: recipient), message.recipients.indices.contains(index),
+                message.recipients[index] != nil
+            else { continue }
+            change(&message.recipients[index])
+            if message.recipients[index] == nil { message.unfinished -= 1 }
+            message.lastSeen[index] = offset
+        }
+        guard message.unfinished > 0 else {
+            finished.insert(id)
+            return punched.finished(message.accept.content)
+        }
+        messages[id] = message
+    }
+
+    private func hasContent(_ accept: AcceptRecord) -> Bool {
+        guard case .pieces(_, let pieces) = accept.content else { return true }
+        return pieces.allSatisfy { piece in
+            guard let end = bodies[piece.offset] else { return false }
+            return UInt64(piece.count) <= end - piece.offset
+        }
+    }
+}
+
+extension Salvage.Message {
+    /// The recipients whose final dot got no reply, or whose attempt has no outcome.
+    fileprivate var doubted: Set<UInt32> {
+        mayBeDelivered.union(attempts.filter { !outcomes.contains($0.number) }.flatMap(\.recipients))
+    }
+
+    /// A recipient is uncertain unless a frame at or after this offset still shows it as unfinished: otherwise the damage may hide
+    /// an attempt or a final result for it. `.max` if the damage may hide an attempt whatever follows.
+    fileprivate func certainFrom(_ gaps: [Damage]) -> UInt64 {
+        gaps.filter { $0.at > offset }.map { hasAllAttempts(across: $0) ? $0.end : .max }.max() ?? 0
+    }
+
+    /// Whether the attempt numbers before and after the damage show that each attempt in between is accounted for.
+    private func hasAllAttempts(across gap: Damage) -> Bool {
+        guard let next = attempts.filter({ $0.offset >= gap.end }).map(\.number).min() else { return false }
+        let seen = Set(attempts.map(\.number)).union(outcomes)
+        let last = attempts.filter { $0.offset < gap.at }.map(\.number).max() ?? 0
+        return last < next && (last + 1..<next).allSatisfy { seen.contains($0) }
+    }
+}
+
+extension RecipientResult.Status {
+    package var isFinal: Bool {
+        switch self {
+        case .delivered, .failed, .expired: true
+        case .deferred, .notSent, .unanswered: false
+        }
+    }
+}
+
+extension Damage {
+    /// A lower bound on the length of an attempt, outcome or cancel frame: header, message id and time. Today's frames
+    /// have at least five more bytes, which later versions may omit.
+    private static let shortestEnd: UInt64 = 56
+
+    /// Whether the damaged range could have held an attempt, or a frame that finished a recipient.
+    fileprivate var couldHoldAnEnd: Bool {
+        guard let kinds else { return end - at >= Damage.shortestEnd }
+        return kinds.contains { kind in
+            switch FrameKind(rawValue: kind) {
+            case .attempt, .outcome, .cancel, nil: true
+            default: false
+            }
+        }
+    }
+}

@@ -1,0 +1,66 @@
+package import Primitives
+
+/// Metadata of a message that is stored among its accept's `headerFields` as ` NAME:VALUE`. No real header field starts
+/// with a space, and older versions preserve these entries without interpreting them.
+package enum StoredField: String, Sendable {
+    /// An application's label, as `name=value`.
+    case label
+    /// The value of a label that is a tag rather than metadata.
+    case tag
+    /// The id in the response to the API request, if it differs from the message's id.
+    case request
+    /// A group of messages that are cancelled together.
+    case batch
+    case list
+    /// Records the message's events even without a webhook. The value lists what is tracked: `opens`, `clicks`, both or neither.
+    case events
+    /// The index of the first envelope recipient that is an archive copy. All later ones are archive copies too.
+    case archive
+
+    package func with(_ value: String) -> [UInt8] { Array(" \(rawValue):\(value)".utf8) }
+
+    package func values(in fields: [[UInt8]]) -> [String] {
+        let name = rawValue.utf8
+        return fields.compactMap { field in
+            guard field.first == 0x20, field.dropFirst().starts(with: name),
+                field.dropFirst(name.count + 1).first == 0x3a
+            else { return nil }
+            return String(decoding: field.dropFirst(name.count + 2), as: UTF8.self)
+        }
+    }
+}
+
+extension StoredField {
+    /// The fields that a backup or export carries, as `NAME:VALUE`, including those that this version does not know. `archive`
+    /// is a position in the envelope, which an import determines again.
+    package static func exported(_ fields: [[UInt8]]) -> [String] {
+        fields.filter { $0.first == 0x20 && archive.values(in: [$0]).isEmpty }
+            .map { String(decoding: $0.dropFirst(), as: UTF8.self) }
+    }
+
+    package static func imported(_ fields: [String]) -> [[UInt8]] {
+        fields.map { [0x20] + $0.utf8 }.filter { archive.values(in: [$0]).isEmpty }
+    }
+
+    /// The exported fields of the accept frame at this offset; nil if the frame is damaged.
+    package static func read(
+        at offset: UInt64, of journal: JournalID, _ read: (_ offset: UInt64, _ count: Int) throws -> [UInt8]
+    ) throws -> [String]? {
+        let head = try read(offset, FrameHeader.size)
+        guard head.count == FrameHeader.size,
+            case .header(let header) = FrameHeader.parse(head, journal: journal, offset: offset)
+        else { return nil }
+        var fields: [String]?
+        _ = try scanJournal(
+            journal, from: offset, epoch: header.epoch, length: offset + UInt64(header.frameLength), afterDamage: .stop,
+            read: read, frame: { if case .accept(let accept) = $0.record { fields = exported(accept.headerFields) } })
+        return fields
+    }
+}
+
+extension AcceptRecord {
+    /// The number of recipients without the archive copies, which come last and are hidden from the sender.
+    package var ownRecipientCount: Int {
+        StoredField.archive.values(in: headerFields).first.flatMap { Int($0) }.map { max(0, $0) } ?? recipients.count
+    }
+}

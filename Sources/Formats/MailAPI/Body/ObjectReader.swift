@@ -1,0 +1,226 @@
+internal import Primitives
+
+/// Reads the fields of a JSON object by name. `end` rejects unread fields, because ignoring one could change the mail.
+package struct ObjectReader {
+    /// The object's place in the body, such as `to[0]`; empty for the body itself.
+    let path: String
+    private let ignoresCase: Bool
+    private var members: [String: (name: String, value: JSONNode)] = [:]
+    private var unread: Set<String> = []
+
+    /// - Parameter ignoresCase: Applies to nested objects too.
+    init(_ node: JSONNode, at path: String = "", ignoresCase: Bool = false) throws(RequestError) {
+        guard case .object(let all) = node else {
+            throw RequestError(.malformed, path, "expected an object, got \(node.kind)")
+        }
+        self.path = path
+        self.ignoresCase = ignoresCase
+        for member in all where !member.value.isEmpty || members[key(member.name)] == nil {
+            if members.updateValue(member, forKey: key(member.name))?.value.isEmpty == false {
+                throw RequestError(.malformed, self.path(member.name), "appears twice")
+            }
+        }
+        unread = Set(members.keys)
+    }
+
+    /// An empty body counts as an empty object.
+    package init(json: [UInt8]) throws(RequestError) {
+        try self.init(json.isEmpty ? .object([]) : JSONReader.read(RequestBody(json)))
+    }
+
+    package func path(_ name: String) -> String { path.isEmpty ? name : "\(path).\(name)" }
+
+    private func key(_ name: String) -> String { ignoresCase ? name.lowercased() : name }
+
+    private func error(_ name: String, _ expectation: String, _ node: JSONNode) -> RequestError {
+        RequestError(.malformed, path(name), "expected \(expectation), got \(node.kind)")
+    }
+
+    /// Nil if the field is missing or empty.
+    mutating func value(_ name: String) -> JSONNode? {
+        unread.remove(key(name))
+        return members[key(name)].flatMap { $0.value.isEmpty ? nil : $0.value }
+    }
+
+    /// Unlike `value`, it returns an empty value too.
+    mutating func member(_ name: String) -> JSONNode? { value(name) ?? members[key(name)]?.value }
+
+    /// Accepts fields without reading them. Use it only for fields whose effect no recipient would notice.
+    package mutating func ignore(_ names: String...) { unread.subtract(names.map(key)) }
+
+    /// Rejects a field unless it is empty or 0, which clients in typed languages send for an unset id.
+    mutating func reject(_ name: String, _ reason: String, as kind: RequestError.Kind = .malformed) throws(RequestError)
+    {
+        guard let node = value(name) else { return }
+        if case .number(let number) = node, number.string == "0" { return }
+        throw RequestError(kind, path(name), reason)
+    }
+
+    package func end() throws(RequestError) {
+        guard let name = unread.compactMap({ members[$0] }).filter({ !$0.value.isEmpty }).map(\.name).min() else {
+            return
+        }
+        throw RequestError(.malformed, path(name), "is not a known field")
+    }
+
+    // MARK: Single values
+
+    /// Reads a string without decoding it. Unlike the other methods, it also returns an empty value.
+    mutating func source(_ name: String) throws(RequestError) -> BodyText? {
+        let node = value(name)
+        if case .text(let text)? = members[key(name)]?.value { return text }
+        if let node { throw error(name, "a string", node) }
+        return nil
+    }
+
+    package mutating func text(_ name: String) throws(RequestError) -> String? {
+        guard let source = try source(name), !source.isEmpty else { return nil }
+        return try source.string(path(name))
+    }
+
+    /// Like `text`, but rejects an empty string. Use it for a field whose omission makes the request affect more, so that an unset
+    /// variable in the client is not taken for an omitted field.
+    package mutating func nonEmptyText(_ name: String) throws(RequestError) -> String? {
+        guard try source(name)?.isEmpty != true else {
+            throw RequestError(.malformed, path(name), "is empty; omit it or give a value")
+        }
+        return try text(name)
+    }
+
+    package mutating func scalar(_ name: String) throws(RequestError) -> String? {
+        guard let node = value(name) else { return nil }
+        guard let text = try node.scalar(path(name)) else { throw error(name, "a single value", node) }
+        return text
+    }
+
+    /// Reads a string field that has several alternative names.
+    mutating func firstText(_ names: String...) throws(RequestError) -> String? {
+        try names.map { name throws(RequestError) in try text(name) }.compactMap(\.self).first
+    }
+
+    /// Reads a field as the text or HTML body of a message.
+    mutating func body(_ name: String) throws(RequestError) -> MessagePart? {
+        guard let source = try source(name) else { return nil }
+        return try MessagePart(text: source, path(name))
+    }
+
+    /// Reads a required file in base64.
+    mutating func file(_ name: String) throws(RequestError) -> MessagePart {
+        guard let source = try source(name) else {
+            throw RequestError(.malformed, path(name), "is missing: expected base64")
+        }
+        return try MessagePart(BodyFile(text: source, isBase64: true), path(name))
+    }
+
+    package mutating func boolean(_ name: String) throws(RequestError) -> Bool? {
+        guard let node = value(name) else { return nil }
+        guard case .boolean(let flag) = node else { throw error(name, "true or false", node) }
+        return flag
+    }
+
+    /// Reads an on/off tracking option, given as a Boolean, a number or a word. Nil if it is missing or not recognised.
+    mutating func flag(_ name: String) throws(RequestError) -> Bool? {
+        try value(name)?.scalar(path(name)).flatMap(TrackingOptions.flag)
+    }
+
+    /// Reads a whole number, which may also be written as a string.
+    package mutating func integer(_ name: String) throws(RequestError) -> Int? {
+        guard let node = value(name) else { return nil }
+        guard let number = try node.scalar(path(name)).flatMap({ Int($0) }) else {
+            throw error(name, "a whole number", node)
+        }
+        return number
+    }
+
+    // MARK: Lists and objects
+
+    /// A list of strings, without its empty items. A single string counts as a list of one.
+    package mutating func texts(_ name: String) throws(RequestError) -> [String] {
+        guard let node = value(name) else { return [] }
+        if case .text(let text) = node { return [try text.string(path(name))] }
+        guard case .list(let items) = node else { throw error(name, "a list of strings", node) }
+        var texts: [String] = []
+        for (index, item) in items.enumerated() {
+            if case .null = item { continue }
+            guard case .text(let text) = item else { throw error("\(name)[\(index)]", "a string", item) }
+            if !text.isEmpty { texts.append(try text.string(path("\(name)[\(index)]"))) }
+        }
+        return texts
+    }
+
+    mutating func mailboxes(_ name: String) throws(RequestError) -> [Mailbox] {
+        try Mailbox.list(try texts(name), path(name))
+    }
+
+    mutating func mailbox(_ name: String) throws(RequestError) -> Mailbox? {
+        try Mailbox.one(try text(name), path(name))
+    }
+
+    mutating func object(_ name: String) throws(RequestError) -> ObjectReader? {
+        guard let node = value(name) else { return nil }
+        return try ObjectReader(node, at: path(name), ignoresCase: ignoresCase)
+    }
+
+    package mutating func objects(_ name: String) throws(RequestError) -> [ObjectReader] {
+        guard let node = value(name) else { return [] }
+        guard case .list(let items) = node else { throw error(name, "a list of objects", node) }
+        return try ObjectReader.objects(items, at: path(name), ignoresCase: ignoresCase)
+    }
+
+    static func objects(
+        _ items: [JSONNode], at path: String = "", ignoresCase: Bool = false
+    ) throws(RequestError) -> [ObjectReader] {
+        try items.enumerated().map { index, item throws(RequestError) in
+            try ObjectReader(item, at: "\(path)[\(index)]", ignoresCase: ignoresCase)
+        }
+    }
+
+    /// Reads name-value pairs from a list such as `[{ Name, Value }]`, or from an object. A list item without these
+    /// keys is read as an object of pairs.
+    mutating func namedValues(
+        _ name: String, name nameKey: String, value valueKey: String
+    ) throws(RequestError) -> [NamedValue] {
+        guard let node = value(name), case .list(let items) = node else { return try pairs(name) }
+        var pairs: [NamedValue] = []
+        for (index, item) in items.enumerated() where !item.isEmpty {
+            var object = try ObjectReader(item, at: path("\(name)[\(index)]"), ignoresCase: true)
+            guard let key = try object.text(nameKey) else {
+                if object.value(valueKey) != nil { throw RequestError(.malformed, object.path(nameKey), "is missing") }
+                pairs += try ObjectReader.pairs(item, at: object.path)
+                continue
+            }
+            let value = object.value(valueKey)
+            guard let text = try value?.scalar(object.path(valueKey)) ?? (value == nil ? "" : nil) else {
+                throw RequestError(.malformed, object.path(valueKey), "expected a string")
+            }
+            pairs.append((key, text))
+            try object.end()
+        }
+        return pairs
+    }
+
+    /// Reads an object whose keys the application chooses, such as custom headers.
+    package mutating func pairs(_ name: String, nullAsEmpty: Bool = false) throws(RequestError) -> [NamedValue] {
+        guard let node = value(name) else { return [] }
+        return try ObjectReader.pairs(node, at: path(name), nullAsEmpty: nullAsEmpty)
+    }
+
+    private static func pairs(
+        _ node: JSONNode, at path: String, nullAsEmpty: Bool = false
+    ) throws(RequestError) -> [NamedValue] {
+        guard case .object(let members) = node else {
+            throw RequestError(.malformed, path, "expected an object, got \(node.kind)")
+        }
+        var pairs: [NamedValue] = []
+        for (key, value) in members {
+            if case .null = value, !nullAsEmpty { continue }
+            guard let text = try value.scalar("\(path).\(key)") ?? (value.isEmpty ? "" : nil) else {
+                throw RequestError(.malformed, "\(path).\(key)", "expected a string, got \(value.kind)")
+            }
+            pairs.append((key, text))
+        }
+        return pairs
+    }
+}
+
+package typealias NamedValue = (name: String, value: String)

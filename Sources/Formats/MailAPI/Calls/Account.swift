@@ -1,0 +1,192 @@
+package import MailEvents
+package import Primitives
+package import Templates
+
+/// What one API key can see and change. Functions throw `RequestError`.
+package protocol Account: Sendable {
+    var profile: AccountProfile { get }
+    /// Whether the key may send as this address, or as every address of this domain.
+    func maySend(as identity: String) -> Bool
+    /// Whether the key may send as at least one address of this domain.
+    func hasSender(in domain: String) -> Bool
+    /// The number of recipients that were accepted in the last 24 hours.
+    func sentInLastDay() async -> Int
+
+    /// Nil if the message is unknown or another key sent it.
+    func message(_ id: ULID) async throws -> SentMessage?
+    /// Cancels queued mail. When it returns, none of it will be sent.
+    func cancel(_ selection: MailSelection) async throws
+
+    /// The suppressions that the key's mail caused, sorted by address.
+    func suppressions() async throws -> [SuppressedAddress]
+    /// Like `suppressions()`, but only for these addresses.
+    func suppressions(of addresses: [String]) async throws -> [SuppressedAddress]
+    func remove(_ suppressions: [SuppressedAddress]) async throws
+
+    /// A page of the events of the key's mail.
+    func events(_ query: FeedQuery) async throws -> FeedPage
+    /// The addresses that have unsubscribed from the key's lists, sorted by address.
+    func unsubscribes() async throws -> [UnsubscribedAddress]
+    func remove(_ unsubscribes: [UnsubscribedAddress]) async throws
+
+    /// The key's own templates and the shared ones, sorted by name.
+    func templates() async throws -> [(name: String, created: WallTime)]
+    /// The key's own template with this name or ID, or else the shared one.
+    ///
+    /// - Parameter version: A number or a tag; nil for the newest.
+    func template(_ name: String, version: String?) async throws -> TemplateContent?
+    /// Adds a version to one of the key's own templates, which must not exist if `isNew`, and must exist otherwise.
+    func saveTemplate(_ name: String, _ content: TemplateContent, isNew: Bool) async throws
+    func removeTemplate(_ name: String) async throws
+
+    /// Answers a request about the key's lists or broadcasts, as the admin API's route with the same path does.
+    func forward(_ request: MailAPIRequest) async -> (status: Int, json: [UInt8])
+}
+
+package struct UnsubscribedAddress: Sendable {
+    package let address: String
+    package let list: String
+    let created: WallTime
+
+    package init(address: String, list: String, created: WallTime) {
+        (self.address, self.list, self.created) = (address, list, created)
+    }
+}
+
+package struct AccountProfile: Sendable {
+    var name: String
+    var created: WallTime
+    /// The permitted senders: addresses, domains, or patterns of either with `*`.
+    var senders: [String]
+    /// The lower of the key's `messagesPerHour` and `recipientsPerHour`.
+    var hourlyLimit: Int?
+
+    package init(name: String, created: WallTime, senders: [String], hourlyLimit: Int?) {
+        self.name = name
+        self.created = created
+        self.senders = senders
+        self.hourlyLimit = hourlyLimit
+    }
+
+    /// The permitted addresses and domains, sorted. Patterns such as `*.example.com` cannot be listed.
+    var identities: [String] {
+        Set(senders.map { ($0.removing(prefix: "*@") ?? $0).lowercased() }).filter { !$0.contains(bytes: "*") }.sorted()
+    }
+
+    var domains: [String] {
+        Set(senders.map { ($0.split(atLast: "@")?.after ?? $0).lowercased() }).filter { !$0.contains(bytes: "*") }
+            .sorted()
+    }
+}
+
+package enum MailSelection: Sendable {
+    case message(ULID)
+    /// All queued mail whose envelope sender is in this domain.
+    case senderDomain(String)
+    /// The scheduled mail with this value of the label `batch_id`.
+    case batch(String)
+}
+
+/// An address that is on the suppression list after a bounce or a complaint.
+package struct SuppressedAddress: Sendable {
+    /// The address, in lower case.
+    package let address: String
+    let isComplaint: Bool
+    /// For a bounce, the SMTP reply.
+    let reason: String
+    let created: WallTime
+    let expires: WallTime?
+
+    package init(address: String, isComplaint: Bool, reason: String, created: WallTime, expires: WallTime?) {
+        self.address = address.lowercased()
+        self.isComplaint = isComplaint
+        self.reason = reason
+        self.created = created
+        self.expires = expires
+    }
+}
+
+/// The delivery status of a message. Baton knows its envelope, but not its bodies or which recipients were in `Cc` or `Bcc`.
+package struct SentMessage: Sendable {
+    package enum State: String, Sendable {
+        case waiting, scheduled, held, deferred, delivered, bounced, expired, suppressed, cancelled
+
+        var isFinal: Bool { ![.waiting, .scheduled, .held, .deferred].contains(self) }
+    }
+
+    package struct Recipient: Sendable {
+        package var address: String
+        /// `delivered` means that an upstream accepted the message.
+        package var state: State
+        package var changed: WallTime?
+        package var reply: String
+        /// When an upstream reported a bounce after it had accepted the message.
+        package var bouncedLater: WallTime?
+        package var complained: WallTime?
+
+        package init(address: String, state: State, changed: WallTime?, reply: String) {
+            self.address = address
+            self.state = state
+            self.changed = changed
+            self.reply = reply
+        }
+
+        var outcome: State { bouncedLater == nil ? state : .bounced }
+    }
+
+    package var id: ULID
+    /// The Message-ID, with angle brackets.
+    package var messageID: String
+    package var sender: String
+    package var recipients: [Recipient]
+    /// Empty unless the history stores subjects.
+    package var subject = ""
+    /// The labels, each as `name=value`.
+    package var labels: [String] = []
+    package var scheduledFor: WallTime?
+
+    package init(id: ULID, messageID: String, sender: String, recipients: [Recipient]) {
+        self.id = id
+        self.messageID = messageID
+        self.sender = sender
+        self.recipients = recipients
+    }
+
+    var accepted: WallTime { id.time }
+
+    /// The batch ids that link this message to its request's other per-recipient copies; empty unless they share a response id.
+    package var copiesBatches: [String] {
+        labels.compactMap { $0.removing(prefix: "batch_id=") }.filter { $0.hasPrefix(MailRequest.copiesBatchPrefix) }
+    }
+
+    var labelPairs: [(name: String, value: String)] {
+        labels.compactMap { label in label.split(atFirst: "=").map { (name: $0.before, value: $0.after) } }
+    }
+
+    /// What happened to one recipient after acceptance, oldest first. Earlier deferrals are not included.
+    func events(of recipient: Recipient) -> [DeliveryEvent] {
+        var events: [DeliveryEvent] = []
+        let kind: DeliveryEvent.Kind? =
+            switch recipient.state {
+            case .waiting, .scheduled, .held: nil
+            case .deferred: .deferred
+            case .delivered: .delivered
+            case .bounced: .bounced
+            case .expired: .expired
+            case .suppressed: .suppressed
+            case .cancelled: .cancelled
+            }
+        if let kind { events.append(.init(kind: kind, time: recipient.changed ?? accepted, reply: recipient.reply)) }
+        if let time = recipient.bouncedLater { events.append(.init(kind: .bounced, time: time, reply: "")) }
+        if let time = recipient.complained { events.append(.init(kind: .complained, time: time, reply: "")) }
+        return events
+    }
+}
+
+struct DeliveryEvent {
+    enum Kind { case deferred, delivered, bounced, expired, suppressed, cancelled, complained }
+
+    let kind: Kind
+    let time: WallTime
+    let reply: String
+}

@@ -1,0 +1,101 @@
+package import Primitives
+
+/// A request that sends no mail: it reads or changes the key's quota, messages or suppressions (`sending-calls.md`).
+package struct AccountCall: Sendable {
+    typealias Handler = @Sendable (CallContext) async throws -> MailAPIAnswer
+
+    struct Route: Sendable {
+        let method: String
+        /// The path's segments, in which `*` matches any one segment.
+        let pattern: [String]
+        let handler: Handler
+
+        init(_ method: String, _ path: String, _ handler: @escaping Handler) {
+            self.method = method
+            pattern = path.split(bytes: "/")
+            self.handler = handler
+        }
+
+        /// A call that exists at the provider, but that Baton cannot honour.
+        init(_ method: String, _ path: String, rejected reason: String) {
+            self.init(method, path) { _ in throw RequestError(.malformed, reason) }
+        }
+
+        fileprivate func matches(_ segments: [String]) -> Bool {
+            segments.count == pattern.count && zip(segments, pattern).allSatisfy { $1 == "*" || $0 == $1 }
+        }
+    }
+
+    static let cannotAddSuppressions = "an API key cannot add suppressions; use: baton suppressions add ADDRESS"
+
+    /// The first match wins: SendGrid's fixed paths come before Mailgun's `/v3/DOMAIN/…`.
+    private static let tables: [(api: any MailAPI, routes: [Route])] = [
+        (BatonAPI(), BatonCalls.routes), (SESAPI(), SESCalls.routes + SESTemplateCalls.routes),
+        (SendGridAPI(), SendGridCalls.routes),
+        (MailgunAPI(), MailgunCalls.routes), (PostmarkAPI(), PostmarkCalls.routes), (ResendAPI(), ResendCalls.routes),
+    ]
+
+    /// The API in whose format errors are returned.
+    package let api: any MailAPI
+    private let parameters: [String]
+    private let handler: Handler
+
+    /// Nil for requests to send mail, and for unknown routes. Only a POST to SES v1 is recognised by its body.
+    package init?(_ request: MailAPIRequest) {
+        let (sendingAPI, isSendingRoute) = MailAPIs.api(for: request)
+        if isSendingRoute {
+            guard sendingAPI is SESQueryAPI, let handler = SESQueryCalls.handler(for: request) else { return nil }
+            (api, parameters, self.handler) = (sendingAPI, [], handler)
+            return
+        }
+        let segments = request.path.split(bytes: "/")
+        for (api, routes) in AccountCall.tables {
+            let matching = routes.filter { $0.matches(segments) }
+            guard !matching.isEmpty else { continue }
+            let allowed = Set(matching.map(\.method)).sorted().joined(separator: ", ")
+            let route =
+                matching.first { $0.method == request.method }
+                ?? Route(request.method, "") { call in
+                    throw RequestError(
+                        .wrongMethod(allowed: allowed), "expected \(allowed), got \(call.request.method)")
+                }
+            self.api = api
+            parameters = zip(segments, route.pattern).filter { $1 == "*" }.map(\.0)
+            handler = route.handler
+            return
+        }
+        return nil
+    }
+
+    /// - Parameters:
+    ///   - id: A random id for this request.
+    ///   - origin: The scheme and host by which the client reached Baton, for links to further pages.
+    package func answer(
+        _ request: MailAPIRequest, id: ULID, origin: String, _ account: any Account
+    ) async -> MailAPIAnswer {
+        do {
+            // A dry-run flag in the query is rejected, because the client would expect nothing to change.
+            if request.method != "GET" { try TestFlag.rejectInQuery(of: request) }
+            return try await handler(
+                CallContext(request: request, requestID: id, parameters: parameters, origin: origin, account: account))
+        } catch {
+            return api.answer(error as? RequestError ?? RequestError(.notNow, "\(error)"), now: request.time)
+        }
+    }
+}
+
+extension MailAPI {
+    package var metricsName: String {
+        switch self {
+        case is SESAPI: "ses"
+        case is SESQueryAPI: "ses-v1"
+        case is SendGridAPI: "sendgrid"
+        case is MailgunAPI: "mailgun"
+        case is PostmarkAPI: "postmark"
+        case is ResendAPI: "resend"
+        default: "baton"
+        }
+    }
+
+    package var isSES: Bool { self is SESAPI || self is SESQueryAPI }
+}

@@ -1,0 +1,76 @@
+internal import MailEvents
+internal import Primitives
+
+/// The routes of Baton's own API that send no mail (`openapi.json`).
+enum BatonCalls {
+    static var routes: [AccountCall.Route] {
+        [
+            .init("POST", "/api/v1/messages/*/cancel") { call in
+                try call.body().end()
+                return .object(["id": try await call.cancelMessage().id.description, "cancelled": true])
+            },
+            .init("GET", "/api/v1/events", events),
+            .init("GET", "/api/v1/suppressions") { call in
+                let limit = try call.number("limit", in: 1...1000) ?? 100
+                let page = Page(
+                    try await call.account.suppressions(), after: call.query("after")?.lowercased(), limit: limit,
+                    key: \.address)
+                let list: JSON = ["suppressions": page.items.map(describe)]
+                return .object(list.adding("next", page.next))
+            },
+            .init("GET", "/api/v1/suppressions/*") { .object(describe(try await $0.suppression())) },
+            .init("DELETE", "/api/v1/suppressions/*") { call in
+                try call.body().end()
+                return .object(describe(try await call.removeSuppression()))
+            },
+        ] + forwarded.map { AccountCall.Route($0, "/api/v1/" + $1, forward) }
+    }
+
+    private static let maximumForwardedBody = 4 << 20
+    private static let forwarded =
+        [
+            "lists", "lists/*", "lists/*/contacts", "lists/*/preview", "broadcasts", "broadcasts/*",
+            "broadcasts/*/report",
+        ]
+        .map { ("GET", $0) }
+        + [
+            "lists/*/remove", "lists/*/contacts", "lists/*/contacts/remove", "lists/*/segments",
+            "lists/*/segments/remove",
+            "broadcasts", "broadcasts/test", "broadcasts/*/pause", "broadcasts/*/resume", "broadcasts/*/cancel",
+        ].map { ("POST", $0) }
+
+    private static func forward(_ call: CallContext) async throws -> MailAPIAnswer {
+        guard call.request.body.count <= maximumForwardedBody else {
+            throw RequestError(
+                .tooLarge, "the request is larger than \(maximumForwardedBody) bytes; send fewer contacts")
+        }
+        let (status, json) = await call.account.forward(call.request)
+        return MailAPIAnswer(status: status, body: json)
+    }
+
+    private static func events(_ call: CallContext) async throws -> MailAPIAnswer {
+        var query = FeedQuery()
+        query.limit = try call.number("limit", in: 1...1000) ?? 100
+        (query.since, query.until) = try (call.time("since"), call.time("until"))
+        if let after = call.query("after") {
+            query.cursor = FeedCursor(after)
+            if query.cursor == nil {
+                throw RequestError(.malformed, "after", "expected the value of next in an earlier response")
+            }
+        }
+        let page = try await call.account.events(query)
+        return .json(
+            .object([
+                "events": .list(page.events.map(\.standard)),
+                "next": page.next.map { .text($0.description) } ?? .null,
+            ]))
+    }
+
+    private static func describe(_ entry: SuppressedAddress) -> JSON {
+        let object: JSON = [
+            "address": entry.address, "cause": entry.isComplaint ? "complaint" : "bounce", "reason": entry.reason,
+            "at": entry.created.rfc3339,
+        ]
+        return object.adding("until", entry.expires?.rfc3339)
+    }
+}

@@ -1,0 +1,145 @@
+internal import Primitives
+
+/// An authenticated API request, with the helpers that the handlers of all providers' APIs share.
+struct CallContext: Sendable {
+    private static let maximumBody = 1 << 20
+
+    let request: MailAPIRequest
+    /// A random id for this request.
+    let requestID: ULID
+    /// The path segments that matched the route's `*`.
+    let parameters: [String]
+    let origin: String
+    let account: any Account
+
+    /// The last path parameter: an id, an address or a domain.
+    var subject: String { parameters.last ?? "" }
+
+    // MARK: Reading the request
+
+    /// Nil if the query parameter is missing or empty. Names are compared without regard to case.
+    func query(_ name: String) -> String? {
+        request.query.first { $0.name.lowercased() == name.lowercased() && !$0.value.isEmpty }?.value
+    }
+
+    func number(_ name: String, in range: ClosedRange<Int>) throws(RequestError) -> Int? {
+        try CallContext.number(query(name), name, in: range)
+    }
+
+    static func number(_ text: String?, _ name: String, in range: ClosedRange<Int>) throws(RequestError) -> Int? {
+        guard let text else { return nil }
+        guard let number = Int(text), range.contains(number) else {
+            throw RequestError(.malformed, name, "expected a number from \(range.lowerBound) to \(range.upperBound)")
+        }
+        return number
+    }
+
+    /// Reads Unix time, RFC 3339, or a date with an optional time in UTC.
+    ///
+    /// - Parameter timeOfDay: What a date alone stands for.
+    func time(_ name: String, timeOfDay: String = "00:00:00") throws(RequestError) -> WallTime? {
+        guard let text = query(name) else { return nil }
+        if let seconds = Double(text), abs(seconds) < 1e12 { return WallTime(milliseconds: Int64(seconds * 1000)) }
+        for candidate in [text, text + "Z", "\(text)T\(timeOfDay)Z"] {
+            if let time = WallTime(rfc3339: candidate) { return time }
+        }
+        throw RequestError(.malformed, name, "expected a time such as 2026-12-01T08:00:00Z")
+    }
+
+    /// The JSON body. An empty one counts as an empty object.
+    func body() throws(RequestError) -> ObjectReader {
+        guard request.body.count <= CallContext.maximumBody else {
+            throw RequestError(.tooLarge, "the request is larger than \(CallContext.maximumBody) bytes")
+        }
+        return try ObjectReader(JSONReader.read(request.body.count == 0 ? RequestBody(Array("{}".utf8)) : request.body))
+    }
+
+    // MARK: Messages
+
+    func message() async throws -> SentMessage {
+        // SendGrid's message ids have a suffix after a dot, which is ignored.
+        let text = subject.split(atFirst: ".")?.before ?? subject
+        guard let id = ULID(text: text), let message = try await account.message(id) else {
+            throw RequestError(.notFound, "this key has no message with the id \(subject)")
+        }
+        return message
+    }
+
+    /// Cancels the message that the path names and its copies, unless it was already sent. Repeating the call succeeds.
+    func cancelMessage() async throws -> SentMessage {
+        var message = try await message()
+        let states = message.recipients.map(\.state)
+        let hasPending = states.contains { !$0.isFinal }
+        guard !states.contains(.delivered), hasPending || states.contains(.cancelled) else {
+            throw RequestError.tooLate
+        }
+        let batches = message.copiesBatches
+        // The id names the first copy. That copy may be finished (suppressed, for instance) while others are still queued.
+        if batches.isEmpty ? hasPending : !states[0].isFinal { try await account.cancel(.message(message.id)) }
+        for batch in batches { try await account.cancel(.batch(batch)) }
+        for index in states.indices where !states[index].isFinal { message.recipients[index].state = .cancelled }
+        message.scheduledFor = nil
+        return message
+    }
+
+    // MARK: Suppressions
+
+    /// The suppression of the address that the path names.
+    ///
+    /// - Parameter isComplaint: Nil for both causes.
+    func suppression(isComplaint: Bool? = nil) async throws -> SuppressedAddress {
+        let found = try await account.suppressions(of: [subject])
+        guard let entry = found.first(where: { $0.isComplaint == isComplaint ?? $0.isComplaint }) else {
+            throw RequestError.notSuppressed(subject)
+        }
+        return entry
+    }
+
+    func removeSuppression(isComplaint: Bool? = nil) async throws -> SuppressedAddress {
+        let entry = try await suppression(isComplaint: isComplaint)
+        try await account.remove([entry])
+        return entry
+    }
+}
+
+extension RequestError {
+    package static let tooLate = RequestError(
+        .refusedContent, "the message cannot be cancelled: it has already been sent, or its delivery has failed")
+
+    static func notSuppressed(_ address: String) -> RequestError {
+        RequestError(.notFound, "this key's mail has caused no such suppression: \(address)")
+    }
+}
+
+/// One page of a sorted list. The cursor is an element's key, not an index, so deleting elements while paging skips none.
+struct Page<Element> {
+    let items: [Element]
+    /// The cursor to pass as `after` for the next page; nil on the last page.
+    let next: String?
+
+    init(_ all: [Element], after: String?, limit: Int, key: (Element) -> String) {
+        let rest = all.drop { element in after.map { key(element) <= $0 } ?? false }
+        items = Array(rest.prefix(limit))
+        next = rest.count > limit ? items.last.map(key) : nil
+    }
+}
+
+extension [SuppressedAddress] {
+    /// The suppressions that were created in this time range, including both ends.
+    func created(from start: WallTime?, to end: WallTime?) -> [SuppressedAddress] {
+        filter { $0.created >= start ?? $0.created && $0.created <= end ?? $0.created }
+    }
+}
+
+extension ULID {
+    /// A stable id for something that Baton knows only by its name.
+    init(hashing name: String) {
+        let hash = SHA256.hash([UInt8](name.utf8))
+        func word(_ bytes: ArraySlice<UInt8>) -> UInt64 { bytes.reduce(0) { $0 << 8 | UInt64($1) } }
+        self.init(high: word(hash[0..<8]), low: word(hash[8..<16]))
+    }
+}
+
+extension WallTime {
+    var unixSeconds: Int64 { milliseconds / 1000 }
+}

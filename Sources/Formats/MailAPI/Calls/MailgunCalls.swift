@@ -1,0 +1,149 @@
+internal import Primitives
+internal import SMTP
+
+/// The routes of Mailgun's API that send no mail. Suppressions belong to the API key, whatever domain the path names.
+enum MailgunCalls {
+    private typealias Item = (address: String, object: JSON)
+
+    static let routes: [AccountCall.Route] =
+        ["v3", "v4"].flatMap(domains) + list("bounces", isComplaint: false) + list("complaints", isComplaint: true)
+        + general
+
+    private static var general: [AccountCall.Route] {
+        [
+            .init("DELETE", "/v3/*/envelopes") { call in
+                try await call.account.cancel(.senderDomain(senderDomain(call)))
+                return .object(["message": "done"])
+            },
+            .init("GET", "/v3/*/events", MailgunEvents.page), .init("GET", "/v3/*/events/*", MailgunEvents.page),
+            .init("GET", "/v3/*/unsubscribes") { call in
+                try page(describe(await call.account.unsubscribes()), call)
+            },
+            .init(
+                "POST", "/v3/*/unsubscribes",
+                rejected: "an API key cannot add unsubscribes; use: baton unsubscribes add"),
+            .init("GET", "/v3/*/unsubscribes/*") { .object(describe(try await unsubscribes(of: $0))[0].object) },
+            .init("DELETE", "/v3/*/unsubscribes/*") { call in
+                try await call.account.remove(unsubscribes(of: call))
+                return .object(["message": "Unsubscribe event has been removed", "address": call.subject])
+            },
+        ]
+    }
+
+    // MARK: Domains
+
+    private static func domains(_ version: String) -> [AccountCall.Route] {
+        [
+            .init("GET", "/\(version)/domains") { call in
+                let all = call.account.profile.domains
+                let skip = try call.number("skip", in: 0...Int(Int32.max)) ?? 0
+                let names = all.dropFirst(skip).prefix(try call.number("limit", in: 1...1000) ?? 100)
+                return .object(["total_count": all.count, "items": names.map { describe(domain: $0, call) }])
+            },
+            .init("GET", "/\(version)/domains/*") { call in
+                _ = try senderDomain(call)
+                return .object([
+                    "domain": describe(domain: call.subject.lowercased(), call), "sending_dns_records": [String](),
+                    "receiving_dns_records": [String](),
+                ])
+            },
+        ]
+    }
+
+    /// The path's domain or its nearest parent in which the key has a sender: applications commonly use the Mailgun domain
+    /// `mg.example.com` for mail from `example.com`.
+    private static func senderDomain(_ call: CallContext) throws(RequestError) -> String {
+        var candidate: String? = call.subject.utf8.count <= 255 ? call.subject.lowercased() : nil
+        while let domain = candidate, !domain.isEmpty, !domain.contains(bytes: "@") {
+            if call.account.hasSender(in: domain) { return domain }
+            candidate = domain.split(atFirst: ".")?.after
+        }
+        throw RequestError(.notFound, "Domain not found")
+    }
+
+    private static func describe(domain: String, _ call: CallContext) -> JSON {
+        [
+            "id": ULID(hashing: domain).uuid, "name": domain, "state": "active", "type": "custom", "is_disabled": false,
+            "created_at": date(call.account.profile.created), "smtp_login": "", "spam_action": "disabled",
+            "wildcard": false, "require_tls": false, "skip_verification": false, "web_scheme": "http",
+            "web_prefix": "email",
+        ]
+    }
+
+    /// Formats a time as `Fri, 04 Dec 2026 08:00:00 UTC`. The Go client needs the zone's name and a two-digit day.
+    private static func date(_ time: WallTime) -> String {
+        var words = time.rfc5322.split(bytes: " ")
+        if words[1].utf8.count == 1 { words[1] = "0" + words[1] }
+        return (words.dropLast() + ["UTC"]).joined(separator: " ")
+    }
+
+    // MARK: Suppressions
+
+    private static func list(_ name: String, isComplaint: Bool) -> [AccountCall.Route] {
+        let path = "/v3/*/" + name
+        let noun = isComplaint ? "Complaint" : "Bounced"
+        return [
+            .init("GET", path) { call in
+                let entries = try await call.account.suppressions().filter { $0.isComplaint == isComplaint }
+                return try page(entries.map { ($0.address, describe($0)) }, call)
+            },
+            .init("POST", path, rejected: AccountCall.cannotAddSuppressions),
+            .init("DELETE", path) { call in
+                try await call.account.remove(call.account.suppressions().filter { $0.isComplaint == isComplaint })
+                return .object(["message": "\(noun) addresses for this domain have been removed"])
+            },
+            .init("GET", path + "/*") { .object(describe(try await $0.suppression(isComplaint: isComplaint))) },
+            .init("DELETE", path + "/*") { call in
+                let entry = try await call.removeSuppression(isComplaint: isComplaint)
+                return .object(["message": "\(noun) address has been removed", "address": entry.address])
+            },
+        ]
+    }
+
+    /// The unsubscribes of the path's address, limited to the list that `tag` names. Throws if there are none.
+    private static func unsubscribes(of call: CallContext) async throws -> [UnsubscribedAddress] {
+        let (address, tag) = (
+            Address(parsed: Array(call.subject.utf8)).withASCIIDomain.description.lowercased(), call.query("tag")
+        )
+        let found = try await call.account.unsubscribes().filter { $0.address == address && $0.list == tag ?? $0.list }
+        guard !found.isEmpty else { throw RequestError(.notFound, "Address not found in unsubscribers table") }
+        return found
+    }
+
+    /// Groups unsubscribes by address, because Mailgun has one item for each address.
+    private static func describe(_ entries: [UnsubscribedAddress]) -> [Item] {
+        Dictionary(grouping: entries, by: \.address).sorted { $0.key < $1.key }.map { address, entries in
+            (address, ["address": address, "tags": entries.map(\.list), "created_at": date(entries[0].created)])
+        }
+    }
+
+    /// One page of a list. Every page has a `paging.next` link, which clients follow until a page is empty.
+    private static func page(_ entries: [Item], _ call: CallContext) throws(RequestError) -> MailAPIAnswer {
+        let limit = try call.number("limit", in: 1...10_000) ?? 100
+        let (term, pivot) = (call.query("term")?.lowercased() ?? "", call.query("address")?.lowercased() ?? "")
+        let all = entries.filter { $0.address.hasPrefix(bytes: term) }
+        let items: ArraySlice<Item> =
+            switch call.query("page") {
+            case "next": all.drop { $0.address <= pivot }.prefix(limit)
+            case "prev", "previous": all.prefix { $0.address < pivot }.suffix(limit)
+            case "last": all.suffix(limit)
+            default: all.prefix(limit)
+            }
+        let path = call.request.path.split(bytes: "/").map(\.percentEncoded).joined(separator: "/")
+        func link(_ page: String, _ address: String = "") -> String {
+            "\(call.origin)/\(path)?page=\(page)&address=\(address.percentEncoded)&limit=\(limit)"
+                + "&term=\(term.percentEncoded)"
+        }
+        let paging: JSON = [
+            "first": link("first"), "last": link("last"), "next": link("next", items.last?.address ?? pivot),
+            "previous": link("previous", items.first?.address ?? pivot),
+        ]
+        return .object(["items": items.map(\.object), "paging": paging])
+    }
+
+    private static func describe(_ entry: SuppressedAddress) -> JSON {
+        let object: JSON = ["address": entry.address, "created_at": date(entry.created)]
+        if entry.isComplaint { return object }
+        return object.adding("code", String(entry.reason.prefix(3))).adding("error", entry.reason)
+    }
+}

@@ -1,0 +1,127 @@
+internal import FoundationEssentials
+internal import MailEvents
+internal import Primitives
+internal import SMTP
+
+/// Mailgun's `GET /v3/DOMAIN/events`. The last segment of a page's URL holds the first request's parameters and the position.
+enum MailgunEvents {
+    private static let filters: [String: @Sendable (MailEvent) -> [String]] = [
+        "event": { [$0.mailgunName ?? ""] }, "tags": \.message.tags, "severity": { [$0.mailgunSeverity ?? ""] },
+        "recipient": { [$0.recipient] }, "recipients": { [$0.recipient] }, "to": { [$0.recipient] },
+        "from": { [$0.message.sender] }, "message-id": { [$0.mailgunMessageID] },
+    ]
+
+    static func page(_ call: CallContext) async throws -> MailAPIAnswer {
+        var parameters = Dictionary(call.request.query.filter { !$0.value.isEmpty }.map { ($0.name, $0.value) }) { $1 }
+        parameters["cursor"] = nil
+        if call.parameters.count > 1 {
+            guard let bytes = Base64.decode(fromURL: call.subject),
+                let stored = try? JSONDecoder().decode([String: String].self, from: Data(bytes))
+            else { throw RequestError(.malformed, "expected a URL from paging in an earlier response") }
+            parameters = stored
+        }
+        let page = try await call.account.events(query(parameters))
+        func link(_ cursor: String?) -> JSON {
+            var parameters = parameters
+            parameters["cursor"] = cursor
+            let token = Base64.encodeForURL(JSON.members(parameters.sorted(by: <).map { ($0, .text($1)) }).bytes)
+            return .text("\(call.origin)/v3/\(call.parameters[0].percentEncoded)/events/\(token)")
+        }
+        return .json(
+            .object([
+                "items": .list(page.events.compactMap(\.mailgun)),
+                "paging": .object(["first": link(nil), "next": link(page.next?.description)]),
+            ]))
+    }
+
+    private static func query(_ parameters: [String: String]) throws(RequestError) -> FeedQuery {
+        var query = FeedQuery()
+        query.includesTests = true
+        query.cursor = parameters["cursor"].flatMap { FeedCursor($0) }
+        query.limit = try CallContext.number(parameters["limit"], "limit", in: 1...300) ?? 100
+        let (begin, end) = try (time(parameters["begin"], "begin"), time(parameters["end"], "end"))
+        if let begin, let end {
+            (query.since, query.until, query.isDescending) = (min(begin, end), max(begin, end), begin > end)
+        } else {
+            query.isDescending = parameters["ascending"].flatMap(TrackingOptions.flag) != true
+            (query.since, query.until) = query.isDescending ? (end, begin) : (begin, end)
+        }
+        let known = ["begin", "end", "ascending", "limit", "cursor", "pretty", "page"] + filters.keys
+        if let name = parameters.keys.filter({ !known.contains($0) }).min() {
+            throw RequestError(
+                .malformed, name, "is not supported; the filters are \(filters.keys.sorted().joined(separator: ", "))")
+        }
+        var tests: [(values: @Sendable (MailEvent) -> [String], expression: Expression)] = []
+        for (name, values) in filters {
+            if let text = parameters[name] { tests.append((values, try Expression(text, name))) }
+        }
+        query.filter = { [tests] event in
+            event.mailgunName != nil && tests.allSatisfy { $0.expression.matches($0.values(event)) }
+        }
+        return query
+    }
+
+    private static func time(_ text: String?, _ name: String) throws(RequestError) -> WallTime? {
+        guard let text else { return nil }
+        if let seconds = Double(text), abs(seconds) < 1e12 {
+            return WallTime(milliseconds: Int64((seconds * 1000).rounded()))
+        }
+        if let time = DateText.time(rfc5322: text) ?? WallTime(rfc3339: text) { return time }
+        throw RequestError(.malformed, name, "expected Unix time, or a date such as Fri, 25 Dec 2026 08:00:00 +0000")
+    }
+
+    /// A Mailgun filter expression: terms with parentheses, `NOT`, `AND` and `OR`, in this order of precedence.
+    private indirect enum Expression: Sendable {
+        case term(String)
+        case not(Expression)
+        case all([Expression])
+        case any([Expression])
+
+        private static let maximumWords = 200
+
+        init(_ text: String, _ name: String) throws(RequestError) {
+            // Quoted text is one term, whatever it contains.
+            var words = text.split(bytes: "\"", omittingEmptySubsequences: false).enumerated().flatMap { index, part in
+                index % 2 == 1
+                    ? ["\"" + part]
+                    : part.replacing(bytes: "(", with: " ( ").replacing(bytes: ")", with: " ) ").split(bytes: " ")
+            }[...]
+            guard words.count <= Expression.maximumWords, let expression = Expression.read("OR", &words), words.isEmpty
+            else {
+                throw RequestError(.malformed, name, "expected terms with NOT, AND, OR and parentheses, got \(text)")
+            }
+            self = expression
+        }
+
+        private static func read(_ operation: String, _ words: inout ArraySlice<String>) -> Expression? {
+            var operands: [Expression] = []
+            repeat {
+                if !operands.isEmpty { words.removeFirst() }
+                guard let operand = operation == "OR" ? read("AND", &words) : readOperand(&words) else { return nil }
+                operands.append(operand)
+            } while words.first == operation
+            return operation == "OR" ? .any(operands) : .all(operands)
+        }
+
+        private static func readOperand(_ words: inout ArraySlice<String>) -> Expression? {
+            if words.first == "NOT" || words.first == "(" {
+                guard words.removeFirst() == "(" else { return readOperand(&words).map(Expression.not) }
+                let inner = read("OR", &words)
+                return words.popFirst() == ")" ? inner : nil
+            }
+            let term = words.prefix { !["AND", "OR", "NOT", "(", ")"].contains($0) }
+            words = words.dropFirst(term.count)
+            let text = term.joined(separator: " ").trimmingScalars { "\"<>".unicodeScalars.contains($0) }
+            return term.isEmpty ? nil : .term(text.lowercased())
+        }
+
+        func matches(_ values: [String]) -> Bool {
+            switch self {
+            case .term(let text): values.contains { $0.lowercased() == text }
+            case .not(let inner): !inner.matches(values)
+            case .all(let operands): operands.allSatisfy { $0.matches(values) }
+            case .any(let operands): operands.contains { $0.matches(values) }
+            }
+        }
+    }
+}

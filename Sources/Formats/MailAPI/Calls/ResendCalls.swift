@@ -1,0 +1,126 @@
+internal import Primitives
+
+/// The routes of Resend's API that send no mail.
+enum ResendCalls {
+    static var routes: [AccountCall.Route] {
+        [
+            .init("GET", "/emails/*") { describe(try await $0.message()) },
+            .init(
+                "PATCH", "/emails/*",
+                rejected: "scheduled_at: rescheduling is not supported; cancel the message and send it again"),
+            .init("POST", "/emails/*/cancel") { describe(try await $0.cancelMessage()) },
+            .init("GET", "/domains", domains),
+            .init("GET", "/suppressions", suppressions),
+            .init("POST", "/suppressions", rejected: AccountCall.cannotAddSuppressions),
+            .init("POST", "/suppressions/batch/add", rejected: AccountCall.cannotAddSuppressions),
+            .init("POST", "/suppressions/batch/remove", removeMany),
+            .init("GET", "/suppressions/*") {
+                .object(describe(try await suppression($0)).adding("object", "suppression"))
+            },
+            .init("DELETE", "/suppressions/*") { call in
+                let entry = try await suppression(call)
+                try await call.account.remove([entry])
+                return .object(deleted(entry))
+            },
+        ]
+    }
+
+    /// Formats a time as `2026-12-01 08:00:00.000+00`.
+    private static func date(_ time: WallTime) -> String {
+        time.rfc3339.replacing(bytes: "T", with: " ").replacing(bytes: "Z", with: "+00")
+    }
+
+    /// One page of a list. The list is sorted by id, so that the `after` cursor still works if its element was deleted.
+    private static func list(_ items: [(id: String, object: JSON)], _ call: CallContext) throws -> MailAPIAnswer {
+        let limit = try call.number("limit", in: 1...100) ?? 20
+        let (after, before) = (call.query("after") ?? "", call.query("before"))
+        let range = items.filter { item in item.id > after && before.map { item.id < $0 } != false }
+            .sorted { $0.id < $1.id }
+        let page: ArraySlice = before == nil ? range.prefix(limit) : range.suffix(limit)
+        return .object(["object": "list", "has_more": range.count > limit, "data": page.map { $0.object }])
+    }
+
+    private static func domains(_ call: CallContext) throws -> MailAPIAnswer {
+        let profile = call.account.profile
+        let items = profile.domains.map { name -> (id: String, object: JSON) in
+            let id = ULID(hashing: name).uuid
+            let object: JSON = [
+                "id": id, "name": name, "status": "verified", "created_at": date(profile.created),
+                "region": "us-east-1", "open_tracking": false, "click_tracking": false,
+                "capabilities": ["sending": "enabled", "receiving": "disabled"] as JSON,
+            ]
+            return (id, object)
+        }
+        return try list(items, call)
+    }
+
+    // MARK: Messages
+
+    private static func describe(_ message: SentMessage) -> MailAPIAnswer {
+        let tags = message.labelPairs.map { label -> JSON in ["name": label.name, "value": label.value] }
+        let none: [String] = []
+        return .object([
+            "object": "email", "id": message.id.uuid, "message_id": message.messageID, "from": message.sender,
+            "to": message.recipients.map(\.address), "cc": none, "bcc": none, "reply_to": none,
+            "subject": message.subject, "html": nil, "text": nil, "created_at": date(message.accepted),
+            "scheduled_at": message.scheduledFor.map(date), "last_event": lastEvent(of: message), "tags": tags,
+        ])
+    }
+
+    /// Resend's `last_event`. With several recipients, it is the state that most needs the sender's attention.
+    private static func lastEvent(of message: SentMessage) -> String {
+        if message.recipients.contains(where: { $0.complained != nil }) { return "complained" }
+        let events: [(state: SentMessage.State, name: String)] = [
+            (.bounced, "bounced"), (.expired, "failed"), (.cancelled, "canceled"), (.deferred, "delivery_delayed"),
+            (.scheduled, "scheduled"), (.waiting, "queued"), (.held, "queued"), (.delivered, "delivered"),
+            (.suppressed, "suppressed"),
+        ]
+        return events.first { event in message.recipients.contains { $0.outcome == event.state } }?.name ?? "queued"
+    }
+
+    // MARK: Suppressions
+
+    private static func id(_ entry: SuppressedAddress) -> String { ULID(hashing: entry.address).uuid }
+
+    private static func origin(_ entry: SuppressedAddress) -> String { entry.isComplaint ? "complaint" : "bounce" }
+
+    private static func describe(_ entry: SuppressedAddress) -> JSON {
+        [
+            "id": id(entry), "email": entry.address, "origin": origin(entry), "source_id": nil,
+            "created_at": date(entry.created),
+        ]
+    }
+
+    private static func deleted(_ entry: SuppressedAddress) -> JSON {
+        ["object": "suppression", "id": id(entry), "deleted": true]
+    }
+
+    private static func suppressions(_ call: CallContext) async throws -> MailAPIAnswer {
+        let wanted = call.query("origin")
+        let all = try await call.account.suppressions().filter { wanted == nil || origin($0) == wanted }
+        return try list(all.map { (id: id($0), object: describe($0)) }, call)
+    }
+
+    private static func suppression(_ call: CallContext) async throws -> SuppressedAddress {
+        if call.subject.contains(bytes: "@") { return try await call.suppression() }
+        guard let entry = try await find(ids: [call.subject], call).first else {
+            throw RequestError.notSuppressed(call.subject)
+        }
+        return entry
+    }
+
+    private static func find(ids: [String], _ call: CallContext) async throws -> [SuppressedAddress] {
+        let wanted = Set(ids.map { $0.lowercased() })
+        return try await call.account.suppressions().filter { wanted.contains(id($0)) }
+    }
+
+    private static func removeMany(_ call: CallContext) async throws -> MailAPIAnswer {
+        var body = try call.body()
+        let (addresses, ids) = (try body.texts("emails"), try body.texts("ids"))
+        try body.end()
+        guard addresses.isEmpty != ids.isEmpty else { throw RequestError(.malformed, "expected either emails or ids") }
+        let found = ids.isEmpty ? try await call.account.suppressions(of: addresses) : try await find(ids: ids, call)
+        try await call.account.remove(found)
+        return .object(["data": found.map(deleted)])
+    }
+}

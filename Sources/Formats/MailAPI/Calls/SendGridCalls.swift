@@ -1,0 +1,148 @@
+internal import Primitives
+
+/// The routes of SendGrid's v3 API that send no mail.
+enum SendGridCalls {
+    static let routes: [AccountCall.Route] =
+        general + list("bounces", isComplaint: false) + list("spam_reports", isComplaint: true)
+        + ["blocks", "invalid_emails", "unsubscribes"].flatMap(emptyList)
+
+    private static let scopes = [
+        "mail.send", "mail.batch.create", "mail.batch.read", "user.scheduled_sends.create", "messages.read",
+        "suppression.bounces.read", "suppression.bounces.delete", "suppression.spam_reports.read",
+        "suppression.spam_reports.delete",
+    ]
+    private static let noStoredStatus =
+        "scheduled_sends: a cancellation takes effect at once, so it cannot be listed, changed or undone"
+
+    private static var general: [AccountCall.Route] {
+        [
+            .init("GET", "/v3/scopes") { _ in .object(["scopes": scopes]) },
+            .init("GET", "/v3/messages/*") { describe(try await $0.message(), key: $0.account.profile.name) },
+            // Batch ids are generated but not stored, so any text is a valid batch id.
+            .init("POST", "/v3/mail/batch") { .object(["batch_id": $0.requestID.description], status: 201) },
+            .init("GET", "/v3/mail/batch/*") { .object(["batch_id": $0.subject]) },
+            .init("POST", "/v3/user/scheduled_sends", cancel),
+            .init("GET", "/v3/user/scheduled_sends", rejected: noStoredStatus),
+            .init("GET", "/v3/user/scheduled_sends/*", rejected: noStoredStatus),
+            .init("PATCH", "/v3/user/scheduled_sends/*", rejected: noStoredStatus),
+            .init("DELETE", "/v3/user/scheduled_sends/*", rejected: noStoredStatus),
+        ]
+    }
+
+    // MARK: Messages
+
+    private static func cancel(_ call: CallContext) async throws -> MailAPIAnswer {
+        var body = try call.body()
+        let (batch, status) = (try body.text("batch_id") ?? "", try body.text("status"))
+        try body.end()
+        guard (1...1000).contains(batch.utf8.count) else {
+            throw RequestError(.malformed, "batch_id", "expected the id from POST /v3/mail/batch")
+        }
+        guard status == "cancel" else {
+            throw RequestError(.malformed, "status", "expected cancel; pause is not supported")
+        }
+        try await call.account.cancel(.batch(batch))
+        return .object(["batch_id": batch, "status": "cancel"], status: 201)
+    }
+
+    /// SendGrid has one message per recipient, so this describes the first recipient.
+    private static func describe(_ message: SentMessage, key: String) -> MailAPIAnswer {
+        let recipient = message.recipients.first
+        let outcome = recipient?.outcome ?? .waiting
+        let processed: JSON = ["event_name": "processed", "processed": message.accepted.rfc3339]
+        let events = [processed] + (recipient.map(message.events) ?? []).map { describe($0) }
+        let labels = message.labelPairs
+        let arguments = Dictionary(labels.filter { $0.name != "category" && $0.name != "batch_id" }) { $1 }
+        return .object([
+            "msg_id": message.id.description, "from_email": message.sender, "to_email": recipient?.address ?? "",
+            "subject": message.subject,
+            "status": outcome == .delivered ? "delivered" : outcome.isFinal ? "not_delivered" : "processed",
+            "events": events, "categories": labels.filter { $0.name == "category" }.map(\.value),
+            "unique_args": String(decoding: arguments.json.sortedBytes, as: UTF8.self),
+            "api_key_id": key, "template_id": "", "asm_group_id": 0, "teammate": "", "originating_ip": "",
+            "outbound_ip": "", "outbound_ip_type": "shared",
+        ])
+    }
+
+    private static func describe(_ event: DeliveryEvent) -> JSON {
+        let name =
+            switch event.kind {
+            case .deferred: "deferred"
+            case .delivered: "delivered"
+            case .bounced, .expired: "bounced"
+            case .suppressed, .cancelled: "dropped"
+            case .complained: "spam_report"
+            }
+        let bounceType: String? = event.kind == .bounced ? "hard" : event.kind == .expired ? "soft" : nil
+        let object: JSON = ["event_name": name, "processed": event.time.rfc3339, "reason": event.reply]
+        return object.adding("bounce_type", bounceType)
+    }
+
+    // MARK: Suppressions
+
+    private static func list(_ name: String, isComplaint: Bool) -> [AccountCall.Route] {
+        let path = "/v3/suppression/" + name
+        return [
+            .init("GET", path) { try await page($0, isComplaint: isComplaint) },
+            .init("DELETE", path) { try await removeMany($0, isComplaint: isComplaint) },
+            .init("GET", path + "/*") { call in
+                let found = try await call.account.suppressions(of: [call.subject])
+                return .list(found.filter { $0.isComplaint == isComplaint }.map { describe($0) })
+            },
+            .init("DELETE", path + "/*") { call in
+                _ = try await call.removeSuppression(isComplaint: isComplaint)
+                return MailAPIAnswer(status: 204)
+            },
+        ]
+    }
+
+    private static func emptyList(_ name: String) -> [AccountCall.Route] {
+        let path = "/v3/suppression/" + name
+        return [
+            .init("GET", path) { _ in .list([]) },
+            .init("DELETE", path) { _ in MailAPIAnswer(status: 204) },
+            .init("GET", path + "/*") { _ in .list([]) },
+            .init("DELETE", path + "/*") { throw RequestError.notSuppressed($0.subject) },
+        ]
+    }
+
+    private static func page(_ call: CallContext, isComplaint: Bool) async throws -> MailAPIAnswer {
+        let offset = try call.number("offset", in: 0...Int(Int32.max)) ?? 0
+        let limit = try call.number("limit", in: 1...500) ?? 500
+        // The filter is a prefix, in which `%` matches anything.
+        let filter = call.query("email")?.lowercased() ?? ""
+        let parts = (filter.hasPrefix(bytes: "%") ? [""] : []) + filter.split(bytes: "%")
+        let all = try await call.account.suppressions()
+            .created(from: call.time("start_time"), to: call.time("end_time").map { $0 + .milliseconds(999) })
+            .filter { $0.isComplaint == isComplaint && matches($0.address, parts) }
+        return .list(all.dropFirst(offset).prefix(limit).map { describe($0) })
+    }
+
+    private static func matches(_ address: String, _ parts: [String]) -> Bool {
+        guard var rest = address.removing(prefix: parts.first ?? "") else { return false }
+        for part in parts.dropFirst() {
+            guard let range = rest.firstRange(bytes: part, from: rest.startIndex) else { return false }
+            rest = String(rest[range.upperBound...])
+        }
+        return true
+    }
+
+    private static func removeMany(_ call: CallContext, isComplaint: Bool) async throws -> MailAPIAnswer {
+        var body = try call.body()
+        let (isAll, addresses) = (try body.boolean("delete_all") ?? false, try body.texts("emails"))
+        try body.end()
+        guard isAll == addresses.isEmpty else {
+            throw RequestError(.malformed, "delete_all", "expected either \"delete_all\": true or emails")
+        }
+        let found = isAll ? try await call.account.suppressions() : try await call.account.suppressions(of: addresses)
+        try await call.account.remove(found.filter { $0.isComplaint == isComplaint })
+        return MailAPIAnswer(status: 204)
+    }
+
+    private static func describe(_ entry: SuppressedAddress) -> JSON {
+        let object: JSON = ["email": entry.address, "created": entry.created.unixSeconds]
+        if entry.isComplaint { return object.adding("ip", "") }
+        let status = entry.reason.split(bytes: " ").prefix(2).first { $0.hasPrefix(bytes: "5.") }
+        return object.adding("reason", entry.reason).adding("status", status ?? "5.0.0")
+    }
+}

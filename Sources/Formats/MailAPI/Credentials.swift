@@ -1,0 +1,35 @@
+package enum Credentials: Sendable {
+    case none
+    /// The API key itself, from a bearer token, basic authentication or Postmark's header.
+    case secret([UInt8])
+    /// An AWS Signature Version 4 that was made with the API key.
+    case signature(RequestSignature)
+
+    package init(_ request: MailAPIRequest) throws(RequestError) {
+        if let token = request.header("X-Postmark-Server-Token") {
+            self = .secret(Array(token.utf8))
+            return
+        }
+        guard let header = request.header("Authorization") else {
+            self = .none
+            return
+        }
+        let words = header.split(separator: " ", maxSplits: 1)
+        let rest = words.count == 2 ? String(words[1].drop { $0 == " " }) : ""
+        switch words.first?.lowercased() {
+        case "bearer": self = .secret(Array(rest.utf8))
+        case "basic":
+            // The user is `api`; the password is the key.
+            var decoder = Base64Decoder()
+            var text: [UInt8] = []
+            decoder.append(Array(rest.utf8), to: &text)
+            decoder.finish(into: &text)
+            guard !decoder.isMalformed, let colon = text.firstIndex(of: 0x3a) else {
+                throw RequestError(.wrongKey, "Authorization", "expected base64 of api:KEY")
+            }
+            self = .secret(Array(text[(colon + 1)...]))
+        case "aws4-hmac-sha256": self = .signature(try RequestSignature(rest))
+        default: throw RequestError(.missingKey, "Authorization", "expected Bearer and a key")
+        }
+    }
+}

@@ -1,0 +1,187 @@
+package import Primitives
+package import SMTP
+package import Tracking
+
+/// A message that an application wants to send, in any API.
+package struct MailRequest: Sendable {
+    /// Which suppressions the message ignores. Only suppressions caused by mail from the same API key can be bypassed.
+    package struct Bypass: Sendable {
+        package var bounces = false
+        package var complaints = false
+    }
+
+    /// The prefix of a generated `batch_id`, which groups the copies of one request.
+    package static let copiesBatchPrefix = "copies-"
+    /// The limit for all header fields together, in bytes.
+    static let maximumHeader = 1 << 20
+    private static let maximumLabelBytes = 16 << 10
+    private static let maximumLabels = 200
+    private static let maximumAttachments = 1000
+    private static let tooManyLabels = RequestError(
+        .malformed, "labels",
+        "expected at most \(maximumLabels) labels, with at most \(maximumLabelBytes) bytes in total")
+
+    package var from: Mailbox?
+    /// Where bounces go, if not to `from`.
+    package var envelopeSender: Address?
+    package var to: [Mailbox] = []
+    package var cc: [Mailbox] = []
+    package var bcc: [Mailbox] = []
+    package var replyTo: [Mailbox] = []
+    package var subject: String?
+    package var headers: [NamedValue] = []
+
+    var text: MessagePart?
+    var html: MessagePart?
+    /// The AMP version of the body (`text/x-amp-html`).
+    var amp: MessagePart?
+    /// Further versions of the body, such as a calendar invitation.
+    var alternatives: [(type: MediaType, part: MessagePart)] = []
+    var attachments: [Attachment] = []
+    /// A complete MIME message. It supplies the content, and its header fields take precedence over the request's.
+    var raw: RawMail?
+    /// The content of a raw message that is personalized.
+    var entity: [RawMail.Segment] = []
+
+    /// Mailgun's `recipient-variables`, which ask for a copy for each recipient.
+    var personalization: Personalization?
+    var variables: Variables?
+    var template = TemplateOptions()
+    /// The provider's placeholders for unsubscribe links, which only tracking can fill in.
+    var unsubscribePlaceholders: [String] = []
+    var tracking = TrackingOptions()
+    /// Whether providers' control headers apply. False for SMTP mail from a user without `providerHeaders`.
+    var obeysProviderHeaders = true
+
+    /// The application's metadata, which is stored with the message and never sent.
+    package var labels: [NamedValue] = []
+    /// The values of the labels that are tags. Reports group mail by tag.
+    package var tags: [String] = []
+    package var sendAt: WallTime?
+    /// A delay from now, as an alternative to `sendAt`.
+    package var delay: Duration?
+    package var requiresTLS = false
+    /// The priority, from -9 to 9 (RFC 6710).
+    package var priority: Int8?
+    /// Whether the message is only checked, and not sent.
+    package var isTest = false
+    /// Whether a test message records `accepted` events, as in Mailgun's test mode.
+    package var hasTestEvents = false
+    package var bypass = Bypass()
+    /// Whether it is an error if all recipients are suppressed. Most providers accept such a message, and drop it.
+    package var needsUnsuppressedRecipient = false
+
+    /// The bytes of fields that were read and then dropped. They still count towards the request's limits.
+    var discardedBytes = 0
+    /// The number of names that Mailgun's `suppress-headers` has listed.
+    var suppressedNames = 0
+
+    // Set by `check`.
+    package private(set) var originators = Originators(ofStuffed: [])
+    /// The size of the message in bytes; a lower bound if a text is encoded.
+    package private(set) var size = 0
+    /// The memory that the message takes besides its shared content, in bytes, including `discardedBytes`.
+    private(set) var fieldBytes = 0
+    /// The cost of reading the content once. One step is 32 bytes of the request, or one byte compared with a placeholder.
+    private(set) var steps = 0
+    private var isContentPrepared = false
+    /// Whether other messages share its content.
+    package private(set) var isCopy = false
+
+    // The tracking edits, set by `planTracking`. If set, each recipient gets a separate copy; if nil, the content is unchanged.
+    package internal(set) var plan: TrackingPlan?
+    package internal(set) var list: String?
+
+    /// The addresses of `to`, `cc` and `bcc`, without duplicates.
+    package var recipients: [Address] {
+        var seen: Set<[UInt8]> = []
+        return (to + cc + bcc).map(\.address).filter { seen.insert($0.key).inserted }
+    }
+
+    /// The `To` field as text, for responses that repeat it.
+    package var toText: String { to.map(\.text).joined(separator: ", ") }
+
+    package var sender: Address? { envelopeSender ?? from?.address }
+
+    /// Whether the application composed the MIME structure.
+    package var hasRawContent: Bool { raw != nil || !entity.isEmpty }
+
+    /// Whether the message is written as the application gave it, so that it may be malformed.
+    package var mayNeedRepair: Bool { raw != nil }
+
+    /// The lower-case names of the fields to remove from a raw message.
+    package var removedFields: [String] { raw?.removedFields ?? [] }
+
+    /// The parts in which variables are substituted.
+    var texts: [MessagePart] {
+        [text, html, amp].compactMap(\.self) + alternatives.map(\.part) + entity.compactMap(\.text)
+    }
+
+    /// - Parameter name: What the provider calls a tag.
+    mutating func addTags(_ values: [String], as name: String = "tag") {
+        tags += values
+        labels += values.map { (name, $0) }
+    }
+
+    /// Takes the tags from the labels `category` and `campaign`, for providers whose tags are name-value pairs.
+    mutating func takeTagsFromLabels() {
+        tags = labels.filter { ["category", "campaign"].contains($0.name) }.map(\.value)
+    }
+
+    /// Does the work that all copies of a personalized message share.
+    mutating func prepareForCopies() throws(RequestError) {
+        guard labels.count <= MailRequest.maximumLabels else { throw MailRequest.tooManyLabels }
+        try splitRawMessage()
+        try prepareContent()
+        isCopy = true
+    }
+
+    private mutating func prepareContent() throws(RequestError) {
+        // With a template there is no content yet: each copy renders its own bodies later.
+        guard !isContentPrepared, template.reference == nil else { return }
+        isContentPrepared = true
+        guard hasRawContent || !texts.isEmpty || !attachments.isEmpty else {
+            throw RequestError(.malformed, "text", "is missing: expected text, html or an attachment")
+        }
+        guard attachments.count + alternatives.count <= MailRequest.maximumAttachments else {
+            throw RequestError(.tooLarge, "attachments", "expected at most \(MailRequest.maximumAttachments)")
+        }
+        // Blank alternatives are dropped, because mail readers show the last one even if it is empty.
+        if amp?.lines.isBlank == true, texts.count > 1 { amp = nil }
+        if html?.lines.isBlank == true, texts.count > 1 { html = nil }
+        if text?.count == 0, texts.count > 1 { text = nil }
+        try normalizeContentIDs()
+    }
+
+    /// Validates and sizes the message, so that composing it cannot fail.
+    mutating func check(maximumSize: Int) throws(RequestError) {
+        try completeFromRawHeader()
+        guard from != nil else { throw RequestError(.malformed, "from", "is missing") }
+        guard !to.isEmpty || !cc.isEmpty || !bcc.isEmpty else { throw RequestError(.malformed, "to", "is missing") }
+        try renderTemplate()
+        try prepareContent()
+        try normalizeHeaders()
+        let labelBytes = labels.reduce(0) { $0 + $1.name.utf8.count + $1.value.utf8.count }
+        guard labelBytes <= MailRequest.maximumLabelBytes, labels.count <= MailRequest.maximumLabels else {
+            throw MailRequest.tooManyLabels
+        }
+        let layout = try MessageLayout(self, boundary: MessageLayout.longestBoundary)
+        originators = Originators(ofStuffed: DotStuffing.stuffed(layout.header + (raw?.header.bytes ?? [])))
+        fieldBytes = layout.literalBytes + labelBytes + (variables?.size ?? 0) + 64 * (headers.count + labels.count)
+        fieldBytes += discardedBytes
+        steps = layout.sourceBytes / 32
+        if let syntax = variables?.syntax { for part in texts { steps += try part.search(for: syntax).steps } }
+        size = layout.size.lowerBound
+        if size <= maximumSize, layout.size.upperBound > maximumSize {
+            size = MessageWriter(layout).measure(upTo: maximumSize)
+        }
+        guard size <= maximumSize else {
+            throw RequestError(.tooLarge, "the message is larger than \(maximumSize) bytes (smtp.maximumMessageSize)")
+        }
+    }
+}
+
+extension Address {
+    /// A key for comparisons, which is equal for addresses that differ only in the case of their domain.
+    var key: [UInt8] { Array(localPart) + [0x40] + domainKey.utf8 }
+}

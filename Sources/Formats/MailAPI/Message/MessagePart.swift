@@ -1,0 +1,197 @@
+internal import Primitives
+internal import Synchronization
+
+/// The content of a body, an attachment or a raw message. It stays in the request. The copies of a personalized message share
+/// one instance, so it is validated, searched, hashed and encoded once.
+final class MessagePart: Sendable {
+    /// The properties of a text that decide its transfer encoding (RFC 2045 §2.7).
+    struct Lines {
+        /// The number of bytes that converting line endings to CRLF adds.
+        var addedBytes = 0
+        var longest = 0
+        var isASCII = true
+        var hasNull = false
+        var isBlank = true
+        private var current = 0
+        private var previous: UInt8 = 0
+
+        /// Whether the text can be sent without an encoding (RFC 5321 §4.5.3.1.6).
+        var fitsSMTP: Bool { !hasNull && longest <= 990 }
+
+        mutating func add(_ bytes: [UInt8]) {
+            for byte in bytes {
+                if byte == 0x0a || byte == 0x0d {
+                    addedBytes += byte == 0x0a && previous == 0x0d ? -1 : 1
+                    current = 0
+                } else {
+                    current += 1
+                    longest = max(longest, current)
+                    if byte > 0x20 { isBlank = false }
+                    if byte >= 0x80 { isASCII = false } else if byte == 0 { hasNull = true }
+                }
+                previous = byte
+            }
+        }
+    }
+
+    struct Search {
+        /// How often each placeholder occurs.
+        var counts: [[UInt8]: Int] = [:]
+        /// What finding them costs, in the units of `MailRequest.steps`.
+        var steps = 0
+    }
+
+    private struct Cache {
+        var lines: Lines?
+        var hash: [UInt8]?
+        var searches: [Placeholders: Result<Search, RequestError>] = [:]
+        var encoded: [UInt8]?
+    }
+
+    let file: BodyFile
+    /// The request's field, for errors.
+    let field: String
+    /// The decoded size in bytes.
+    let count: Int
+    private let cache = Mutex(Cache())
+
+    init(_ file: BodyFile, _ field: String) throws(RequestError) {
+        var count = 0
+        guard MessagePart.read(file, { count += $0.count }) else {
+            throw RequestError(.malformed, field, "expected base64")
+        }
+        (self.file, self.field, self.count) = (file, field, count)
+    }
+
+    convenience init(text: BodyText, _ field: String) throws(RequestError) {
+        try self.init(BodyFile(text: text), field)
+        guard isUTF8 else { throw RequestError(.malformed, field, "expected UTF-8") }
+    }
+
+    /// Visits the decoded content in pieces. Returns false if it is not valid base64.
+    @discardableResult
+    static func read(_ file: BodyFile, _ visit: ([UInt8]) -> Void) -> Bool {
+        var reader = BodyFileReader(file)
+        var piece: [UInt8] = []
+        while reader.read(into: &piece) {
+            visit(piece)
+            piece.removeAll(keepingCapacity: true)
+        }
+        return !reader.isMalformed
+    }
+
+    var isUTF8: Bool {
+        guard !lines.isASCII else { return true }
+        var (rest, isValid) = ([UInt8](), true)
+        MessagePart.read(file) { piece in
+            rest += piece
+            // The last character may continue in the next piece.
+            let end = rest.suffix(4).lastIndex { $0 & 0xc0 != 0x80 } ?? rest.count
+            isValid = isValid && String(validating: rest[..<end], as: UTF8.self) != nil
+            rest.removeFirst(end)
+        }
+        return isValid && String(validating: rest, as: UTF8.self) != nil
+    }
+
+    var lines: Lines {
+        cached(\.lines) {
+            var lines = Lines()
+            MessagePart.read(file) { lines.add($0) }
+            return lines
+        }
+    }
+
+    var hash: [UInt8] {
+        cached(\.hash) {
+            var hash = SHA256()
+            MessagePart.read(file) { hash.update($0) }
+            return hash.finish()
+        }
+    }
+
+    func search(for syntax: Placeholders) throws(RequestError) -> Search {
+        try cached(\.searches[syntax]) {
+            Result { () throws(RequestError) in
+                var (search, reader) = (Search(), PlaceholderReader(file, syntax))
+                while let piece = reader.next() {
+                    try reader.checkProgress(field)
+                    if case .placeholder(let name) = piece { search.counts[name, default: 0] += 1 }
+                    guard search.counts.count <= Placeholders.maximumCount else {
+                        throw RequestError(
+                            .tooLarge, field, "has more than \(Placeholders.maximumCount) different placeholders")
+                    }
+                }
+                search.steps = reader.steps
+                return search
+            }
+        }.get()
+    }
+
+    /// The content in its transfer encoding, cached for the copies of a message that substitute no variables in this part.
+    func encoded(by encode: () -> [UInt8]) -> [UInt8] { cached(\.encoded, encode) }
+
+    private func cached<Value: Sendable>(_ path: WritableKeyPath<Cache, Value?>, _ compute: () -> Value) -> Value {
+        cache.withLock { cache in
+            let value = cache[keyPath: path] ?? compute()
+            cache[keyPath: path] = value
+            return value
+        }
+    }
+}
+
+/// A text part with one recipient's values in the place of its placeholders.
+struct FilledText: Sendable {
+    let part: MessagePart
+    /// Nil if the text has no placeholders.
+    let variables: Variables?
+    let placeholders: [[UInt8]: Int]
+    /// The size in bytes, before line ends are converted.
+    private(set) var count: Int
+    /// Whether it needs no transfer encoding.
+    private(set) var isSevenBit: Bool
+
+    init(_ part: MessagePart, _ variables: Variables?) throws(RequestError) {
+        let placeholders =
+            try variables.map { all throws(RequestError) in try part.search(for: all.syntax).counts } ?? [:]
+        self.placeholders = placeholders
+        self.part = part
+        self.variables = placeholders.isEmpty ? nil : variables
+        var lines = part.lines
+        count = part.count
+        for (name, occurrences) in placeholders {
+            let value = try variables?.requiredValue(of: name) ?? []
+            count += occurrences * (value.count - name.count)
+            // Assume that all values land in the longest line. A line ending in one forces encoding, as `count` would be off.
+            lines.longest += occurrences * value.count
+            if value.contains(where: { $0 < 0x20 || $0 >= 0x80 }) { lines.isASCII = false }
+        }
+        isSevenBit = lines.isASCII && lines.fitsSMTP
+    }
+
+    struct Reader: Sendable {
+        private var source: PlaceholderReader
+        private let variables: Variables?
+
+        init(_ text: FilledText) {
+            source = PlaceholderReader(text.part.file, text.variables?.syntax ?? .literal([]))
+            variables = text.variables
+        }
+
+        /// The next piece of the substituted text; nil at the end. Pieces stay small even if the values are long.
+        mutating func next() -> [UInt8]? {
+            var output: [UInt8] = []
+            while output.count < 32 << 10, let piece = source.next() {
+                switch piece {
+                case .text(let bytes): output += bytes
+                case .placeholder(let name): output += variables?.value(of: name) ?? name
+                }
+            }
+            return output.isEmpty ? nil : output
+        }
+    }
+}
+
+extension SHA256 {
+    // The pointer does not outlive the closure.
+    mutating func update(_ bytes: [UInt8]) { bytes.withUnsafeBytes { update($0) } }
+}

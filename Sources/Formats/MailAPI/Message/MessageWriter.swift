@@ -1,0 +1,130 @@
+internal import Primitives
+internal import SMTP
+internal import Synchronization
+
+/// Encodes the pieces of a `MessageLayout` one after another, with little memory however large they are.
+package final class MessageWriter: Sendable {
+    /// `next` returns at least this many bytes, except at the end.
+    package static let piece = 64 << 10
+    /// Up to this message size in bytes, the copies of a message cache their shared parts in encoded form.
+    private static let maximumCached = 8 << 20
+
+    private struct State {
+        var pieces: ArraySlice<MessageLayout.Piece>
+        var encoder: PartEncoder?
+    }
+
+    private let state: Mutex<State>
+    private let cachesParts: Bool
+
+    init(_ layout: MessageLayout, cachesParts: Bool = false) {
+        state = Mutex(State(pieces: layout.pieces[...]))
+        self.cachesParts = cachesParts
+    }
+
+    /// - Parameter boundary: Random, so that it cannot occur in the content.
+    package convenience init(_ mail: MailRequest, boundary: String) throws(RequestError) {
+        self.init(
+            try MessageLayout(mail, boundary: boundary),
+            cachesParts: mail.isCopy && mail.size <= MessageWriter.maximumCached)
+    }
+
+    /// The next bytes of the message; nil at the end.
+    package func next() -> [UInt8]? {
+        state.withLock { state in
+            var output: [UInt8] = []
+            while output.count < MessageWriter.piece {
+                if state.encoder?.append(to: &output) == true { continue }
+                guard let piece = state.pieces.popFirst() else { break }
+                state.encoder = encoder(for: piece)
+            }
+            return output.isEmpty ? nil : output
+        }
+    }
+
+    /// The message's exact size. Measuring stops early, at some size above the limit, if the message exceeds it.
+    func measure(upTo limit: Int) -> Int {
+        var size = 0
+        while size <= limit, let piece = next() { size += piece.count }
+        return size
+    }
+
+    private func encoder(for piece: MessageLayout.Piece) -> PartEncoder {
+        let shared: MessagePart? =
+            switch piece {
+            case .base64(let part): part
+            case .text(let text) where text.variables == nil: text.part
+            default: nil
+            }
+        guard cachesParts, let shared else { return PartEncoder(piece) }
+        let encoded = shared.encoded {
+            var (encoder, bytes) = (PartEncoder(piece), [UInt8]())
+            while encoder.append(to: &bytes) {}
+            return bytes
+        }
+        return PartEncoder(.literal(encoded))
+    }
+}
+
+/// The state of encoding one piece of the layout.
+private enum PartEncoder {
+    case literal(ArraySlice<UInt8>)
+    case text(FilledText.Reader, LineEnds, QuotedPrintableLines?)
+    case base64(BodyFileReader, rest: [UInt8])
+    case lines(BodyFileReader, LineEnds)
+    case verbatim(BodyFileReader, skipsMailboxLine: Bool)
+
+    /// 57 bytes make a line of 76 characters (RFC 2045 §6.8).
+    private static let row = 57
+    private static let line = 76
+
+    init(_ piece: MessageLayout.Piece) {
+        self =
+            switch piece {
+            case .literal(let bytes): .literal(bytes[...])
+            case .text(let text):
+                .text(FilledText.Reader(text), LineEnds(), text.isSevenBit ? nil : QuotedPrintableLines())
+            case .base64(let part): .base64(BodyFileReader(part.file), rest: [])
+            case .lines(let part): .lines(BodyFileReader(part.file), LineEnds())
+            case .verbatim(let part): .verbatim(BodyFileReader(part.file), skipsMailboxLine: false)
+            case .raw(let part): .verbatim(BodyFileReader(part.file), skipsMailboxLine: true)
+            }
+    }
+
+    /// Appends the next bytes. Returns false once there are no more.
+    mutating func append(to output: inout [UInt8]) -> Bool {
+        let end = PartEncoder.literal([])
+        var piece: [UInt8] = []
+        switch self {
+        case .literal(let bytes):
+            output += bytes.prefix(64 << 10)
+            self = .literal(bytes.dropFirst(64 << 10))
+            return !bytes.isEmpty
+        case .text(var reader, var ends, var encoder):
+            let next = reader.next()
+            piece = next.map { ends.normalized($0) } ?? ends.finish()
+            // The pointer does not outlive the closure.
+            if encoder == nil { output += piece } else { piece.withUnsafeBytes { encoder?.append($0, to: &output) } }
+            if next == nil { encoder?.finish(&output) }
+            self = next == nil ? end : .text(reader, ends, encoder)
+        case .base64(var reader, var rest):
+            let hasMore = reader.read(into: &rest)
+            let count = hasMore ? rest.count / PartEncoder.row * PartEncoder.row : rest.count
+            let text = Base64.encode(Array(rest[..<count]))
+            for start in stride(from: 0, to: text.count, by: PartEncoder.line) {
+                output += text[start...].prefix(PartEncoder.line)
+                output += [0x0d, 0x0a]
+            }
+            self = hasMore ? .base64(reader, rest: Array(rest[count...])) : end
+        case .lines(var reader, var ends):
+            let hasMore = reader.read(into: &piece)
+            output += hasMore ? ends.normalized(piece) : ends.finish()
+            self = hasMore ? .lines(reader, ends) : end
+        case .verbatim(var reader, let skipsMailboxLine):
+            self = reader.read(into: &piece) ? .verbatim(reader, skipsMailboxLine: false) : end
+            // A leading mbox `From ` line is dropped: after the request's added fields, it would end the header.
+            output += piece.dropFirst(skipsMailboxLine ? MessageRepair.headerOffset(in: RawMessage(piece)) : 0)
+        }
+        return true
+    }
+}

@@ -1,0 +1,45 @@
+internal import SMTP
+
+/// The header of a raw MIME message, after the repairs that need no configuration.
+struct RawHeader: Sendable {
+    /// The header's complete lines, without the empty line that ends it.
+    let bytes: [UInt8]
+
+    init(_ message: MessagePart) throws(RequestError) {
+        // The end of a malformed header is known only after repair, so ever longer prefixes are tried.
+        for length in [4 << 10, 256 << 10, ContentCollector.maximumHeader] {
+            let prefix = message.file.prefix(2 * length)
+            // Without an LF in the prefix, lines may end in a bare CR. Only the whole message can show that, so read more.
+            guard prefix.count < 2 * length || prefix.dropLast().contains(0x0a) else { continue }
+            let header = HeaderSection(ofStuffed: DotStuffing.stuffed(RawHeader.repaired(prefix)), limit: length)
+            guard !header.isCut else { continue }
+            bytes = header.bytes
+            return
+        }
+        throw RequestError(
+            .tooLarge, message.field, "the header is larger than \(ContentCollector.maximumHeader >> 20) MiB")
+    }
+
+    init(bytes: [UInt8]) { self.bytes = bytes }
+
+    static func repaired(_ message: [UInt8]) -> [UInt8] {
+        MessageRepair.repaired(message, defaults: MessageRepair.Defaults(domain: "", author: nil))
+    }
+
+    /// The unfolded fields whose lower-case name is wanted. Bytes that are not UTF-8 are read as Latin-1.
+    func fields(_ isWanted: (String) -> Bool) -> [NamedValue] {
+        let wholeLines = 0..<(bytes.lastIndex(of: 0x0a).map { $0 + 1 } ?? 0)
+        return HeaderReader(bytes, in: wholeLines, lineEndings: .crlfOrLF).compactMap { field in
+            let name = String(decoding: bytes[field.name], as: UTF8.self).trimmingBlanks
+            guard !name.isEmpty, isWanted(name.lowercased()) else { return nil }
+            let value = bytes[field.value].filter { $0 != 0x0d && $0 != 0x0a }
+            let text = String(validating: value, as: UTF8.self)
+            return (name, (text ?? String(decoding: Charset.utf8(fromLatin1: value), as: UTF8.self)).trimmingBlanks)
+        }
+    }
+
+    func mailboxes(_ name: String) throws(RequestError) -> [Mailbox] {
+        let key = name.lowercased()
+        return try Mailbox.list(fields { $0 == key }.map(\.value), name)
+    }
+}

@@ -1,0 +1,114 @@
+internal import Primitives
+internal import SMTP
+
+/// A MIME message that the application composed.
+struct RawMail: Sendable {
+    /// A piece of the content of a message that is personalized.
+    enum Segment: Sendable {
+        case verbatim(MessagePart)
+        /// A text part that is re-encoded after substitution. `fields` is its header without the content type and encoding.
+        case text(MediaType, fields: [NamedValue], MessagePart)
+
+        var text: MessagePart? { if case .text(_, _, let part) = self { part } else { nil } }
+    }
+
+    /// The size limit in bytes for a personalized message, which is split into its parts in memory.
+    fileprivate static let maximumPersonalized = 16 << 20
+
+    let message: MessagePart
+    let header: RawHeader
+    /// The lower-case names of the header fields to remove.
+    var removedFields: [String] = []
+
+    /// The decoded texts in the first MiB, where mail programs put the bodies.
+    func leadingTexts() throws(RequestError) -> [MessagePart] {
+        try MessageText.all(in: message.file.prefix(1 << 20)).compactMap(\.text).map { text throws(RequestError) in
+            try MessagePart(BodyFile(text: BodyText(text)), message.field)
+        }
+    }
+}
+
+extension MailRequest {
+    mutating func setRaw(_ message: MessagePart) throws(RequestError) {
+        raw = RawMail(message: message, header: try RawHeader(message))
+    }
+
+    /// Amazon SES sends bounces to a raw message's `Return-Path`, unless the request names a sender.
+    mutating func useReturnPath() throws(RequestError) {
+        guard let path = raw?.header.fields({ $0 == "return-path" }).first?.value else { return }
+        raw?.removedFields.append("return-path")
+        guard from == nil, envelopeSender == nil, path != "<>" else { return }
+        envelopeSender = try Mailbox.one(path, "Return-Path")?.address
+    }
+
+    /// Takes the sender and the recipients from a raw message, unless the request names them.
+    mutating func completeFromRawHeader() throws(RequestError) {
+        guard let header = raw?.header else { return }
+        if from == nil { from = try author(in: header) }
+        if to.isEmpty, cc.isEmpty, bcc.isEmpty {
+            (to, cc, bcc) = try (header.mailboxes("To"), header.mailboxes("Cc"), header.mailboxes("Bcc"))
+        }
+        // The request must not add a field that the message already has.
+        let added = Set(headers.map { $0.name.lowercased() } + ["reply-to"])
+        let present = Set(header.fields(added.contains).map { $0.name.lowercased() })
+        if present.contains("reply-to") { replyTo = [] }
+        headers.removeAll { present.contains($0.name.lowercased()) }
+    }
+
+    private func author(in header: RawHeader) throws(RequestError) -> Mailbox {
+        guard let address = Originators(ofStuffed: DotStuffing.stuffed(header.bytes)).authors.first else {
+            throw RequestError(.malformed, "raw", "the message has no From field with a full address")
+        }
+        // The name is optional: a malformed one is no reason to reject the message.
+        let name = try? header.mailboxes("From").first?.name
+        return try Mailbox(name: name ?? "", address: address.description, "From")
+    }
+
+    /// Converts a raw message to header fields and segments, in which variables can be substituted.
+    mutating func splitRawMessage() throws(RequestError) {
+        try completeFromRawHeader()
+        guard let raw = raw.take() else { return }
+        let field = raw.message.field
+        guard raw.message.count <= RawMail.maximumPersonalized else {
+            throw RequestError(
+                .tooLarge, field, "a personalized MIME message can have at most \(RawMail.maximumPersonalized) bytes")
+        }
+        if !raw.header.fields({ $0 == "from" }).isEmpty {
+            envelopeSender = sender
+            from = try author(in: raw.header)
+        }
+        subject = raw.header.fields { $0 == "subject" }.first.map { DecodedText.decoded($0.value) }
+        // Each copy gets its own recipient fields, and a signature would no longer match.
+        let replaced = ["from", "to", "cc", "bcc", "subject", "received", "dkim-signature"] + raw.removedFields
+        headers += raw.header.fields { !replaced.contains($0) && !$0.hasPrefix("content-") }
+            .map { ($0.name, DecodedText.decoded($0.value)) }
+        var content: [UInt8] = []
+        for (name, value) in raw.header.fields({ $0.hasPrefix("content-") }) {
+            content += try HeaderText.line(name, try HeaderText.unfolded(value, name))
+        }
+        let message = RawHeader.repaired(raw.message.file.prefix(.max))
+        let start = message.firstRange(of: Array("\r\n\r\n".utf8))?.upperBound ?? message.count
+        entity = try RawMail.segments(of: content + [0x0d, 0x0a] + message[start...], field)
+    }
+}
+
+extension RawMail {
+    fileprivate static func segments(of content: [UInt8], _ field: String) throws(RequestError) -> [Segment] {
+        func verbatim(_ range: Range<Int>) throws(RequestError) -> Segment {
+            .verbatim(try MessagePart(BodyFile(text: BodyText(Array(content[range]))), field))
+        }
+        var (segments, position) = ([Segment](), 0)
+        for part in MessageText.all(in: content) {
+            guard let text = part.text else {
+                throw RequestError(.malformed, field, "a \(part.type) part does not match its charset: send UTF-8")
+            }
+            let header = RawHeader(bytes: Array(content[part.header]))
+            let type = try MediaType(header.fields { $0 == "content-type" }.first?.value ?? part.type, field)
+            let others = header.fields { $0 != "content-type" && $0 != "content-transfer-encoding" }
+            segments.append(try verbatim(position..<part.header.lowerBound))
+            segments.append(.text(type, fields: others, try MessagePart(text: BodyText(text), field)))
+            position = part.body.upperBound
+        }
+        return segments + [try verbatim(position..<content.count)]
+    }
+}

@@ -1,0 +1,147 @@
+internal import Primitives
+internal import Synchronization
+package import Templates
+
+/// The templates that one request uses. Each is read and parsed once, and all messages share a limit on their rendering.
+package final class TemplateLibrary: Sendable {
+    /// Finds a template by its name or ID, and a version by its number or tag. It may block.
+    package typealias Source = @Sendable (_ name: String, _ version: String?) throws(RequestError) -> TemplateContent?
+
+    private struct Loaded: Sendable {
+        let template: Template
+        let content: TemplateContent
+        let defaults: TemplateValue
+    }
+
+    /// The rendering budget that all messages of a request share, because they all stay in memory until they are queued.
+    private static let requestLimit = RenderingCost(steps: 50_000_000, bytes: 128 << 20)
+
+    private let source: Source
+    private let isForBroadcast: Bool
+    private let loaded = Mutex<[[String?]: Result<Loaded, RequestError>]>([:])
+    private let spent = Mutex(RenderingCost(steps: 0, bytes: 0))
+
+    /// - Parameter isForBroadcast: If true, names in the data ignore case, as contact attributes do, and `requestLimit`
+    ///   does not apply, because the caller limits the messages in memory.
+    package init(isForBroadcast: Bool = false, _ source: @escaping Source) {
+        (self.isForBroadcast, self.source) = (isForBroadcast, source)
+    }
+
+    package var isUsed: Bool { loaded.withLock { !$0.isEmpty } }
+
+    /// Checks a template before it is saved.
+    ///
+    /// - Parameter layout: The content of the layout that it names; nil if there is no such template.
+    package static func validate(_ content: TemplateContent, layout: TemplateContent?) throws(RequestError) {
+        _ = try parse(content, "")
+        try checkLayout(content, layout)
+    }
+
+    private static func checkLayout(_ content: TemplateContent, _ layout: TemplateContent?) throws(RequestError) {
+        guard let name = content.layout else { return }
+        guard let layout else { throw RequestError(.unknownTemplate, "layout", "no template is named \(name)") }
+        for part in [TemplatePart.text, .html] where layout[part]?.contains(bytes: "@content") == false {
+            throw RequestError(.malformed, "layout", "the \(part.rawValue) of \(name) lacks {{{@content}}}")
+        }
+    }
+
+    /// - Parameters:
+    ///   - data: The members of the data; of equal names, the last one counts.
+    ///   - field: The request's field that names the template.
+    package func render(_ name: String, version: String?, _ data: [(name: String, value: TemplateValue)], field: String)
+        throws(RequestError) -> (output: Template.Output, dialect: Dialect)
+    {
+        let main = try load(name, version, field)
+        let layout = try main.content.layout.map { name throws(RequestError) in try load(name, nil, field) }
+        try TemplateLibrary.checkLayout(main.content, layout?.content)
+        let members = (layout?.defaults.members ?? []) + main.defaults.members + data
+        try spend(RenderingCost(steps: members.count, bytes: 0))
+        let output: Template.Output
+        do {
+            output = try main.template.render(
+                .object(.init(members, ignoresCase: isForBroadcast)), in: layout?.template)
+        } catch {
+            // A failed rendering does not report its cost, so charge the per-message maximum to the request's budget.
+            try spend(RenderingCost(steps: RenderingCost.messageLimit.steps, bytes: 0))
+            throw RequestError(error.exceedsLimit ? .tooLarge : .malformed, field, "\(name): \(error)")
+        }
+        try spend(output.cost)
+        return (output, main.template.dialect)
+    }
+
+    func spend(_ cost: RenderingCost) throws(RequestError) {
+        guard !isForBroadcast else { return }
+        let limit = TemplateLibrary.requestLimit
+        let isWithin = spent.withLock {
+            ($0.steps, $0.bytes) = ($0.steps + cost.steps, $0.bytes + cost.bytes)
+            return $0.steps <= limit.steps && $0.bytes <= limit.bytes
+        }
+        guard isWithin else {
+            throw RequestError(
+                .tooLarge,
+                "the rendered messages take more than \(limit.bytes) bytes or \(limit.steps) steps together: send fewer per request"
+            )
+        }
+    }
+
+    private func load(_ name: String, _ version: String?, _ field: String) throws(RequestError) -> Loaded {
+        if let known = loaded.withLock({ $0[[name, version]] }) { return try known.get() }
+        let result = Result { () throws(RequestError) in
+            guard let content = try source(name, version) else {
+                let wanted = version.map { "\(name) with the version \($0)" } ?? name
+                throw RequestError(.unknownTemplate, field, "this key has no template \(wanted) (baton template add)")
+            }
+            try spend(RenderingCost(steps: content.size, bytes: content.size))
+            return try TemplateLibrary.parse(content, field)
+        }
+        loaded.withLock { $0[[name, version]] = result }
+        return try result.get()
+    }
+
+    private static func parse(_ content: TemplateContent, _ field: String) throws(RequestError) -> Loaded {
+        let template: Template
+        do { template = try Template(content) } catch { throw RequestError(.malformed, field, error.description) }
+        let defaults = try TemplateValue(json: content.defaults ?? "{}", "defaults")
+        return Loaded(template: template, content: content, defaults: defaults)
+    }
+}
+
+extension TemplateValue {
+    package init(json: String, _ field: String) throws(RequestError) {
+        try self.init(object: JSONNode(document: BodyText(Array(json.utf8)), field), field)
+    }
+
+    /// Converts a parsed JSON object.
+    ///
+    /// - Parameter edit: Transforms the text of every string and number.
+    init(
+        object node: JSONNode, _ field: String, chargedTo library: TemplateLibrary? = nil,
+        edit: (String) throws(RequestError) -> String = { $0 }
+    ) throws(RequestError) {
+        var count = 0
+        func value(_ node: JSONNode) throws(RequestError) -> TemplateValue {
+            // Values are counted again, because the JSON reader counts a whole list of small numbers as one.
+            count += 1
+            guard count <= JSONReader.maximumValues else {
+                throw RequestError(.tooLarge, field, "has more than \(JSONReader.maximumValues) values")
+            }
+            try library?.spend(RenderingCost(steps: 2 + node.ownBytes / 64, bytes: 0))
+            switch node {
+            case .null: return .null
+            case .boolean(let flag): return .boolean(flag)
+            case .number(let digits): return TemplateValue(number: try edit(digits.string(field)))
+            case .text(let text): return .text(try edit(text.string(field)))
+            case .object(let members):
+                return .object(Members(try members.map { name, node throws(RequestError) in (name, try value(node)) }))
+            case .list, .numbers:
+                guard let items = node.items else { throw .tooLong(field, limit: BodyText.maximumField / 16) }
+                return .list(try items.map(value))
+            }
+        }
+        switch node {
+        case .object: self = try value(node)
+        case _ where node.isEmpty: self = .null
+        default: throw RequestError(.malformed, field, "expected an object, got \(node.kind)")
+        }
+    }
+}

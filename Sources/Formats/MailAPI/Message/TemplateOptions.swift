@@ -1,0 +1,98 @@
+internal import Primitives
+internal import Templates
+
+/// A request's choice of a stored template, and the data to render it with.
+struct TemplateOptions: Sendable {
+    /// Nil where templates are not available: for SMTP mail, and for Postmark's test token.
+    var library: TemplateLibrary?
+    /// The template's name or ID, and the request's field that has it.
+    private(set) var reference: (name: String, field: String)?
+    var version: String?
+    /// The JSON objects with the template's data. A later object's members replace those of an earlier one.
+    private(set) var data: [(node: JSONNode, field: String)] = []
+    /// Data that does not come from JSON.
+    var values: [(name: String, value: TemplateValue)] = []
+    /// As at SendGrid, the template's subject and bodies win, and embed the request's at `<%subject%>` and `<%body%>`.
+    var wrapsRequest = false
+
+    /// Sets the template's name or ID, ignoring 0, which clients in typed languages send for no template.
+    mutating func setName(_ name: String?, _ field: String) {
+        if let name, !name.isEmpty, name != "0" { reference = (name, field) }
+    }
+
+    mutating func addData(_ node: JSONNode?, _ field: String) {
+        if let node, !node.isEmpty { data.append((node, field)) }
+    }
+
+    /// Rejects template data in a request without a template, because the data would be silently lost.
+    func rejectUnusedData(without field: String) throws(RequestError) {
+        guard reference == nil, let first = data.first else { return }
+        throw RequestError(.malformed, first.field, "has no effect without \(field)")
+    }
+}
+
+extension MailRequest {
+    /// Replaces the template by the subject and bodies that it renders. Call it after `fill`.
+    mutating func renderTemplate() throws(RequestError) {
+        guard let (name, field) = template.reference else { return }
+        guard !hasRawContent else { throw RequestError(.malformed, field, "cannot be combined with a MIME message") }
+        guard let library = template.library else {
+            throw RequestError(.unknownTemplate, field, "stored templates need an API key (baton key add NAME)")
+        }
+        let (output, dialect) = try library.render(
+            name, version: template.version, try templateData(library), field: field)
+        if dialect.requiresValues, !output.missing.isEmpty {
+            throw RequestError(
+                .malformed, template.data.last?.field ?? field,
+                "the template \(name) needs a value for \(output.missing.joined(separator: ", "))")
+        }
+        if let rendered = output.parts[.subject], template.wrapsRequest || subject?.isEmpty != false {
+            let limit = HeaderText.maximumValue
+            guard rendered.utf8.count <= limit else { throw .tooLong("subject", limit: limit) }
+            let pieces = (try variables?.filled(rendered) ?? rendered)
+                .split(bytes: "<%subject%>", omittingEmptySubsequences: false)
+            guard (pieces.count - 1) * (subject?.utf8.count ?? 0) <= limit else {
+                throw .tooLong("subject", limit: limit)
+            }
+            subject = pieces.joined(separator: subject ?? "")
+        }
+        text = try body(output.parts[.text], besides: text, library, field)
+        html = try body(output.parts[.html], besides: html, library, field)
+        unsubscribePlaceholders += dialect.unsubscribeNames.values.sorted()
+        template = TemplateOptions()
+    }
+
+    private func templateData(_ library: TemplateLibrary) throws(RequestError) -> [(name: String, value: TemplateValue)]
+    {
+        var members = template.values
+        for (node, field) in template.data {
+            // Converting counts against the rendering budget: a request's messages may share large data, and each converts it.
+            members += try TemplateValue(object: node, field, chargedTo: library) { text throws(RequestError) in
+                // Mailgun's clients pass each recipient's values as `%recipient.name%`.
+                guard let variables, variables.syntax == .mailgun, text.contains(bytes: "%recipient") else {
+                    return text
+                }
+                let filled = try variables.filled(text, limit: BodyText.maximumField)
+                try library.spend(RenderingCost(steps: 16 + text.utf8.count / 4, bytes: filled.utf8.count))
+                return filled
+            }.members
+        }
+        return members
+    }
+
+    private func body(_ rendered: String?, besides own: MessagePart?, _ library: TemplateLibrary, _ field: String)
+        throws(RequestError) -> MessagePart?
+    {
+        guard var rendered else { return own }
+        if let own, !own.lines.isBlank, !template.wrapsRequest {
+            throw RequestError(
+                .malformed, own.field, "the template already has this part; omit it from the request")
+        }
+        if template.wrapsRequest, let place = rendered.firstRange(bytes: "<%body%>", from: rendered.startIndex) {
+            try library.spend(RenderingCost(steps: 0, bytes: own?.count ?? 0))
+            let inserted = own.map { String(decoding: $0.file.prefix($0.count), as: UTF8.self) } ?? ""
+            rendered.unicodeScalars.replaceSubrange(place, with: inserted.unicodeScalars)
+        }
+        return try MessagePart(BodyFile(text: BodyText(Array(rendered.utf8))), field)
+    }
+}

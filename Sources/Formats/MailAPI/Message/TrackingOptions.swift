@@ -1,0 +1,151 @@
+internal import Primitives
+internal import SMTP
+internal import Tracking
+
+/// A request's options for open tracking, click tracking and unsubscribe links.
+struct TrackingOptions: Sendable {
+    enum Clicks: Sendable { case none, html, text, both }
+
+    /// Baton's own placeholder for the unsubscribe link, in mail that belongs to a mailing list.
+    static let placeholder = "{{unsubscribe_url}}"
+    private static let maximumName = 100
+    /// The limit for unsubscribe placeholders, as each costs a search of the content. All providers together have fewer.
+    static let maximumPlaceholders = 32
+
+    /// The tracking switches; nil uses the configuration's default.
+    var opens: Bool?
+    var clicks: Clicks?
+    var isPixelAtTop = false
+    var pixelTag: String?
+    /// The list that the message belongs to, and the request's field that says so.
+    private(set) var list: (name: String, field: String)?
+    /// Postmark's message stream. It counts as a list if its name contains `broadcast`, or the message has an
+    /// unsubscribe placeholder.
+    var stream: String?
+    var footer: UnsubscribeLinks.Footer?
+
+    mutating func setList(_ name: String, _ field: String) throws(RequestError) {
+        guard (1...TrackingOptions.maximumName).contains(name.utf8.count),
+            name.utf8.allSatisfy({ $0 >= 0x20 && $0 != 0x7f })
+        else {
+            throw RequestError(
+                .malformed, field,
+                "expected a name of 1 to \(TrackingOptions.maximumName) bytes without control characters")
+        }
+        list = (name, field)
+    }
+
+    /// Postmark's `TrackLinks`. Like the other switches, it ignores a value that it does not know.
+    mutating func setPostmarkLinks(_ value: String) {
+        clicks =
+            ["none": Clicks.none, "htmlandtext": .both, "htmlonly": .html, "textonly": .text][value.lowercased()]
+            ?? clicks
+    }
+
+    /// Parses a tracking switch such as `yes` or `disabled`; nil if the value is unclear.
+    static func flag(_ value: String) -> Bool? {
+        if ["yes", "true", "1", "enabled"].contains(value.trimmingBlanks.lowercased()) { return true }
+        return TestFlag.isOff(value) || value.lowercased() == "disabled" ? false : nil
+    }
+}
+
+/// The configured tracking defaults for one API key or user.
+package struct TrackingDefaults: Sendable {
+    var opens: Bool
+    var clicks: Bool
+
+    package init(opens: Bool, clicks: Bool) { (self.opens, self.clicks) = (opens, clicks) }
+}
+
+extension MailRequest {
+    /// Sets `plan` and `list`. Switches are ignored while tracking is off, but a request for an unsubscribe link is rejected.
+    ///
+    /// - Parameter defaults: Nil while tracking is off.
+    mutating func planTracking(_ defaults: TrackingDefaults?) throws(RequestError) {
+        if defaults != nil { try obeyTrackingHeaders() }
+        let found = try unsubscribePlaceholdersInUse()
+        guard let defaults else {
+            if let list = tracking.list { throw RequestError(.malformed, list.field, RequestError.noUnsubscribeLinks) }
+            if let first = found.first { throw first.error(RequestError.noUnsubscribeLinks) }
+            return
+        }
+        let isBroadcast = tracking.stream?.lowercased().contains(bytes: "broadcast") == true
+        if isBroadcast { tracking.footer = .init() }
+        if tracking.list == nil, isBroadcast || !found.isEmpty {
+            let tag = found.contains { $0.name == "%tag_unsubscribe_url%" } ? tags.first : nil
+            try tracking.setList(
+                tracking.stream ?? tag ?? MailingList.all, tag == nil ? "MessageStream" : "o:tag")
+        }
+        list = tracking.list?.name
+        var plan = TrackingPlan()
+        let clicks = tracking.clicks ?? (defaults.clicks ? .html : .none)
+        (plan.opens, plan.isPixelAtTop) = (tracking.opens ?? defaults.opens, tracking.isPixelAtTop)
+        (plan.clicksInHTML, plan.clicksInText) = (
+            clicks == .html || clicks == .both, clicks == .text || clicks == .both
+        )
+        plan.pixelTag = tracking.pixelTag
+        plan.unsubscribe = list.map {
+            UnsubscribeLinks(list: $0, placeholders: Set(found.map(\.name)).sorted(), footer: tracking.footer)
+        }
+        plan.unsubscribe?.replacesHeader = found.contains { $0.field.lowercased() == "list-unsubscribe" }
+        guard !plan.isEmpty else { return }
+        if let raw {
+            let message = EditableMessage(RawHeader.repaired(raw.message.file.prefix(1 << 20)))
+            if message.isProtected {
+                if let first = found.first { throw first.error("a signed or encrypted message cannot be changed") }
+                return
+            }
+            // Only the first MiB was examined, so a longer message may still have an HTML body.
+            if raw.message.count <= 1 << 20, !message.bodies.contains(where: \.isHTML) { plan.opens = false }
+        } else if html == nil, entity.isEmpty {
+            plan.opens = false
+        }
+        if !plan.isEmpty { self.plan = plan }
+    }
+
+    private struct PlaceholderUse {
+        let name: String
+        let field: String
+
+        func error(_ reason: String) -> RequestError {
+            RequestError(.malformed, field, "contains \(name), but \(reason)")
+        }
+    }
+
+    /// The unsubscribe placeholders that the message uses. Throws for one in a place where it cannot be filled in.
+    private func unsubscribePlaceholdersInUse() throws(RequestError) -> [PlaceholderUse] {
+        let names = Set(unsubscribePlaceholders).filter { variables?.isDefined($0) != true }.sorted()
+        guard !names.isEmpty else { return [] }
+        guard names.count <= TrackingOptions.maximumPlaceholders else {
+            throw RequestError(.tooLarge, SendGridHeader.name, "names too many tags for unsubscribe links: use one")
+        }
+        let (syntax, patterns) = (Placeholders(names), names.map(BytePattern.init))
+        func uses(inParts parts: [MessagePart]) throws(RequestError) -> [PlaceholderUse] {
+            var uses: [PlaceholderUse] = []
+            for part in parts {
+                uses += try part.search(for: syntax).counts.keys.map {
+                    PlaceholderUse(name: String(decoding: $0, as: UTF8.self), field: part.field)
+                }
+            }
+            return uses
+        }
+        func uses(in fields: [NamedValue]) -> [PlaceholderUse] {
+            fields.flatMap { field, value in
+                let bytes = Array(value.utf8)
+                return zip(names, patterns).filter { $1.firstRange(in: bytes) != nil }.map { name, _ in
+                    PlaceholderUse(name: name, field: field)
+                }
+            }
+        }
+        let others = headers.filter { $0.name.lowercased() != "list-unsubscribe" } + [("subject", subject ?? "")]
+        let misplaced = try uses(inParts: [amp].compactMap(\.self) + alternatives.map(\.part)) + uses(in: others)
+        if let first = misplaced.first {
+            throw first.error("unsubscribe links are put only into text, HTML and List-Unsubscribe")
+        }
+        let inContent = try uses(inParts: texts + (raw?.leadingTexts() ?? [])) + uses(in: variables?.texts ?? [])
+        if let first = inContent.first(where: { $0.name.hasSuffix("_email%") || $0.name.hasPrefix("%recipient.") }) {
+            throw first.error("baton fills in only the providers' placeholders for unsubscribe links")
+        }
+        return inContent + uses(in: headers + (raw?.header.fields { $0 == "list-unsubscribe" } ?? []))
+    }
+}

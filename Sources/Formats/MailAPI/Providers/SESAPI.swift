@@ -1,0 +1,270 @@
+internal import Primitives
+internal import SMTP
+
+/// Amazon SES v2: `SendEmail` and `SendBulkEmail`.
+struct SESAPI: MailAPI {
+    static let placeholder = "{{amazonSESUnsubscribeUrl}}"
+    static let maximumBulk = 50
+
+    func read(_ request: MailAPIRequest) throws(RequestError) -> MailCall {
+        let fields = try ObjectReader(try JSONReader.read(request.body))
+        if request.path.hasSuffix("outbound-bulk-emails") { return try readBulk(fields, request) }
+        return try SESAPI.call(readSingle(fields, request), request)
+    }
+
+    /// Completes and checks a single message, for both versions of the API.
+    static func call(_ mail: MailRequest, _ request: MailAPIRequest) throws(RequestError) -> MailCall {
+        var mail = mail
+        mail.unsubscribePlaceholders = [placeholder]
+        mail.tracking.pixelTag = "{{ses:openTracker}}"
+        mail.takeTagsFromLabels()
+        try mail.useReturnPath()
+        let call = try MailCall(mail, maximumMessageSize: request.maximumMessageSize)
+        // Nodemailer verifies its key by sending to `invalid@invalid`, and expects a rejection.
+        guard try call.messages[0].get().recipients.allSatisfy({ $0.domainKey == "invalid" }) else { return call }
+        throw RequestError(.refusedContent, "mail to the domain \"invalid\" is not accepted")
+    }
+
+    private func readSingle(_ fields: ObjectReader, _ request: MailAPIRequest) throws(RequestError) -> MailRequest {
+        var fields = fields
+        var mail = MailRequest()
+        mail.template.library = request.templates
+        try readCommon(&fields, into: &mail)
+        try readDestination(&fields, into: &mail)
+        guard var content = try fields.object("Content") else {
+            throw RequestError(.malformed, "Content", "is missing")
+        }
+        mail.labels = try fields.namedValues("EmailTags", name: "Name", value: "Value")
+        if var list = try fields.object("ListManagementOptions") {
+            let names = try [list.text("ContactListName"), list.text("TopicName")].compactMap(\.self)
+            try mail.tracking.setList(names.joined(separator: "/"), list.path)
+            try list.end()
+        }
+        try fields.end()
+        if var raw = try content.object("Raw") {
+            try mail.setRaw(raw.file("Data"))
+            try raw.end()
+        } else if var simple = try content.object("Simple") {
+            try readSimple(&simple, into: &mail)
+        } else if var template = try content.object("Template") {
+            if let variables = try readTemplate(&template, into: &mail) { try mail.fill(variables) }
+        }
+        try content.end()
+        return mail
+    }
+
+    private func readCommon(_ fields: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
+        mail.from = try fields.mailbox("FromEmailAddress")
+        mail.replyTo = try fields.mailboxes("ReplyToAddresses")
+        mail.envelopeSender = try fields.mailbox("FeedbackForwardingEmailAddress")?.address
+        fields.ignore(
+            "FromEmailAddressIdentityArn", "FeedbackForwardingEmailAddressIdentityArn", "ConfigurationSetName",
+            "EndpointId", "TenantName")
+        guard var overrides = try fields.object("ConfigurationOverrides"),
+            var tracking = try overrides.object("Tracking")
+        else { return }
+        mail.tracking.opens = try tracking.flag("OpenTrackingEnabled")
+        mail.tracking.clicks = try tracking.flag("ClickTrackingEnabled").map { $0 ? .html : .none }
+    }
+
+    private func readDestination(_ fields: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
+        guard var destination = try fields.object("Destination") else { return }
+        mail.to = try destination.mailboxes("ToAddresses")
+        mail.cc = try destination.mailboxes("CcAddresses")
+        mail.bcc = try destination.mailboxes("BccAddresses")
+        try destination.end()
+    }
+
+    private func readSimple(_ simple: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
+        mail.subject = try content("Subject", of: &simple) { fields throws(RequestError) in try fields.text("Data") }
+        if var body = try simple.object("Body") {
+            mail.text = try content("Text", of: &body) { fields throws(RequestError) in try fields.body("Data") }
+            mail.html = try content("Html", of: &body) { fields throws(RequestError) in try fields.body("Data") }
+            try body.end()
+        }
+        try readExtras(&simple, into: &mail)
+        try simple.end()
+    }
+
+    /// Reads `{ Data, Charset }`. The data is UTF-8, like all JSON, and is sent as such.
+    private func content<Value>(
+        _ name: String, of fields: inout ObjectReader, read: (inout ObjectReader) throws(RequestError) -> Value?
+    ) throws(RequestError) -> Value? {
+        guard var content = try fields.object(name) else { return nil }
+        content.ignore("Charset")
+        let value = try read(&content)
+        try content.end()
+        return value
+    }
+
+    private func readExtras(_ fields: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
+        mail.headers = try fields.namedValues("Headers", name: "Name", value: "Value")
+        for var file in try fields.objects("Attachments") {
+            mail.attachments.append(
+                try Attachment(
+                    file.file("RawContent"), name: file.text("FileName"), type: file.text("ContentType"),
+                    isInline: file.text("ContentDisposition") == "INLINE", contentID: file.text("ContentId")))
+            file.ignore("ContentDescription", "ContentTransferEncoding")
+            try file.end()
+        }
+    }
+
+    /// Reads a template. Returns the default values of its placeholders for inline content; nil for a stored template.
+    private func readTemplate(_ template: inout ObjectReader, into mail: inout MailRequest) throws(RequestError)
+        -> Variables?
+    {
+        for name in ["TemplateArn", "TemplateName"] {
+            mail.template.setName(try template.text(name).map(SESAPI.templateName), template.path(name))
+        }
+        if var content = try template.object("TemplateContent") {
+            mail.subject = try content.text("Subject")
+            mail.text = try content.body("Text")
+            mail.html = try content.body("Html")
+            try content.end()
+        }
+        try readExtras(&template, into: &mail)
+        var variables = mail.template.reference == nil ? Variables(.braces, template.path("TemplateData")) : nil
+        try readData("TemplateData", of: &template, into: &variables, &mail)
+        return variables
+    }
+
+    /// The template's name, given either the name or an ARN that ends in `:template/NAME`.
+    static func templateName(_ text: String) -> String { text.split(bytes: ":template/").last ?? text }
+
+    private func readData(
+        _ name: String, of template: inout ObjectReader, into variables: inout Variables?, _ mail: inout MailRequest
+    ) throws(RequestError) {
+        if let text = try template.source(name), !text.isEmpty {
+            let data = try JSONNode(document: text, template.path(name))
+            if variables == nil { mail.template.addData(data, template.path(name)) }
+            try variables?.add(data)
+        }
+        try template.end()
+    }
+
+    // MARK: Bulk mail
+
+    private func readBulk(_ fields: ObjectReader, _ request: MailAPIRequest) throws(RequestError) -> MailCall {
+        var (fields, common) = (fields, MailRequest())
+        common.template.library = request.templates
+        try readCommon(&fields, into: &common)
+        common.labels = try fields.namedValues("DefaultEmailTags", name: "Name", value: "Value")
+        guard var content = try fields.object("DefaultContent"), var template = try content.object("Template") else {
+            throw RequestError(.malformed, "DefaultContent.Template", "is missing")
+        }
+        let defaults = try readTemplate(&template, into: &common)
+        let entries = try fields.objects("BulkEmailEntries")
+        try content.end()
+        try fields.end()
+        guard (1...SESAPI.maximumBulk).contains(entries.count) else {
+            throw RequestError(.malformed, "BulkEmailEntries", "expected 1 to \(SESAPI.maximumBulk) entries")
+        }
+        try common.prepareForCopies()
+        var call = MailCall(isWhole: false, maximumMessageSize: request.maximumMessageSize)
+        for entry in entries { try call.add { () throws(RequestError) in try personalized(common, defaults, entry) } }
+        return call
+    }
+
+    private func personalized(_ common: MailRequest, _ defaults: Variables?, _ entry: ObjectReader) throws(RequestError)
+        -> MailRequest
+    {
+        var (mail, variables, entry) = (common, defaults, entry)
+        try readDestination(&entry, into: &mail)
+        mail.labels = try mail.labels.replacing(
+            with: entry.namedValues("ReplacementTags", name: "Name", value: "Value"))
+        mail.replaceHeaders(try entry.namedValues("ReplacementHeaders", name: "Name", value: "Value"))
+        if var content = try entry.object("ReplacementEmailContent") {
+            if var template = try content.object("ReplacementTemplate") {
+                try readData("ReplacementTemplateData", of: &template, into: &variables, &mail)
+            }
+            try content.end()
+        }
+        try entry.end()
+        mail.takeTagsFromLabels()
+        if let variables { try mail.fill(variables) }
+        return mail
+    }
+
+    // MARK: Responses
+
+    private struct Accepted: Encodable {
+        var messageID: String
+        enum CodingKeys: String, CodingKey { case messageID = "MessageId" }
+    }
+
+    private struct Bulk: Encodable {
+        struct Entry: Encodable {
+            var status: String
+            var error: String?
+            var messageID: String?
+
+            enum CodingKeys: String, CodingKey {
+                case status = "Status"
+                case error = "Error"
+                case messageID = "MessageId"
+            }
+        }
+        var results: [Entry]
+        enum CodingKeys: String, CodingKey { case results = "BulkEmailEntryResults" }
+    }
+
+    private struct Failure: Encodable { var message: String }
+
+    func answer(_ results: [Result<AcceptedMail, RequestError>], to call: MailCall, _ request: MailAPIRequest)
+        -> MailAPIAnswer
+    {
+        guard request.path.hasSuffix("outbound-bulk-emails") else {
+            return MailAPIAnswer(status: 200, Accepted(messageID: (try? results[0].get())?.id ?? ""))
+        }
+        return MailAPIAnswer(
+            status: 200,
+            Bulk(
+                results: results.map { result in
+                    switch result {
+                    case .success(let mail): Bulk.Entry(status: "SUCCESS", messageID: mail.id)
+                    case .failure(let error): Bulk.Entry(status: SESAPI.status(error), error: error.sentence)
+                    }
+                }))
+    }
+
+    private static func status(_ error: RequestError) -> String {
+        switch error.kind {
+        case .malformed: "INVALID_PARAMETER"
+        case .foreignSender: "MAIL_FROM_DOMAIN_NOT_VERIFIED"
+        case .unknownTemplate: "TEMPLATE_NOT_FOUND"
+        case .tooFast: "ACCOUNT_THROTTLED"
+        case .notNow: "TRANSIENT_FAILURE"
+        default: "MESSAGE_REJECTED"
+        }
+    }
+
+    /// The error message. It starts with Amazon's wording for the errors whose text clients match.
+    static func wording(_ error: RequestError) -> String {
+        switch error.kind {
+        case .wrongKey: "The security token included in the request is invalid: \(error.sentence)"
+        case .foreignSender: "Email address is not verified. \(error.sentence)"
+        case .tooFast: "Maximum sending rate exceeded. \(error.sentence)"
+        default: error.sentence
+        }
+    }
+
+    /// The SDKs choose their exception class by the error name in `x-amzn-ErrorType`.
+    func answer(_ error: RequestError) -> MailAPIAnswer {
+        let (status, name) =
+            switch error.kind {
+            case .malformed, .tooLarge, .otherContent: (400, "BadRequestException")
+            case .refusedContent, .suppressedRecipient, .foreignSender: (400, "MessageRejected")
+            case .missingKey: (403, "MissingAuthenticationTokenException")
+            case .wrongKey: (403, "UnrecognizedClientException")
+            case .wrongSignature: (403, "InvalidSignatureException")
+            case .unknownTemplate, .notFound: (404, "NotFoundException")
+            case .alreadyExists: (400, "AlreadyExistsException")
+            case .tooFast: (429, "TooManyRequestsException")
+            case .notNow: (503, "ServiceUnavailable")
+            case .wrongMethod: (405, "BadRequestException")
+            }
+        var answer = MailAPIAnswer(status: status, Failure(message: SESAPI.wording(error)))
+        answer.headers.append(("x-amzn-ErrorType", name))
+        return answer
+    }
+}

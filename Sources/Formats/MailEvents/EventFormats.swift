@@ -1,0 +1,262 @@
+package import Primitives
+
+/// Renders an event in Baton's own format and in those of the providers. Nil means that the provider has no such event.
+extension MailEvent {
+    private var isFailure: Bool { kind == .deferred || kind == .bounced || kind == .suppressed }
+    private var isVisit: Bool { kind == .opened || kind == .clicked }
+    private var isSubscription: Bool { kind == .unsubscribed || kind == .resubscribed }
+    private var link: JSON { kind == .clicked ? .text(detail) : .absent }
+    private var isUnattended: Bool { machine == "apple" || machine == "scanner" }
+    private var timestamp: JSON { .text(time.rfc3339) }
+
+    package var standard: JSON {
+        let data = JSON.object([
+            "eventId": .text(id), "id": .text(message.id.description), "requestId": .text(message.request.description),
+            "messageId": .optional(message.messageID), "user": .optional(message.user),
+            "sender": .optional(message.sender),
+            "recipient": .text(recipient), "tags": .texts(message.tags), "metadata": .pairs(message.metadata),
+            "list": .optional(isSubscription ? detail : message.list), "cause": .optional(cause.rawValue),
+            "upstream": .optional(upstream), "reply": .optional(replyLine), "url": link,
+            "userAgent": .optional(userAgent),
+            "ip": .optional(client), "machine": .optional(machine),
+        ])
+        return .object(["type": .text("email." + kind.rawValue), "timestamp": timestamp, "data": data])
+    }
+
+    // MARK: SendGrid
+
+    private static let sendGridKeys: Set = [
+        "event", "email", "timestamp", "sg_event_id", "sg_message_id", "smtp-id", "category", "response", "reason",
+        "status", "type", "bounce_classification", "url", "useragent", "ip", "sg_machine_open", "asm_group_id",
+    ]
+
+    var sendGrid: JSON {
+        let name =
+            switch kind {
+            case .accepted, .relayed, .cancelled, .restored: "processed"
+            case .delivered, .deferred: kind.rawValue
+            case .bounced: "bounce"
+            case .suppressed: "dropped"
+            case .complained: "spamreport"
+            case .opened: "open"
+            case .clicked: "click"
+            case .unsubscribed: detail == "*" ? "unsubscribe" : "group_unsubscribe"
+            case .resubscribed: "group_resubscribe"
+            }
+        let common = JSON.object([
+            "event": .text(name), "email": .text(recipient), "timestamp": .number(time.milliseconds / 1000),
+            "sg_event_id": .text(id), "sg_message_id": .text("\(message.request).\(message.id)"),
+            "smtp-id": .optional(message.messageID), "category": .texts(message.tags), "url": link,
+            "useragent": .optional(userAgent), "ip": .optional(client),
+            "sg_machine_open": kind == .opened ? .flag(isUnattended) : .absent,
+            "asm_group_id": Int(message.list).map { .number($0) } ?? .absent,
+        ])
+        let arguments = message.metadata.filter { !Self.sendGridKeys.contains($0.name) }
+        return common.merging(sendGridResult).merging(.pairs(arguments))
+    }
+
+    private var sendGridResult: JSON {
+        switch kind {
+        case .bounced:
+            // listmonk blocks the address unless the classification is "technical" or "content", in lower case.
+            return .object([
+                "reason": .text(replyLine), "status": .optional(enhanced),
+                "type": .text(cause == .hard ? "bounce" : "blocked"),
+                "bounce_classification": .text(cause == .hard ? "Invalid Address" : "technical"),
+            ])
+        case .suppressed:
+            let reason = cause == .unsubscribe ? "Unsubscribed" : cause == .complaint ? "Spam Reporting" : "Bounced"
+            return .object(["reason": .text(reason + " Address")])
+        default: return .object(["response": .optional(replyLine)])
+        }
+    }
+
+    // MARK: Mailgun
+
+    package var mailgunName: String? {
+        kind == .resubscribed || !kind.isPublished ? nil : isFailure ? "failed" : kind.rawValue
+    }
+
+    package var mailgunSeverity: String? { isFailure ? kind == .deferred ? "temporary" : "permanent" : nil }
+
+    /// The Message-ID without angle brackets. All copies of a request report the same id: the one in the API response.
+    package var mailgunMessageID: String {
+        let id = message.messageID.trimmingScalars { $0 == "<" || $0 == ">" }
+        return id.removing(prefix: "\(message.id)@").map { "\(message.request)@\($0)" } ?? id
+    }
+
+    package var mailgun: JSON? {
+        guard let mailgunName else { return nil }
+        // Ghost (the publishing platform) stops mailing an address when it sees Mailgun's own codes 605 and 607.
+        let (reason, number): (String, Int) =
+            switch cause {
+            case .none: (isFailure ? "generic" : "", code)
+            case .hard: ("bounce", code)
+            case .soft: ("generic", code)
+            case .expired: ("old", code)
+            case .suppression: ("suppress-bounce", 605)
+            case .unsubscribe: ("suppress-unsubscribe", 606)
+            case .complaint: ("suppress-complaint", 607)
+            }
+        let status = JSON.object([
+            "code": .number(number), "message": .text(replyLine), "description": .text(reply),
+            "enhanced-code": .optional(enhanced),
+        ])
+        let bot = machine == "proxy" ? "gmail" : machine == "scanner" ? "generic" : machine
+        let fraction = String(1000 + time.milliseconds % 1000).dropFirst()
+        return .object([
+            "event": .text(mailgunName), "id": .text(id),
+            "timestamp": .literal("\(time.milliseconds / 1000).\(fraction)"),
+            "recipient": .text(recipient), "tags": .texts(message.tags), "user-variables": .pairs(message.metadata),
+            "message": message.flags.contains(.test)
+                ? message.mailgunTest(id: mailgunMessageID)
+                : .object(["headers": .object(["message-id": .text(mailgunMessageID), "to": .text(recipient)])]),
+            "severity": .optional(mailgunSeverity ?? ""), "reason": .optional(reason),
+            "delivery-status": isFailure || kind == .delivered ? status : .absent, "url": link, "ip": .optional(client),
+            "client-info": isVisit ? .object(["user-agent": .text(userAgent), "bot": .text(bot)]) : .absent,
+        ])
+    }
+
+    // MARK: Postmark
+
+    var postmark: JSON? {
+        let own: JSON
+        switch kind {
+        case .accepted, .relayed, .cancelled, .restored, .suppressed: return nil
+        case .delivered:
+            own = .object(["RecordType": .text("Delivery"), "DeliveredAt": timestamp, "Details": .text(replyLine)])
+        case .deferred: own = postmarkBounce("Transient", code: 2)
+        case .bounced:
+            own = cause == .hard ? postmarkBounce("HardBounce", code: 1) : postmarkBounce("SoftBounce", code: 4096)
+        case .complained: own = postmarkBounce("SpamComplaint", code: 100_001)
+        case .opened, .clicked:
+            own = .object([
+                "RecordType": .text(kind == .opened ? "Open" : "Click"), "ReceivedAt": timestamp,
+                "UserAgent": .text(userAgent), "OriginalLink": link,
+            ])
+        case .unsubscribed, .resubscribed:
+            own = .object([
+                "RecordType": .text("SubscriptionChange"), "ChangedAt": timestamp, "Origin": .text("Recipient"),
+                "SuppressSending": .flag(kind == .unsubscribed),
+                "SuppressionReason": kind == .unsubscribed ? .text("ManualSuppression") : .absent,
+            ])
+        }
+        return own.merging(
+            .object([
+                "MessageID": .text(message.request.ulid.uuid), "Recipient": .text(recipient),
+                "MessageStream": .text(
+                    message.list.isEmpty ? "outbound" : message.list == "*" ? "broadcast" : message.list),
+                "Tag": .optional(message.tags.first ?? ""), "Metadata": .pairs(message.metadata),
+            ]))
+    }
+
+    private func postmarkBounce(_ type: String, code: Int) -> JSON {
+        .object([
+            "RecordType": .text(kind == .complained ? "SpamComplaint" : "Bounce"), "Type": .text(type),
+            "TypeCode": .number(code), "ID": .number(digest.prefix(6).reduce(Int64(0)) { $0 << 8 | Int64($1) }),
+            "Email": .text(recipient), "From": .text(message.sender), "BouncedAt": timestamp,
+            "Description": .text(reply),
+            "Details": .text(replyLine), "Inactive": .flag(cause == .hard || kind == .complained),
+        ])
+    }
+
+    // MARK: Resend and Amazon SES
+
+    private var echoedHeaders: JSON {
+        .list(message.headers.map { .object(["name": .text($0.name), "value": .text($0.value)]) })
+    }
+
+    /// The tags as name-value pairs, for Resend and SES. The first tag that is not already in the metadata as `campaign` is
+    /// reported under the name `category`, followed by the metadata.
+    private var namedTags: [MessageFacts.Pair] {
+        let tag = message.tags.first { tag in !message.metadata.contains { $0.name == "campaign" && $0.value == tag } }
+        return (tag.map { [.init("category", $0)] } ?? []) + message.metadata
+    }
+
+    private var bounceType: JSON { .text(cause == .soft || cause == .expired ? "Transient" : "Permanent") }
+
+    var resend: JSON? {
+        let name: String
+        var own = JSON.absent
+        switch kind {
+        case .relayed, .cancelled, .restored, .unsubscribed, .resubscribed: return nil
+        case .accepted: name = "sent"
+        case .deferred: name = "delivery_delayed"
+        case .delivered, .complained, .opened: name = kind.rawValue
+        case .suppressed where cause == .unsubscribe:
+            (name, own) = ("failed", .object(["failed": .object(["reason": .text("unsubscribed")])]))
+        case .bounced, .suppressed:
+            // Django's Anymail library looks for these words in the bounce message.
+            let words = kind == .bounced ? "The recipient's server sent a bounce message" : "Baton suppressed sending"
+            let bounce = JSON.object([
+                "type": bounceType, "subType": .text(kind == .bounced ? "General" : "Suppressed"),
+                "message": .text("\(words): \(replyLine)"),
+            ])
+            (name, own) = ("bounced", .object(["bounce": bounce]))
+        case .clicked:
+            let click = JSON.object([
+                "link": link, "timestamp": timestamp, "userAgent": .text(userAgent), "ipAddress": .optional(client),
+            ])
+            (name, own) = ("clicked", .object(["click": click]))
+        }
+        let data = JSON.object([
+            "email_id": .text(message.request.ulid.uuid), "created_at": .text(message.id.ulid.time.rfc3339),
+            "from": .text(message.header("From") ?? message.sender), "to": .texts([recipient]),
+            "subject": .text(message.header("Subject") ?? ""), "headers": echoedHeaders,
+            "tags": .pairs(namedTags),
+        ])
+        return .object(["type": .text("email." + name), "created_at": timestamp, "data": data.merging(own)])
+    }
+
+    /// The SES event, without the SNS notification around it.
+    var ses: JSON {
+        let person = JSON.object(["emailAddress": .text(recipient)])
+        let failed = JSON.list([
+            person.merging(.object(["status": .optional(enhanced), "diagnosticCode": .text(replyLine)]))
+        ])
+        let visit = JSON.object(["userAgent": .text(userAgent), "ipAddress": .optional(client), "link": link])
+        let type: String
+        let own: JSON
+        switch kind {
+        case .accepted, .relayed, .cancelled, .restored: (type, own) = ("Send", .absent)
+        case .delivered:
+            (type, own) = ("Delivery", .object(["recipients": .texts([recipient]), "smtpResponse": .text(replyLine)]))
+        case .deferred:
+            (type, own) = ("DeliveryDelay", .object(["delayType": .text("General"), "delayedRecipients": failed]))
+        case .suppressed where cause == .unsubscribe:
+            (type, own) = ("Reject", .object(["reason": .text("Unsubscribed")]))
+        case .bounced, .suppressed:
+            type = "Bounce"
+            own = .object([
+                "bounceType": bounceType,
+                "bounceSubType": .text(kind == .bounced ? "General" : "OnAccountSuppressionList"),
+                "bouncedRecipients": failed, "feedbackId": .text(id),
+            ])
+        case .complained:
+            (type, own) = ("Complaint", .object(["complainedRecipients": .list([person]), "feedbackId": .text(id)]))
+        case .opened: (type, own) = ("Open", visit)
+        case .clicked: (type, own) = ("Click", visit)
+        case .unsubscribed, .resubscribed:
+            let preferences = JSON.object(["unsubscribeAll": .flag(kind == .unsubscribed)])
+            (type, own) = ("Subscription", .object(["contactList": .text(detail), "newTopicPreferences": preferences]))
+        }
+        let mail = JSON.object([
+            "messageId": .text(message.request.description), "timestamp": .text(message.id.ulid.time.rfc3339),
+            "source": .text(message.sender), "destination": .texts([recipient]), "headers": echoedHeaders,
+            "tags": .pairs(namedTags) { .texts([$0]) },
+        ])
+        let key = type.prefix(1).lowercased() + type.dropFirst()
+        return .members([
+            ("eventType", .text(type)), ("mail", mail), (key, JSON.object(["timestamp": timestamp]).merging(own)),
+        ])
+    }
+}
+
+extension JSON {
+    /// An object of these pairs. If a name is repeated, its last value is used.
+    fileprivate static func pairs(_ pairs: [MessageFacts.Pair], _ value: (String) -> JSON = JSON.text) -> JSON {
+        var seen: Set<String> = []
+        return .members(
+            pairs.reversed().filter { seen.insert($0.name).inserted }.reversed().map { ($0.name, value($0.value)) })
+    }
+}

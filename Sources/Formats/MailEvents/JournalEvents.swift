@@ -1,0 +1,87 @@
+package import Journal
+internal import Primitives
+internal import SMTP
+
+/// A message as its `accept` frame describes it. It turns that frame and the message's outcomes into events.
+package struct AcceptedMessage: Sendable {
+    package let facts: MessageFacts
+    /// The recipients except archive copies, which have no events.
+    package let recipients: [String]
+
+    /// - Parameter start: The first bytes of the content, if header fields are to be echoed.
+    package init(_ accept: AcceptRecord, start: [UInt8]) {
+        let fields = accept.headerFields
+        var facts = MessageFacts(accept.id, user: accept.user)
+        facts.sender = String(decoding: accept.reversePath ?? [], as: UTF8.self)
+        facts.messageID = String(decoding: accept.messageIDField, as: UTF8.self)
+        if let id = StoredField.request.values(in: fields).first.flatMap({ ULID(text: $0) }) {
+            facts.request = MessageID(id)
+        }
+        facts.list = StoredField.list.values(in: fields).first ?? ""
+        facts.tags = StoredField.tag.values(in: fields)
+        for words in StoredField.events.values(in: fields) {
+            if words.contains(bytes: "opens") { facts.flags.insert(.tracksOpens) }
+            if words.contains(bytes: "clicks") { facts.flags.insert(.tracksClicks) }
+        }
+        // Each tag is also stored as a label, which must not be repeated in the metadata.
+        var tags = facts.tags
+        for (name, value) in StoredField.label.values(in: fields).compactMap({ $0.split(atFirst: "=") }) {
+            if name == "tag" || name == "category", let index = tags.firstIndex(of: value) {
+                tags.remove(at: index)
+            } else if name != "batch_id" {
+                facts.metadata.append(.init(name, value))
+            }
+        }
+        if !start.isEmpty {
+            let header = HeaderSection(ofStuffed: start, limit: start.count)
+            for name in MessageFacts.echoedFields {
+                facts.headers += header.values(of: name.lowercased()).map { .init(name, DecodedText.decoded($0)) }
+            }
+        }
+        self.facts = facts
+        recipients = accept.recipients.prefix(accept.ownRecipientCount).map { String(decoding: $0, as: UTF8.self) }
+    }
+
+    package var acceptedEvents: [MailEvent] {
+        recipients.map { MailEvent(.accepted, of: facts, to: $0, at: facts.id.ulid.time) }
+    }
+
+    /// The events of a cancellation or its undoing. Only tagged mail has them, because only reports by tag need them;
+    /// other reports take cancellations from the history.
+    package func events(of command: CommandRecord, isCancellation: Bool) -> [MailEvent] {
+        guard !facts.tags.isEmpty else { return [] }
+        let indices = command.recipients.isEmpty ? Array(recipients.indices) : command.recipients.map(Int.init)
+        return indices.filter(recipients.indices.contains).map {
+            MailEvent(
+                isCancellation ? .cancelled : .restored, of: facts, to: recipients[$0], at: command.time,
+                serial: UInt64(clamping: command.time.milliseconds))
+        }
+    }
+
+    /// - Parameters:
+    ///   - isReported: Whether the outcome's upstream reports deliveries itself.
+    ///   - cause: Classifies a failure.
+    package func events(
+        of outcome: OutcomeRecord, isReported: Bool, cause: (Journal.RecipientResult) -> MailEvent.Cause
+    ) -> [MailEvent] {
+        outcome.results.compactMap { result in
+            let kind: MailEvent.Kind? =
+                switch result.status {
+                case .delivered: isReported ? .relayed : .delivered
+                case .failed: result.isSuppressed ? .suppressed : .bounced
+                case .expired: .bounced
+                case .deferred, .unanswered: .deferred
+                // No event, because another upstream is tried at once.
+                case .notSent: nil
+                }
+            guard let kind, result.recipient < recipients.count else { return nil }
+            var event = MailEvent(
+                kind, of: facts, to: recipients[Int(result.recipient)], at: outcome.time,
+                serial: kind == .deferred ? UInt64(clamping: outcome.time.milliseconds) : 0)
+            event.cause = result.status == .expired ? .expired : result.status == .failed ? cause(result) : .none
+            (event.upstream, event.code, event.enhanced) = (outcome.upstream, Int(result.code), result.enhanced)
+            event.reply = String(decoding: result.reply, as: UTF8.self)
+            return event
+        }
+    }
+}

@@ -1,0 +1,75 @@
+/// The AUTH exchange with an upstream (RFC 4954 §4). It chooses the mechanism and sequences the commands. The caller,
+/// which has the SASL implementation and the password, computes the responses.
+struct ClientLogin: Hashable, Sendable {
+    enum Step: Hashable, Sendable {
+        case write([UInt8])
+        /// The caller must respond to this base64 challenge, or give the initial response if it is nil.
+        case ask(mechanism: String, challenge: String?)
+        case done
+        /// The reply is the upstream's rejection; nil if the login failed for another reason.
+        case failed(String, Reply?)
+    }
+
+    /// Some servers reject longer commands, so a longer initial response is sent only after the upstream's 334.
+    private static let maximumCommand = 512
+    /// No SASL mechanism needs more challenges than this.
+    private static let maximumChallenges = 8
+
+    private var mechanism = ""
+    /// AUTH has not been sent yet.
+    private var isNew = true
+    /// An initial response that was too long for the AUTH command.
+    private var held: String?
+    private var challenges = 0
+    /// The mechanism has finished, and has verified the upstream's proof if it requires one.
+    private var isComplete = false
+
+    /// - Parameter known: The mechanisms that the caller supports, in order of preference.
+    mutating func begin(known: [String], offered: [String]) -> Step {
+        guard !offered.isEmpty else {
+            return .failed("does not offer AUTH, but a user is configured for this upstream", nil)
+        }
+        guard let mechanism = known.first(where: offered.contains) else {
+            let names = offered.joined(separator: " ")
+            return .failed("offers AUTH \(names), but Baton can use only: \(known.joined(separator: " "))", nil)
+        }
+        self.mechanism = mechanism
+        return .ask(mechanism: mechanism, challenge: nil)
+    }
+
+    /// - Parameter text: The response in base64. Nil on the first call means that there is no initial response; on a
+    ///   later call, that the challenge was invalid and the login is cancelled.
+    mutating func answer(_ text: String?, isComplete: Bool) -> Step {
+        self.isComplete = isComplete
+        guard isNew else {
+            // `*` cancels the exchange, and the upstream replies 501.
+            return .write(Array("\(text ?? "*")\r\n".utf8))
+        }
+        isNew = false
+        var command = "AUTH \(mechanism)"
+        if let text {
+            let response = text.isEmpty ? "=" : text
+            if command.utf8.count + response.utf8.count + 3 <= ClientLogin.maximumCommand {
+                command += " \(response)"
+            } else {
+                held = text
+            }
+        }
+        return .write(Array("\(command)\r\n".utf8))
+    }
+
+    mutating func handle(_ reply: Reply) -> Step {
+        if reply.isSuccess {
+            guard isComplete else {
+                return .failed(
+                    "accepted the login without proving that it knows the password, as \(mechanism) requires", nil)
+            }
+            return .done
+        }
+        guard reply.code == 334 else { return .failed("rejected the login (\(mechanism))", reply) }
+        if let response = held.take() { return .write(Array("\(response)\r\n".utf8)) }
+        challenges += 1
+        guard challenges <= ClientLogin.maximumChallenges else { return .failed("sent too many AUTH challenges", nil) }
+        return .ask(mechanism: mechanism, challenge: String(decoding: reply.text, as: UTF8.self))
+    }
+}

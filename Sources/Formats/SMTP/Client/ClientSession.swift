@@ -1,0 +1,368 @@
+internal import Primitives
+
+/// The state machine of one connection to an upstream: greeting, EHLO, optional STARTTLS and AUTH, then a sequence of
+/// transactions (RFC 5321 §3). It does no I/O: the caller performs the actions in order and reports the events.
+///
+///     greeting ─220─▶ EHLO ─250─▶ [STARTTLS ─220─▶ handshake ─▶ EHLO] ─▶ [AUTH ─235─▶] ready
+///     ready ─begin─▶ MAIL RCPT… DATA ─354─▶ content ─contentSent and permitFinalDot─▶ final dot ─reply─▶ finished, ready
+///
+/// With CHUNKING (RFC 3030) there is no DATA: `BDAT n` precedes each chunk, and `BDAT 0 LAST` acts as the final dot.
+///
+/// - With PIPELINING (RFC 2920) all commands of a transaction are one write, and those of the next transaction follow
+///   the final dot. The caller may begin the next transaction early; its commands are held back until then.
+/// - The final dot is written only after the caller confirms that the attempt is committed. If the caller refuses, the
+///   connection is dropped, which is the only way to withdraw a message after DATA.
+/// - A connection that is lost before the final dot means 'not sent', and after it 'unanswered'. Only the second can
+///   cause a duplicate.
+/// - Every transaction that began gets exactly one `finished`, and a connection that ends gets one `close`.
+package struct ClientSession: ~Copyable, Sendable {
+    package enum TLS: Hashable, Sendable {
+        /// No STARTTLS, because TLS is not wanted or the connection already uses it.
+        case off
+        /// Use STARTTLS if offered, and continue unencrypted if the upstream rejects it.
+        case opportunistic
+        case required
+    }
+
+    package struct Configuration: Hashable, Sendable {
+        /// Our name in EHLO.
+        package var helo: [UInt8]
+        package var tls: TLS
+        package var pipelining: Bool
+        /// Send content with BDAT if the upstream offers both CHUNKING and PIPELINING.
+        package var chunking: Bool
+        /// SASL mechanisms in order of preference; empty for no login.
+        package var mechanisms: [String]
+
+        package init(
+            helo: String, tls: TLS = .off, pipelining: Bool = true, chunking: Bool = false, mechanisms: [String] = []
+        ) {
+            self.mechanisms = mechanisms
+            self.helo = Array(helo.utf8)
+            self.tls = tls
+            self.pipelining = pipelining
+            self.chunking = chunking
+            precondition(self.helo.allSatisfy { $0 > 0x20 && $0 < 0x7f }, "a host name has no blanks")
+        }
+    }
+
+    package enum Event: Sendable {
+        case reply(Reply)
+        case begin(TransactionRequest)
+        /// All of this transaction's content except the final dot has been written, in this many BDAT chunks.
+        case contentSent(UInt64, chunks: Int = 0)
+        /// The attempt is committed: this transaction's final dot may be written. May come any time after `begin`.
+        case permitFinalDot(UInt64)
+        /// The attempt will not be committed. Before the final dot this drops the connection; after it, it has no
+        /// effect.
+        case refuseFinalDot(UInt64)
+        case tlsStarted
+        /// The SASL response for the `authenticate` action, in base64; nil if there is no initial response or the
+        /// challenge was invalid. `isComplete` means that the mechanism has finished, so a 235 can be trusted.
+        case authenticate(String?, isComplete: Bool)
+        /// The deadline of the last `wait` passed.
+        case timedOut
+        /// The connection ended or failed, with a human-readable reason.
+        case connectionEnded(String)
+        /// Send QUIT and close once the pending transactions have finished.
+        case quit
+    }
+
+    package enum Action: Hashable, Sendable {
+        case write([UInt8])
+        /// Stream the content, dot-stuffed or (if `sendsChunks`) through `ChunkWriter`, then report `contentSent`.
+        case sendContent(UInt64)
+        /// Write `endOfContent` after this transaction's content.
+        case writeDot(UInt64)
+        /// Discard any unread input, perform the TLS handshake as client, then report `tlsStarted`.
+        case startTLS
+        /// Compute the SASL response to this base64 challenge, or the initial response if the challenge is nil.
+        case authenticate(mechanism: String, challenge: String?)
+        indirect case ready(Capabilities)
+        /// Start a new timeout from now, replacing the previous one.
+        case wait(Deadline)
+        case finished(TransactionResult)
+        /// The connection never became ready.
+        indirect case failed(UpstreamFailure)
+        /// Close the connection after flushing the writes. Always the last action.
+        case close
+    }
+
+    /// What the session is waiting for. `ClientTimeouts.limit` gives the duration.
+    package enum Deadline: Hashable, Sendable { case greeting, command, data, finalDot, none }
+
+    enum Phase: Hashable { case greeting, ehlo, helo, startTLS, handshake, login, open, closed }
+
+    package let configuration: Configuration
+    package internal(set) var capabilities = Capabilities()
+    /// The text of the upstream's 220 reply.
+    package internal(set) var greeting: [UInt8] = []
+    package internal(set) var isEncrypted = false
+    /// Transactions that ended on this connection.
+    package private(set) var completed = 0
+
+    var phase = Phase.greeting
+    var parser = ReplyParser()
+    var login = ClientLogin()
+    /// The active transaction and the one queued behind it (never without `current`). Not an enum payload, to mutate them in place.
+    private var current: ClientTransaction?
+    private var next: ClientTransaction?
+    private var needsReset = false
+    private var quitting = false
+    /// The commands that are collected for one write at the end of the current event.
+    var output: [UInt8] = []
+    private var lastDeadline = Deadline.none
+    var hasNewReply = false
+    private let layout = AddressOnly()
+
+    package init(_ configuration: Configuration) {
+        self.configuration = configuration
+    }
+
+    /// Emits the initial timeout. Call it before the first event.
+    package mutating func start(_ actions: inout [Action]) { endEvent(&actions) }
+
+    package var isClosed: Bool { phase == .closed }
+    /// Whether another transaction may begin, either at once or queued after the current one.
+    package var mayBegin: Bool { phase == .open && !quitting && next == nil }
+    /// Whether the next transaction's commands are written before the current one's final reply arrives.
+    package var pipelines: Bool { capabilities.pipelining && configuration.pipelining }
+    package var sendsChunks: Bool { configuration.chunking && capabilities.chunking && pipelines }
+    package var endOfContent: [UInt8] { sendsChunks ? Self.lastChunk : Self.finalDot }
+    private static let lastChunk = Array("BDAT 0 LAST\r\n".utf8)
+    private static let finalDot = Array(".\r\n".utf8)
+    /// The indices in the request of the current transaction's recipients that the upstream has accepted.
+    package var acceptedRecipients: [Int] { current?.acceptedRecipients ?? [] }
+
+    package var stage: Stage {
+        switch phase {
+        case .greeting: .greeting
+        case .ehlo, .helo: .ehlo
+        case .startTLS, .handshake: .startTLS
+        case .login: .login
+        case .open, .closed: current?.stage ?? .mail
+        }
+    }
+
+    /// Consumes all of these bytes from the upstream.
+    package mutating func receive(_ bytes: UnsafeRawBufferPointer, _ actions: inout [Action]) {
+        var rest = bytes
+        do throws(ReplyParser.Malformed) {
+            while !rest.isEmpty, phase != .closed {
+                // Whatever follows the reply to STARTTLS in the clear may be an attacker's (CVE-2011-0411).
+                if phase == .handshake { break }
+                let (consumed, reply) = try parser.next(rest, routine: current?.step.routineCode)
+                rest = UnsafeRawBufferPointer(rebasing: rest[consumed...])
+                guard let reply else { break }
+                handleReply(reply, &actions)
+            }
+        } catch {
+            end(.protocolError(error.description), &actions)
+        }
+        endEvent(&actions)
+    }
+
+    package mutating func handle(_ event: Event, _ actions: inout [Action]) {
+        switch event {
+        case .reply(let reply): handleReply(reply, &actions)
+        case .begin(let request): begin(request, &actions)
+        case .contentSent(let id, let chunks):
+            if current?.request.id == id, current?.step == .content {
+                current?.contentSent = true
+                current?.unansweredChunks += chunks
+                if let due = current?.unansweredChunks, due < 0 {
+                    end(.protocolError("more replies than chunks"), &actions)
+                } else {
+                    finishIfPermitted(&actions)
+                }
+            }
+        case .permitFinalDot(let id): permit(id, .granted, &actions)
+        case .refuseFinalDot(let id): permit(id, .refused, &actions)
+        case .tlsStarted: tlsStarted()
+        case .authenticate(let answer, let isComplete):
+            if phase == .login { logIn(login.answer(answer, isComplete: isComplete), &actions) }
+        case .timedOut: end(.timedOut, &actions)
+        case .connectionEnded(let text): end(.connectionLost(text), &actions)
+        case .quit:
+            quitting = true
+            quitIfIdle(&actions)
+        }
+        endEvent(&actions)
+    }
+
+    /// Ends the handling of an event: emits one write, and a `wait` if the deadline changed or a reply restarts it.
+    private mutating func endEvent(_ actions: inout [Action]) {
+        flush(&actions)
+        let deadline = self.deadline
+        if phase != .closed, deadline != lastDeadline || (hasNewReply && deadline != .none) {
+            actions.append(.wait(deadline))
+        }
+        lastDeadline = deadline
+        hasNewReply = false
+    }
+
+    private mutating func flush(_ actions: inout [Action]) {
+        guard !output.isEmpty else { return }
+        actions.append(.write(output))
+        output = []
+    }
+
+    private var deadline: Deadline {
+        switch phase {
+        case .greeting: .greeting
+        case .ehlo, .helo, .startTLS, .handshake, .login: .command
+        case .closed: .none
+        case .open:
+            switch current?.step {
+            case nil, .queued: .none
+            case .reset, .mail, .recipient, .data: .command
+            case .content: current?.contentSent == true ? .none : .data
+            case .finalDot, .emptyDot: .finalDot
+            }
+        }
+    }
+}
+
+// Closing.
+extension ClientSession {
+    mutating func close(_ actions: inout [Action]) {
+        flush(&actions)
+        phase = .closed
+        actions.append(.close)
+    }
+
+    /// Ends the session after a lost connection, a timeout or a protocol error.
+    private mutating func end(_ reason: NotSent, _ actions: inout [Action]) {
+        switch phase {
+        case .closed: return
+        case .open:
+            current?.stop(reason)
+            conclude(usable: false, &actions)
+        default:
+            output = []
+            actions.append(.failed(UpstreamFailure(stage: stage, text: reason.description)))
+            close(&actions)
+        }
+    }
+}
+
+// Transactions.
+extension ClientSession {
+    private mutating func begin(_ request: TransactionRequest, _ actions: inout [Action]) {
+        guard mayBegin else {
+            assert(phase == .closed || quitting, "begin without mayBegin")
+            var transaction = ClientTransaction(request)
+            transaction.stop(.connectionLost("the session has ended"))
+            return actions.append(.finished(transaction.result(usable: false, stale: completed > 0)))
+        }
+        if let refusal = request.refusal(capabilities) {
+            let results = request.recipients.map { _ in RecipientResult(.failed(refusal), at: .mail) }
+            return actions.append(
+                .finished(TransactionResult(id: request.id, recipients: results, connectionUsable: true)))
+        }
+        guard !request.recipients.isEmpty else {
+            return actions.append(.finished(ClientTransaction(request).result(usable: true, stale: false)))
+        }
+        if current == nil {
+            current = ClientTransaction(request)
+            openCurrent(&actions)
+        } else {
+            next = ClientTransaction(request)
+            if current?.step == .finalDot || current?.step == .emptyDot { openNext() }
+        }
+    }
+
+    private mutating func openCurrent(_ actions: inout [Action]) {
+        guard current?.permission != .refused else { return drop(&actions) }
+        let (pipelined, isChunked) = (pipelines, sendsChunks)
+        current?.open(
+            capabilities, reset: needsReset, pipelined: pipelined, isChunked: isChunked, into: &output)
+        needsReset = false
+    }
+
+    /// Pipelines the next transaction after a final dot. The dot resets the upstream's state, so no RSET is needed.
+    private mutating func openNext() {
+        guard pipelines, next?.permission != .refused else { return }
+        let isChunked = sendsChunks
+        next?.open(capabilities, reset: false, pipelined: true, isChunked: isChunked, into: &output)
+    }
+
+    mutating func handleTransactionReply(_ reply: Reply, _ actions: inout [Action]) {
+        switch current?.handle(reply, into: &output) {
+        case nil: close(&actions)  // Unsolicited: an idle timeout's 421, or a protocol error.
+        case .proceed: break
+        case .sendContent:
+            guard current?.permission != .refused, let id = current?.request.id else { return drop(&actions) }
+            actions.append(.sendContent(id))
+        case .sendEmptyDot:
+            output.append(text: ".\r\n")
+            openNext()
+        case .ended(let usable): conclude(usable: usable, &actions)
+        }
+    }
+
+    private mutating func permit(
+        _ id: UInt64, _ permission: ClientTransaction.Permission, _ actions: inout [Action]
+    ) {
+        if current?.request.id == id, current?.step != .finalDot {
+            current?.permission = permission
+            if permission == .refused { drop(&actions) } else { finishIfPermitted(&actions) }
+        } else if next?.request.id == id {
+            next?.permission = permission
+            // If none of its commands is written yet, only this transaction ends. Otherwise the connection is dropped
+            // when the transaction becomes current.
+            if permission == .refused, var refused = next, refused.step == .queued {
+                next = nil
+                refused.stop(.notPermitted)
+                actions.append(.finished(refused.result(usable: true, stale: false)))
+            }
+        }
+    }
+
+    private mutating func finishIfPermitted(_ actions: inout [Action]) {
+        guard let id = current?.request.id, current?.step == .content, current?.contentSent == true,
+            current?.permission == .granted
+        else { return }
+        current?.finish()
+        flush(&actions)
+        actions.append(.writeDot(id))
+        openNext()
+    }
+
+    private mutating func drop(_ actions: inout [Action]) {
+        current?.stop(.notPermitted)
+        conclude(usable: false, &actions)
+    }
+
+    /// Reports the results of the current transaction, then starts the next one or closes.
+    private mutating func conclude(usable: Bool, _ actions: inout [Action]) {
+        if let done = current.take() {
+            let stale = completed > 0 && done.endedByPeer && !done.isMailAnswered
+            needsReset = done.leftOpen
+            completed += 1
+            actions.append(.finished(done.result(usable: usable, stale: stale)))
+        }
+        guard usable else {
+            output = []
+            if var waiting = next.take() {
+                // The next transaction's MAIL was never answered, so report a stale connection, which does not count as an attempt.
+                waiting.stop(.connectionLost("the session ended during the previous transaction"))
+                actions.append(.finished(waiting.result(usable: false, stale: true)))
+            }
+            return close(&actions)
+        }
+        current = next.take()
+        if current?.step == .queued {
+            openCurrent(&actions)
+        } else if current?.permission == .refused {
+            drop(&actions)
+        }
+        quitIfIdle(&actions)
+    }
+
+    mutating func quitIfIdle(_ actions: inout [Action]) {
+        guard quitting, phase != .closed, current == nil else { return }
+        output.append(text: "QUIT\r\n")
+        close(&actions)
+    }
+}

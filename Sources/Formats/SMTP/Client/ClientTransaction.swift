@@ -1,0 +1,255 @@
+internal import Primitives
+
+/// One transaction of a `ClientSession`: which reply it expects next, and what each reply decides.
+///
+/// Replies arrive in the order `RSET? MAIL RCPT… DATA .`, and `step` says which is next. With pipelining all commands
+/// up to DATA are written at once; otherwise each is written after the reply to the previous one. With CHUNKING (RFC
+/// 3030) there is no DATA, and each chunk gets a reply.
+struct ClientTransaction: Sendable {
+    enum Step: Hashable {
+        /// Nothing is written yet.
+        case queued
+        case reset, mail
+        case recipient(Int)
+        case data
+        /// DATA got 354. The content is being sent, or the final dot awaits permission.
+        case content
+        case finalDot
+        /// DATA got 354 although no recipient was accepted, so an empty message is sent (RFC 2920 §3.1).
+        case emptyDot
+
+        /// The success code expected for MAIL, RCPT or DATA. The parser skips the text of a reply with this code.
+        var routineCode: Int? {
+            switch self {
+            case .mail, .recipient: 250
+            case .data: 354
+            default: nil
+            }
+        }
+    }
+
+    enum Permission: Hashable { case awaited, granted, refused }
+
+    /// What the session has to do after a reply.
+    enum Verdict {
+        case proceed, sendContent, sendEmptyDot
+        /// Every recipient has a result. `usable` says whether the connection can be reused.
+        case ended(usable: Bool)
+    }
+
+    let request: TransactionRequest
+    private(set) var step = Step.queued
+    var permission = Permission.awaited
+    var contentSent = false
+    /// Chunks sent minus chunks answered. Negative while replies arrive before the caller reports `contentSent`.
+    var unansweredChunks = 0
+    /// The upstream's transaction is still open, so RSET must precede the next MAIL.
+    private(set) var leftOpen = false
+    /// The upstream sent 421 or the connection was lost. Used to compute `staleConnection`.
+    private(set) var endedByPeer = false
+
+    private var offers = Capabilities()
+    private var pipelined = false
+    private var isChunked = false
+    /// Empty until the first recipient has an outcome.
+    private var results: [RecipientResult] = []
+    private var accepted = 0
+    private var mailRefused = false
+
+    init(_ request: TransactionRequest) { self.request = request }
+
+    var stage: Stage {
+        switch step {
+        case .queued, .reset, .mail: .mail
+        case .recipient: .rcpt
+        case .data: .data
+        case .content, .emptyDot: .content
+        case .finalDot: .finalDot
+        }
+    }
+
+    var isMailAnswered: Bool {
+        switch step {
+        case .queued, .reset, .mail: false
+        default: true
+        }
+    }
+
+    var acceptedRecipients: [Int] {
+        request.recipients.indices.filter { results.isEmpty || results[$0].outcome == .notSent(.undecided, nil) }
+    }
+
+    /// Writes the first commands.
+    mutating func open(
+        _ offers: Capabilities, reset: Bool, pipelined: Bool, isChunked: Bool, into output: inout [UInt8]
+    ) {
+        self.offers = offers
+        self.pipelined = pipelined
+        self.isChunked = isChunked
+        step = reset ? .reset : .mail
+        if reset { output.append(text: "RSET\r\n") }
+        if pipelined {
+            output.append(mail: request, offers)
+            for index in request.recipients.indices { output.append(recipient: index, of: request, offers) }
+            if !isChunked { output.append(text: "DATA\r\n") }
+        } else if !reset {
+            output.append(mail: request, offers)
+        }
+    }
+
+    /// Records that the final dot has been written.
+    mutating func finish() {
+        step = .finalDot
+    }
+
+    mutating func handle(_ reply: Reply, into output: inout [UInt8]) -> Verdict {
+        // 421 can follow any command (RFC 5321 §3.8). It defers the message only after the final dot; before, it means 'not sent'.
+        if reply.code == 421, step != .finalDot {
+            endedByPeer = true
+            stop(.closing, reply)
+            return .ended(usable: false)
+        }
+        switch step {
+        case .queued: return violation(reply)
+        case .reset:
+            guard reply.isSuccess else { return violation(reply) }
+            step = .mail
+            if !pipelined { output.append(mail: request, offers) }
+            return .proceed
+        case .mail: return handleMailReply(reply, into: &output)
+        case .recipient(let index): return handleRecipientReply(index, reply, into: &output)
+        case .data: return handleDataReply(reply)
+        case .content where isChunked && reply.isSuccess: return handleChunkReply(reply)
+        case .content:
+            // An early reply: some servers reject a message before its end, and then disconnect.
+            guard reply.code >= 400 else { return violation(reply) }
+            decide(reply, at: .content)
+            return .ended(usable: false)
+        case .finalDot where unansweredChunks > 0: return handleChunkReply(reply)
+        case .finalDot:
+            if (300..<400).contains(reply.code) {
+                stop(.protocolError("'\(reply)' to the final dot"), reply)
+                return .ended(usable: false)
+            }
+            decide(reply, at: .finalDot)
+            return .ended(usable: reply.code != 421)
+        case .emptyDot: return .ended(usable: reply.code < 300 || reply.code >= 400)
+        }
+    }
+
+    private mutating func handleMailReply(_ reply: Reply, into output: inout [UInt8]) -> Verdict {
+        if reply.isSuccess {
+            step = .recipient(0)
+            if !pipelined { output.append(recipient: 0, of: request, offers) }
+            return .proceed
+        }
+        guard reply.code >= 400 else { return violation(reply) }
+        decide(reply, at: .mail)
+        mailRefused = true
+        guard pipelined else { return .ended(usable: true) }
+        step = .recipient(0)
+        return .proceed
+    }
+
+    private mutating func handleRecipientReply(_ index: Int, _ reply: Reply, into output: inout [UInt8]) -> Verdict {
+        guard !(300..<400).contains(reply.code) else { return violation(reply) }
+        if reply.isSuccess {
+            // A server that accepts RCPT after rejecting MAIL is broken, so the message is not sent to it.
+            guard !mailRefused else { return .ended(usable: false) }
+            accepted += 1
+        } else if !mailRefused {
+            if results.isEmpty { settle(RecipientResult(.notSent(.undecided, nil), at: .mail)) }
+            results[index] = judge(recipient: reply)
+        }
+        if index + 1 < request.recipients.count {
+            step = .recipient(index + 1)
+            if !pipelined { output.append(recipient: index + 1, of: request, offers) }
+            return .proceed
+        }
+        if isChunked {
+            guard accepted > 0 else {
+                leftOpen = !mailRefused
+                return .ended(usable: true)
+            }
+            step = .content
+            return .sendContent
+        }
+        if !pipelined {
+            guard accepted > 0 else {
+                leftOpen = true
+                return .ended(usable: true)
+            }
+            output.append(text: "DATA\r\n")
+        }
+        step = .data
+        return .proceed
+    }
+
+    /// Handles the reply to a chunk. If one chunk is rejected, the whole message has failed (RFC 3030 §2).
+    private mutating func handleChunkReply(_ reply: Reply) -> Verdict {
+        unansweredChunks -= 1
+        guard !reply.isSuccess else { return contentSent && unansweredChunks < 0 ? violation(reply) : .proceed }
+        decide(reply, at: .content)
+        return .ended(usable: false)
+    }
+
+    private func judge(recipient reply: Reply) -> RecipientResult {
+        if accepted > 0, reply.saysTooManyRecipients {
+            return RecipientResult(.notSent(.tooManyRecipients, reply), at: .rcpt)
+        }
+        return RecipientResult(reply.isPermanent ? .failed(reply) : .deferred(reply), at: .rcpt)
+    }
+
+    private mutating func handleDataReply(_ reply: Reply) -> Verdict {
+        switch reply.code {
+        case 300..<400:
+            guard !mailRefused else { return .ended(usable: false) }
+            guard accepted > 0 else {
+                step = .emptyDot
+                return .sendEmptyDot
+            }
+            step = .content
+            return .sendContent
+        case 400...:
+            decide(reply, at: .data)
+            leftOpen = !mailRefused
+            return .ended(usable: true)
+        default: return violation(reply)
+        }
+    }
+
+    /// Applies the reply to every recipient that is still undecided.
+    private mutating func decide(_ reply: Reply, at stage: Stage) {
+        let outcome: RecipientResult.Outcome =
+            reply.isSuccess ? .delivered(reply) : reply.isPermanent ? .failed(reply) : .deferred(reply)
+        settle(RecipientResult(outcome, at: stage))
+    }
+
+    private mutating func violation(_ reply: Reply) -> Verdict {
+        stop(.protocolError("unexpected reply"), reply)
+        return .ended(usable: false)
+    }
+
+    /// Aborts the transaction. Undecided recipients become 'not sent', or 'unanswered' if the final dot was written.
+    mutating func stop(_ reason: NotSent, _ reply: Reply? = nil) {
+        if case .connectionLost = reason { endedByPeer = true }
+        switch step {
+        case .finalDot: settle(RecipientResult(.unanswered(reason.description), at: .finalDot))
+        default: settle(RecipientResult(.notSent(reason, reply), at: stage))
+        }
+    }
+
+    private mutating func settle(_ result: RecipientResult) {
+        if results.isEmpty {
+            results = request.recipients.map { _ in result }
+            return
+        }
+        for index in results.indices {
+            if case .notSent(.undecided, _) = results[index].outcome { results[index] = result }
+        }
+    }
+
+    func result(usable: Bool, stale: Bool) -> TransactionResult {
+        TransactionResult(id: request.id, recipients: results, connectionUsable: usable, staleConnection: stale)
+    }
+}

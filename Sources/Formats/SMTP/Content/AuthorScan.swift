@@ -1,0 +1,39 @@
+/// Hashes the first address of a `From` field as its lines arrive, without copying it (RFC 5322 §3.4).
+///
+/// The scheduler uses the hash to share delivery capacity fairly between authors. Display names, comments, case and `+extensions`
+/// are ignored, because bulk senders vary them per recipient.
+struct AuthorScan {
+    private static let basis: UInt32 = 2_166_136_261
+
+    /// FNV-1a. Journals store it, so the function must not change.
+    private(set) var hash = AuthorScan.basis
+    private var isComplete = false
+    private var isQuoted = false
+    private var isEscaped = false
+    private var isInExtension = false
+    private var commentDepth = 0
+
+    /// Takes one line of the field's body.
+    mutating func consume(_ line: Slice<UnsafeRawBufferPointer>) {
+        for byte in line where !isComplete {
+            switch byte {
+            case _ where isEscaped: isEscaped = false
+            case UInt8(ascii: "\\"): isEscaped = true
+            case UInt8(ascii: "\"") where commentDepth == 0: isQuoted.toggle()
+            case _ where isQuoted: add(byte)
+            case UInt8(ascii: "("): commentDepth += 1
+            case UInt8(ascii: ")") where commentDepth > 0: commentDepth -= 1
+            case _ where commentDepth > 0 || isBlank(byte): break
+            case UInt8(ascii: "<"): (hash, isInExtension) = (AuthorScan.basis, false)
+            case UInt8(ascii: ">"): isComplete = true
+            case UInt8(ascii: "+"): isInExtension = true
+            case UInt8(ascii: "@"):
+                isInExtension = false
+                add(byte)
+            default: if !isInExtension { add(byte) }
+            }
+        }
+    }
+
+    private mutating func add(_ byte: UInt8) { hash = (hash ^ UInt32(lowercased(byte))) &* 16_777_619 }
+}

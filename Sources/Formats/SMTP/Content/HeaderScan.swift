@@ -1,0 +1,138 @@
+internal import Primitives
+
+/// Records facts about the header in a `ContentSummary` while the message arrives (RFC 5322 §2.2).
+///
+/// It does not use `HeaderReader` because it runs on every message, on lines that are still in the connection's buffer. It
+/// copies a line only if the line spans two reads.
+struct HeaderScan {
+    /// The bytes kept of a line that spans two reads. This exceeds the longest valid line.
+    private static let maximumKept = 1024
+
+    /// True until the empty line, or a line that is not a field.
+    private(set) var isOpen = true
+    private var hasField = false
+    /// The last field was an empty `Message-ID:`, whose value is on the next line.
+    private var awaitsMessageID = false
+    private var kept: [UInt8] = []
+    /// The lower-case names of the fields whose values are collected.
+    private let wanted: [[UInt8]]
+    /// The current field is being collected, so its continuation lines are too.
+    private var isKeeping = false
+    /// Set while the current field is an address field.
+    private var addresses: MissingDomainScan?
+    /// Set while the last field is the first `From`.
+    private var author: AuthorScan?
+    private var hasFault = false
+
+    init(wanted: [[UInt8]]) { self.wanted = wanted }
+
+    /// Whether the header has a fault that SMTP can carry but receivers reject or misread.
+    var isMalformed: Bool { hasFault || addresses?.isSuspect == true }
+
+    mutating func beginLine(_ bytes: UnsafeRawBufferPointer) {
+        kept.append(contentsOf: bytes.prefix(max(0, HeaderScan.maximumKept - kept.count)))
+    }
+
+    /// Consumes a line with its CRLF, or the rest of a line whose start was passed to `beginLine`.
+    mutating func endLine(_ bytes: UnsafeRawBufferPointer, _ summary: inout ContentSummary) {
+        guard !kept.isEmpty else { return consume(bytes, &summary) }
+        beginLine(bytes)
+        let whole = kept
+        kept = []
+        whole.withUnsafeBytes { consume($0, &summary) }
+    }
+
+    private mutating func consume(_ bytes: UnsafeRawBufferPointer, _ summary: inout ContentSummary) {
+        var start = 0
+        var end = bytes.count
+        if start < end, bytes[start] == 0x2e { (start, hasFault) = (1, true) }
+        while end > start, bytes[end - 1] == 0x0d || bytes[end - 1] == 0x0a { end -= 1 }
+        if start == end {
+            isOpen = false
+        } else if isBlank(bytes[start]), hasField {
+            addresses?.consume(bytes[start..<end])
+            if isKeeping { extendField(bytes[start..<end], &summary) }
+            if author != nil { recordAuthor(bytes[start..<end], &summary) }
+            if awaitsMessageID { recordMessageID(bytes[start..<end], &summary) }
+        } else if let colon = FieldName.end(in: bytes, from: start, to: end) {
+            hasField = true
+            awaitsMessageID = false
+            author = nil
+            hasFault = isMalformed || colon.name < colon.colon
+            addresses = MissingDomainScan(name: start..<colon.name, in: bytes)
+            addresses?.consume(bytes[colon.colon + 1..<end])
+            recordField(bytes, name: start..<colon.name, body: colon.colon + 1..<end, &summary)
+        } else if !hasField, !summary.hasMboxSeparator, isMboxSeparator(bytes, from: start) {
+            (summary.hasMboxSeparator, hasFault) = (true, true)
+        } else {
+            (isOpen, hasFault) = (false, true)
+            summary.beginsWithHeader = hasField
+        }
+    }
+
+    private mutating func recordField(
+        _ bytes: UnsafeRawBufferPointer, name: Range<Int>, body: Range<Int>, _ summary: inout ContentSummary
+    ) {
+        if !wanted.isEmpty { keepField(bytes, name: name, body: body, &summary) }
+        switch name.count {
+        case 3: if hasWord("BCC", in: bytes, at: name.lowerBound) { summary.hasBlindCopies = true }
+        case 4:
+            if hasWord("DATE", in: bytes, at: name.lowerBound) { summary.hasDate = true }
+            guard hasWord("FROM", in: bytes, at: name.lowerBound), !summary.hasFrom else { return }
+            summary.hasFrom = true
+            author = AuthorScan()
+            recordAuthor(bytes[body], &summary)
+        case 8:
+            if hasWord("RECEIVED", in: bytes, at: name.lowerBound) { summary.receivedCount += 1 }
+        case 10:
+            if hasWord("RESENT-BCC", in: bytes, at: name.lowerBound) { summary.hasBlindCopies = true }
+            guard hasWord("MESSAGE-ID", in: bytes, at: name.lowerBound), !summary.hasMessageID else { return }
+            summary.hasMessageID = true
+            awaitsMessageID = true
+            recordMessageID(bytes[body], &summary)
+        case 12:
+            guard hasWord("TLS-REQUIRED", in: bytes, at: name.lowerBound) else { return }
+            let value = bytes[body].drop { isBlank($0) }
+            summary.isTLSOptional =
+                hasWord("NO", in: bytes, at: value.startIndex) && value.dropFirst(2).allSatisfy { isBlank($0) }
+        default: break
+        }
+    }
+
+    private mutating func keepField(
+        _ bytes: UnsafeRawBufferPointer, name: Range<Int>, body: Range<Int>, _ summary: inout ContentSummary
+    ) {
+        let found = wanted.first { wanted in
+            guard wanted.count == name.count else { return false }
+            return zip(wanted, bytes[name]).allSatisfy { $0 == lowercased($1) }
+        }
+        isKeeping = found != nil && summary.headerFields.count < ContentSummary.maximumHeaderFields
+        guard isKeeping, let found else { return }
+        summary.headerFields.append(found + [0x3a])
+        extendField(bytes[body], &summary)
+    }
+
+    /// Adds a line to the last field that is kept, without the white space around the value (RFC 5322 §2.2.3).
+    private func extendField(_ text: Slice<UnsafeRawBufferPointer>, _ summary: inout ContentSummary) {
+        var text = text
+        let last = summary.headerFields.count - 1
+        if summary.headerFields[last].last == 0x3a { text = text.drop { isBlank($0) } }
+        while let end = text.last, isBlank(end) { text.removeLast() }
+        let room = ContentSummary.maximumHeaderField - summary.headerFields[last].count
+        summary.headerFields[last].append(contentsOf: text.prefix(max(0, room)))
+    }
+
+    private mutating func recordAuthor(_ text: Slice<UnsafeRawBufferPointer>, _ summary: inout ContentSummary) {
+        author?.consume(text)
+        summary.author = author?.hash ?? 0
+    }
+
+    private mutating func recordMessageID(_ text: Slice<UnsafeRawBufferPointer>, _ summary: inout ContentSummary) {
+        var text = text
+        while let first = text.first, isBlank(first) { text.removeFirst() }
+        while let last = text.last, isBlank(last) { text.removeLast() }
+        guard !text.isEmpty else { return }
+        awaitsMessageID = false
+        summary.messageID = Array(copying: text)
+    }
+}

@@ -1,0 +1,129 @@
+internal import CByteScan
+
+/// Converts a body to DKIM's "relaxed" canonical form (RFC 6376 §3.4.4), whose hash survives changes to white space.
+///
+/// The input is dot-stuffed, in pieces of any size. White space and line ends are held back until text follows, because they are
+/// dropped at the end of a line and of the body, respectively.
+struct RelaxedBody: Hashable, Sendable {
+    /// The next byte begins a line, so a dot there is dot-stuffing and is dropped.
+    private var beginsLine = true
+    private var endsWithReturn = false
+    private var hasBlank = false
+    private var lineEnds = 0
+    private var isEmpty = true
+
+    /// Passes the output that later input cannot change to `sink`. A long run of empty lines is passed in several pieces.
+    mutating func append(_ wire: UnsafeRawBufferPointer, to sink: Sink) {
+        withUnsafeTemporaryAllocation(byteCount: 4096, alignment: 1) { room in
+            var output = Output(room: room)
+            var state = self
+            var position = 0
+            while position < wire.count {
+                state.consume(wire[position], &output, sink)
+                position += 1
+                guard state.isAfterText else { continue }
+                let end = RelaxedBody.endOfUnchanged(wire, from: position)
+                output.put(UnsafeRawBufferPointer(rebasing: wire[position..<end]), sink)
+                position = end
+            }
+            output.flush(sink)
+            self = state
+        }
+    }
+
+    /// Nothing is pending, and the next byte is within a line.
+    private var isAfterText: Bool { !isEmpty && !beginsLine && !endsWithReturn && !hasBlank && lineEnds == 0 }
+
+    /// Most of a body is already in canonical form. Returns the end of such a run, which never ends in white space.
+    private static func endOfUnchanged(_ wire: UnsafeRawBufferPointer, from start: Int) -> Int {
+        var end = baton_first_not_relaxed(wire.baseAddress, start, wire.count)
+        while end > start {
+            let isLineEnd = end - start >= 2 && wire[end - 2] == 0x0d && wire[end - 1] == 0x0a
+            guard isLineEnd || wire[end - 1] == 0x0d || wire[end - 1] == 0x20 else { break }
+            end -= 1
+        }
+        return end
+    }
+
+    /// The body has ended; its last line gets a line end if it had none.
+    mutating func finish(to sink: Sink) {
+        withUnsafeTemporaryAllocation(byteCount: 16, alignment: 1) { room in
+            var output = Output(room: room)
+            if endsWithReturn { put(0x0d, &output, sink) }
+            if !isEmpty { output.putLineEnd(sink) }
+            output.flush(sink)
+        }
+    }
+
+    typealias Sink = (UnsafeRawBufferPointer) -> Void
+
+    @inline(__always)
+    private mutating func consume(_ byte: UInt8, _ output: inout Output, _ sink: Sink) {
+        if endsWithReturn {
+            endsWithReturn = false
+            if byte == 0x0a {
+                hasBlank = false
+                lineEnds += 1
+                beginsLine = true
+                return
+            }
+            put(0x0d, &output, sink)
+        }
+        let beganLine = beginsLine
+        beginsLine = false
+        switch byte {
+        case 0x0d: endsWithReturn = true
+        case 0x20, 0x09: hasBlank = true
+        case 0x2e where beganLine: break
+        default: put(byte, &output, sink)
+        }
+    }
+
+    @inline(__always)
+    private mutating func put(_ byte: UInt8, _ output: inout Output, _ sink: Sink) {
+        if lineEnds > 0 { putLineEnds(&output, sink) }
+        if hasBlank {
+            output.put(0x20, sink)
+            hasBlank = false
+        }
+        isEmpty = false
+        output.put(byte, sink)
+    }
+
+    private mutating func putLineEnds(_ output: inout Output, _ sink: Sink) {
+        for _ in 0..<lineEnds { output.putLineEnd(sink) }
+        lineEnds = 0
+    }
+
+    private struct Output {
+        let room: UnsafeMutableRawBufferPointer
+        var count = 0
+
+        @inline(__always)
+        mutating func put(_ byte: UInt8, _ sink: Sink) {
+            if count == room.count { flush(sink) }
+            room[count] = byte
+            count += 1
+        }
+
+        /// A long run is passed on without a copy.
+        mutating func put(_ run: UnsafeRawBufferPointer, _ sink: Sink) {
+            guard run.count <= min(256, room.count - count) else {
+                flush(sink)
+                return sink(run)
+            }
+            UnsafeMutableRawBufferPointer(rebasing: room[count...]).copyMemory(from: run)
+            count += run.count
+        }
+
+        mutating func putLineEnd(_ sink: Sink) {
+            put(0x0d, sink)
+            put(0x0a, sink)
+        }
+
+        mutating func flush(_ sink: Sink) {
+            if count > 0 { sink(UnsafeRawBufferPointer(rebasing: room[..<count])) }
+            count = 0
+        }
+    }
+}

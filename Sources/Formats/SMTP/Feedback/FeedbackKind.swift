@@ -1,0 +1,11 @@
+/// What the receiving side reported about a message after an upstream had accepted it.
+package enum FeedbackKind: String, Hashable, Sendable, CaseIterable {
+    /// The mailbox provider accepted the message.
+    case delivered
+    /// Delivery was deferred, and the remote system is still retrying.
+    case deferred
+    /// The remote system has given up.
+    case bounced
+    /// The recipient, or the provider on the recipient's behalf, reported the message as spam.
+    case complained
+}

@@ -1,0 +1,51 @@
+internal import CIDN2
+internal import Primitives
+
+/// The lower-case ASCII form of a domain: `bücher.example` becomes `xn--bcher-kva.example` (RFC 5891, by libidn2). Nil
+/// if it is not a valid host name.
+package func asciiDomain(_ name: String) -> String? {
+    var name = name.hasSuffix(".") ? String(name.dropLast()) : name
+    if name.utf8.contains(where: { $0 >= 0x80 }) {
+        var found: UnsafeMutablePointer<UInt8>?
+        guard idn2_lookup_u8(Array(name.utf8) + [0], &found, Int32(IDN2_NFC_INPUT.rawValue)) == 0, let found else {
+            return nil
+        }
+        defer { idn2_free(found) }
+        name = String(cString: found)
+    }
+    let labels = name.utf8.split(separator: 0x2e, omittingEmptySubsequences: false)
+    let isName =
+        name.utf8.count <= 253
+        && labels.allSatisfy { label in
+            (1...63).contains(label.count)
+                && label.allSatisfy {
+                    (0x61...0x7a).contains($0 | 0x20) || (0x30...0x39).contains($0) || $0 == 0x2d || $0 == 0x5f
+                }
+        }
+    return isName ? name.lowercased() : nil
+}
+
+/// The address in lower case, with an international domain in punycode.
+package func asciiSpelling(of address: String) -> String {
+    let address = address.lowercased()
+    guard let (local, domain) = address.split(atLast: "@"), domain.utf8.contains(where: { $0 >= 0x80 }),
+        let ascii = asciiDomain(domain)
+    else { return address }
+    return "\(local)@\(ascii)"
+}
+
+/// The address in lower case, followed by its other spellings if its domain is international: punycode and Unicode.
+package func spellings(of address: String) -> [String] {
+    var all = [address.lowercased()]
+    let ascii = asciiSpelling(of: address)
+    guard let (local, domain) = ascii.split(atLast: "@"), domain.contains(bytes: "xn--") else { return all }
+    var others = [ascii]
+    var found: UnsafeMutablePointer<CChar>?
+    if idn2_to_unicode_8z8z(domain, &found, 0) == 0, let found {
+        others.append("\(local)@\(String(cString: found))")
+        idn2_free(found)
+    }
+    // Compare bytes, because `String` equality treats composed and decomposed letters as equal.
+    for other in others where !all.contains(where: { $0.utf8.elementsEqual(other.utf8) }) { all.append(other) }
+    return all
+}

@@ -1,0 +1,71 @@
+internal import Primitives
+
+/// Detects a non-ASCII header field at any level of the MIME structure. Such a message needs SMTPUTF8 and no other does,
+/// whatever the client declared (RFC 6531 §3.2, §3.4).
+///
+/// It runs on every message while that arrives, so it uses neither `HeaderReader` nor `MIMEWalker` and tracks no boundaries.
+/// After any line that starts with `--` it looks for `Content-` fields, the only ones with a meaning in a part (RFC 2045 §9).
+/// In a body it therefore examines only the start of each line.
+struct InternationalizedFieldScan: Sendable {
+    /// The bytes kept of a line that spans two reads. This exceeds the longest valid line.
+    private static let maximumKept = 1024
+
+    private enum Section { case header, part, text }
+
+    private(set) var hasFound = false
+    /// A non-ASCII field was found that is not valid UTF-8.
+    private(set) var hasFoundLegacyText = false
+    private var section = Section.header
+    /// The current part is an attached message, so another header follows its own.
+    private var holdsMessage = false
+    /// The current field is one that is checked, so its continuation lines are too.
+    private var isField = false
+    private var kept: [UInt8] = []
+
+    /// Whether the scan is in body text, where only a line that starts with a hyphen (a possible delimiter) matters.
+    var isInText: Bool { section == .text }
+
+    mutating func beginLine(_ bytes: UnsafeRawBufferPointer) {
+        kept.append(contentsOf: bytes.prefix(max(0, Self.maximumKept - kept.count)))
+    }
+
+    /// Consumes a line with its CRLF, or the rest of a line whose start was passed to `beginLine`.
+    mutating func endLine(_ bytes: UnsafeRawBufferPointer) {
+        guard !kept.isEmpty else { return consume(bytes) }
+        beginLine(bytes)
+        kept.withUnsafeBytes { consume($0) }
+        kept.removeAll(keepingCapacity: true)
+    }
+
+    private mutating func consume(_ line: UnsafeRawBufferPointer) {
+        if line.count > 2, line[0] == 0x2d, line[1] == 0x2d {
+            section = .part
+            holdsMessage = false
+            isField = false
+        } else if section != .text {
+            takeField(line)
+        }
+    }
+
+    private mutating func takeField(_ line: UnsafeRawBufferPointer) {
+        if line.count <= 2 {
+            section = holdsMessage ? .header : .text
+            holdsMessage = false
+            isField = false
+        } else if !isBlank(line[0]) {
+            guard let found = FieldName.end(in: line, from: 0, to: line.count) else {
+                // An mbox separator may precede a header.
+                if !isMboxSeparator(line) { section = .text }
+                return
+            }
+            isField = section == .header || hasWord("CONTENT-", in: line, at: 0)
+            if found.name == 12, hasWord("CONTENT-TYPE", in: line, at: 0) {
+                let value = line[(found.colon + 1)...].drop { isBlank($0) }
+                holdsMessage = hasWord("MESSAGE/", in: line, at: value.startIndex)
+            }
+        }
+        guard isField, !line.isASCII else { return }
+        hasFound = true
+        if !isCleanUTF8(line[...]) { hasFoundLegacyText = true }
+    }
+}

@@ -1,0 +1,138 @@
+/// The header of a message or of a MIME part, as it passes through a `TransferEncoder`.
+///
+/// It does not use `HeaderReader` to split the header, because it never holds the whole header. It writes each field as soon
+/// as the field ends, except the fields that a new transfer encoding would replace and the fields after those.
+struct PartHeader: Sendable {
+    /// The limit in bytes for each buffer of fields. Anything beyond it is written unchanged.
+    private static let maximumField = 64 << 10
+
+    /// Only this many bytes of a header are converted to ASCII, which bounds the work for abnormally large headers.
+    private static let maximumEncoded = 1 << 20
+
+    private let isPart: Bool
+    private let purpose: TransferEncoder.Purpose
+    private var field: [UInt8] = []
+    private var encodedCount = 0
+    private var hasField = false
+    private var hasVersion = false
+    private var typeField: [UInt8] = []
+    /// The fields that a new encoding replaces: `Content-Transfer-Encoding`, and a multipart type without a boundary.
+    private var replaceable: [UInt8] = []
+    private var laterFields: [UInt8] = []
+    private var isChanged = false
+    /// A field of this header or an earlier one is not ASCII after encoding.
+    private(set) var hasInternationalizedField = false
+
+    /// `text/plain` if the header has no usable type (RFC 2045 §5.2).
+    private(set) var type = ContentType(nil)
+    /// The transfer encoding, in lower case. Setting it replaces the header's original field.
+    var encoding = "7bit" {
+        didSet { isChanged = true }
+    }
+
+    /// - Parameter isPart: False for the header of a message, which needs a `MIME-Version` (RFC 2045 §4).
+    init(isPart: Bool, _ purpose: TransferEncoder.Purpose) {
+        self.isPart = isPart
+        self.purpose = purpose
+    }
+
+    func next(isPart: Bool) -> PartHeader {
+        var next = PartHeader(isPart: isPart, purpose)
+        next.hasInternationalizedField = hasInternationalizedField
+        return next
+    }
+
+    var isEightBit: Bool { encoding == "8bit" || encoding == "binary" }
+    var isEncoded: Bool { encoding == "base64" || encoding == "quoted-printable" }
+
+    /// Consumes a whole, non-empty line. Returns false if it is not part of a field.
+    mutating func consume(_ line: [UInt8], _ output: inout [UInt8]) -> Bool {
+        line.withUnsafeBytes { bytes in
+            if isBlank(bytes[0]), hasField {
+                append(bytes, to: &output)
+            } else if FieldName.end(in: bytes, from: 0, to: bytes.count) != nil {
+                endField(&output)
+                field = line
+            } else if !hasField, isMboxSeparator(bytes) {
+                output += line
+            } else {
+                return false
+            }
+            hasField = true
+            return true
+        }
+    }
+
+    mutating func append(_ bytes: UnsafeRawBufferPointer, to output: inout [UInt8]) {
+        field.append(contentsOf: bytes)
+        guard field.count > Self.maximumField else { return }
+        pass(field, &output)
+        field = []
+    }
+
+    /// Sets `type` and `encoding`. Call it after the header's last line.
+    mutating func read(isInDigest: Bool, _ output: inout [UInt8]) {
+        endField(&output)
+        let fields = HeaderFields(typeField + replaceable, in: 0..<typeField.count + replaceable.count)
+        let usual = isPart && isInDigest ? "message/rfc822" : nil
+        type = ContentType(typeField.isEmpty ? usual : fields.value("content-type"))
+        let name = fields.value("content-transfer-encoding")?.prefix { $0 != " " && $0 != ";" && $0 != "(" }
+        encoding = name.map { $0.lowercased() } ?? "7bit"
+        isChanged = false
+    }
+
+    /// Adds any missing `MIME-Version` and `Content-Type` for a body that is about to be encoded (RFC 1428 §3).
+    mutating func describe(_ text: [UInt8]) {
+        if !isPart, !hasVersion { laterFields.append(text: "MIME-Version: 1.0\r\n") }
+        guard typeField.isEmpty else { return }
+        let isUTF8 = text.withUnsafeBytes { isCleanUTF8($0[...]) }
+        laterFields += Array("Content-Type: text/plain; charset=\(isUTF8 ? "utf-8" : "unknown-8bit")\r\n".utf8)
+    }
+
+    /// Writes the buffered rest of the header, without the empty line.
+    mutating func end(_ output: inout [UInt8]) {
+        endField(&output)
+        if !isChanged { output += replaceable }
+        output += laterFields
+        if isChanged { output += Array("Content-Transfer-Encoding: \(encoding)\r\n".utf8) }
+        replaceable = []
+        laterFields = []
+    }
+
+    private mutating func endField(_ output: inout [UInt8]) {
+        guard !field.isEmpty else { return }
+        let name = field.withUnsafeBytes { bytes in
+            let count = FieldName.end(in: bytes, from: 0, to: bytes.count)?.name ?? 0
+            return String(decoding: bytes[..<count], as: UTF8.self).lowercased()
+        }
+        if purpose != .text, encodedCount < Self.maximumEncoded {
+            encodedCount += field.count
+            field = EncodedField(name, field, encoding: purpose == .sevenBit ? .textAndAddresses : .text).bytes
+        }
+        switch name {
+        case "content-transfer-encoding" where replaceable.count < Self.maximumField: replaceable += field
+        case "content-type" where isBoundaryMissing: replaceable += field
+        default:
+            if name == "content-type" { typeField = field }
+            if name == "mime-version" { hasVersion = true }
+            pass(field, &output)
+        }
+        field = []
+    }
+
+    /// A multipart without a boundary has no parts.
+    private var isBoundaryMissing: Bool {
+        let type = ContentType(HeaderFields(field, in: 0..<field.count).value("content-type"))
+        return type.type.hasPrefix("multipart/") && type.parameter("boundary")?.isEmpty != false
+            && replaceable.count < Self.maximumField
+    }
+
+    private mutating func pass(_ bytes: [UInt8], _ output: inout [UInt8]) {
+        if bytes.contains(where: { $0 >= 0x80 }) { hasInternationalizedField = true }
+        guard !replaceable.isEmpty else { return output += bytes }
+        laterFields += bytes
+        guard laterFields.count > Self.maximumField else { return }
+        output += laterFields
+        laterFields = []
+    }
+}

@@ -1,0 +1,229 @@
+/// Makes a malformed message valid without changing its decoded content (`smtp.md`, 'Repairs').
+///
+/// Line endings become CRLF. A MIME part with a NUL, a lone CR or an overlong line gets a transfer encoding; the other parts
+/// keep their bytes. A part's header depends on the part's last line, so each part is read twice. Input and output
+/// are not dot-stuffed, and neither has to fit into memory. Parts that are nested too deeply keep their defects, so the
+/// result must still be checked.
+package struct MessageRepair {
+    /// Values for what the header lacks.
+    package struct Defaults: Sendable {
+        /// Appended to addresses without a domain; empty to leave them.
+        let domain: String
+        /// For a missing From field; nil to add none.
+        let author: Address?
+        let authorName: String
+
+        package init(domain: String, author: Address?, authorName: String = "") {
+            self.domain = domain
+            self.author = author
+            self.authorName = authorName
+        }
+    }
+
+    /// The context of a header and its body (RFC 2045 §2.4).
+    private struct Entity {
+        enum Kind { case message, attachedMessage, part, digestPart }
+
+        var kind: Kind
+        /// The entity is signed or inside an attached message, so it gets only the repairs that SMTP transport requires.
+        var isProtected: Bool
+    }
+
+    private struct Header {
+        var range: Range<Int>
+        var type: ContentType?
+        var encoding: String?
+        var hasFrom = false
+        var hasVersion = false
+        var hasSignature = false
+
+        var isEncoded: Bool { !["7bit", "8bit", "binary", ""].contains(encoding ?? "") }
+    }
+
+    /// Parsing and encoding a field takes many times its size in memory, and can multiply its size. A larger field, and
+    /// every field once the budget for their output is spent, is only folded.
+    private static let largestEditedField = 256 << 10
+    private var fieldBudget = ContentCollector.maximumHeader
+
+    private var message: RawMessage { walker.message }
+    private let defaults: Defaults
+    private var output: RepairOutput
+    private var walker: MIMEWalker<Entity>
+    /// The first charset that the message declares: the best guess for raw 8-bit text in its header.
+    private lazy var declaredCharset: String = {
+        let start = message[0..<64 << 10].map(lowercased)
+        guard let found = start.firstRange(of: Array("charset=".utf8)) else { return "" }
+        return String(decoding: start[found.upperBound...].drop { $0 == 0x22 }.prefix(while: isAtomText), as: UTF8.self)
+    }()
+
+    package static func repaired(_ message: [UInt8], defaults: Defaults) -> [UInt8] {
+        var result: [UInt8] = []
+        repair(RawMessage(message), defaults: defaults) { result += $0 }
+        return result
+    }
+
+    package static func repair(_ message: RawMessage, defaults: Defaults, write: ([UInt8]) -> Void) {
+        withoutActuallyEscaping(write) { write in
+            var repair = MessageRepair(message, defaults, RepairOutput(write: write))
+            var next: Entity? = Entity(kind: .message, isProtected: false)
+            while let entity = next { next = repair.copy(entity) ?? repair.nextPart() }
+            repair.output.flush()
+        }
+    }
+
+    /// The length of what precedes the header in a file: a byte order mark, and the separator lines of an mbox.
+    package static func headerOffset(in message: RawMessage) -> Int {
+        var start = message[0..<3] == [0xef, 0xbb, 0xbf] ? 3 : 0
+        while RawField(message, at: start) == nil {
+            guard message[start..<start + 6].withUnsafeBytes({ isMboxSeparator($0) }) else {
+                return 0
+            }
+            start = RawLine(message, at: start).next
+        }
+        return start
+    }
+
+    private init(_ message: RawMessage, _ defaults: Defaults, _ output: RepairOutput) {
+        let message = Self.convertingCREndings(message)
+        self.defaults = defaults
+        self.output = output
+        walker = MIMEWalker(message, at: Self.headerOffset(in: message), .strict)
+    }
+
+    /// Converts CRs to LFs if the message has no other line endings (classic Mac OS), apart from the final CRLF that DATA adds.
+    private static func convertingCREndings(_ message: RawMessage) -> RawMessage {
+        guard RawLine(message, at: 0).next == message.count else { return message }
+        let end = message.count - (message[message.indices.suffix(2)] == [0x0d, 0x0a] ? 2 : 0)
+        let hasBlankLine = message[0..<min(end, 256 << 10)].contains([0x0d, 0x0d])
+        guard hasBlankLine, message[end - 1] != 0x0a else { return message }
+        return message.mapPieces(upTo: end) { message[$0].map { $0 == 0x0d ? 0x0a : $0 } }
+    }
+
+    // MARK: Structure
+
+    /// Copies a header and its body up to the next delimiter. An attached message is not copied, but returned as the next entity.
+    private mutating func copy(_ entity: Entity) -> Entity? {
+        let header = readHeader()
+        let isProtected = entity.isProtected || header.hasSignature
+        let type = header.type ?? ContentType(entity.kind == .digestPart ? "message/rfc822" : nil)
+        let separator = RawLine(message, at: walker.position)
+        let needsSeparator = walker.position < message.count && (separator.text.isEmpty || entity.kind == .message)
+        if separator.text.isEmpty { walker.position = separator.next }
+        if type.type == "message/rfc822" || type.type == "message/global", !header.isEncoded {
+            write(header, of: entity, newEncoding: nil)
+            if needsSeparator { output.appendLine([]) }
+            return Entity(kind: .attachedMessage, isProtected: true)
+        }
+        let boundary = type.type.hasPrefix("multipart/") ? type.parameter("boundary") ?? "" : ""
+        let isTooDeep = !boundary.isEmpty && walker.depth >= TransferEncoder.maximumDepth
+        if !boundary.isEmpty, !isTooDeep {
+            let part = Entity(
+                kind: type.type == "multipart/digest" ? .digestPart : .part,
+                isProtected: isProtected || type.type == "multipart/signed")
+            walker.open(boundary: boundary, part)
+        }
+        let body = readBody()
+        let method = isTooDeep ? .keep : body.method(type: type, encoding: header.encoding ?? "")
+        write(header, of: entity, newEncoding: method.newEncoding)
+        if method.newEncoding != nil, header.type == nil, let charset = body.charset {
+            output.appendLine("Content-Type: text/plain; charset=\(charset)".utf8)
+        }
+        if needsSeparator || method.newEncoding != nil { output.appendLine([]) }
+        body.write(by: method, to: &output)
+        return nil
+    }
+
+    /// Copies delimiters and epilogues up to the next part; nil at the end of the message.
+    private mutating func nextPart() -> Entity? {
+        while let (line, part) = walker.readDelimiter() {
+            output.appendLine(message[line.text])
+            if let part { return part }
+            readBody().write(by: .fold, to: &output)
+        }
+        return nil
+    }
+
+    private mutating func readBody() -> RawBody {
+        var body = RawBody(message, at: walker.position)
+        walker.readLines { body.append($0) }
+        return body
+    }
+
+    // MARK: Headers
+
+    /// The header ends at the first line that is not a field.
+    private mutating func readHeader() -> Header {
+        var header = Header(range: walker.position..<walker.position)
+        while !walker.isAtDelimiter, let field = RawField(message, at: walker.position) {
+            switch field.name {
+            case "content-type" where header.type == nil: header.type = ContentType(field.text)
+            case "content-transfer-encoding" where header.encoding == nil:
+                header.encoding = String(decoding: field.text.utf8.prefix(while: isAtomText), as: UTF8.self)
+                    .lowercased()
+            case "from": header.hasFrom = true
+            case "mime-version": header.hasVersion = true
+            case "dkim-signature": header.hasSignature = true
+            default: break
+            }
+            walker.position = field.next
+        }
+        header.range = header.range.lowerBound..<walker.position
+        return header
+    }
+
+    private mutating func write(_ header: Header, of entity: Entity, newEncoding: String?) {
+        if entity.kind == .message, !header.hasFrom, let author = defaults.author {
+            let name = defaults.authorName.isEmpty ? [] : Array(defaults.authorName.utf8).quotedString + [0x20]
+            let field = Array("From: ".utf8) + name + Array("<\(author)>\r\n".utf8)
+            output.append(FoldedField.shortened(EncodedField("from", field).bytes))
+        }
+        var next = header.range.lowerBound
+        while next < header.range.upperBound, var field = RawField(message, at: next) {
+            next = field.next
+            if newEncoding != nil, field.name == "content-transfer-encoding" { continue }
+            if entity.kind == .message { field.normalizeName() }
+            guard field.size <= Self.largestEditedField, fieldBudget > 0 else {
+                output.append(field.shortened)
+                continue
+            }
+            if !entity.isProtected, !header.hasSignature {
+                field.encodeLegacyText(charset: header.type?.parameter("charset") ?? declaredCharset)
+                if entity.kind == .message { field.completeAddresses(defaults) }
+            }
+            let folded = field.folded
+            fieldBudget -= folded.count
+            output.append(folded)
+        }
+        guard let newEncoding else { return }
+        if entity.kind != .part, !header.hasVersion { output.appendLine("MIME-Version: 1.0".utf8) }
+        output.appendLine("Content-Transfer-Encoding: \(newEncoding)".utf8)
+    }
+}
+
+/// Collects repaired bytes and passes them on in pieces, so that the whole result need not be in memory.
+struct RepairOutput {
+    private static let pieceSize = 64 << 10
+
+    let write: ([UInt8]) -> Void
+    var buffer: [UInt8] = []
+
+    mutating func append(_ bytes: some Sequence<UInt8>) {
+        buffer += bytes
+        flushIfFull()
+    }
+
+    mutating func appendLine(_ text: some Sequence<UInt8>) {
+        buffer += text
+        buffer.append(text: "\r\n")
+        flushIfFull()
+    }
+
+    mutating func flushIfFull() {
+        if buffer.count >= Self.pieceSize { flush() }
+    }
+
+    mutating func flush() {
+        write(buffer)
+        buffer.removeAll(keepingCapacity: true)
+    }
+}

@@ -1,0 +1,116 @@
+internal import Primitives
+
+/// MAIL, RCPT and DATA (RFC 5321 §3.3).
+extension ServerSession {
+    mutating func mail(_ command: ServerCommand, refusal: (Address?) -> Reply?) -> Action {
+        if hello == nil { return fail(.sayHello) }
+        if isInTransaction { return fail(.nestedMail) }
+        if talksEarly, policy.refusesEarlyTalkers { return close(.earlyTalker) }
+        if messages >= policy.maximumMessagesPerSession { return close(.tooManyMessages) }
+        uncountedRejections = policy.maximumRecipients + 1
+        if policy.authentication?.isRequired == true, user == nil { return fail(.authenticationRequired) }
+        switch command.parseMail(effectivePolicy, isTLS: client.isTLS) {
+        case .failure(let refused):
+            return refused.isClientError ? fail(refused.reply) : idle(refused.reply, mayWait: true)
+        case .success(let parsed):
+            if let refusal = refusal(parsed.reversePath) {
+                return refusal.code == 421 ? close(refusal) : idle(refusal, mayWait: true)
+            }
+            envelope = parsed
+            // Only clients that may relay may raise the priority (RFC 6710 §4.1).
+            let isRaised = envelope.options.priority ?? 0 > 0 && !mayRelay
+            if isRaised { envelope.options.priority = 0 }
+            stage = .transaction
+            return .reply(isRaised ? .senderOkWithoutPriority : .senderOk, mayWait: true)
+        }
+    }
+
+    mutating func recipient(
+        _ command: ServerCommand, refusal: (Address) -> Reply?, _ reportRefusal: (Address) -> Reply?
+    ) -> Action {
+        guard case .transaction = stage else { return failWithoutMail() }
+        guard mayRelay || policy.reportDomain != nil else { return fail(relayRefusal) }
+        let address: Address
+        let options: RecipientOptions
+        switch command.parseRecipient(policy, mayRelay: mayRelay, smtputf8: envelope.smtputf8) {
+        case .failure(let refused): return fail(refused.reply)
+        case .success(let parsed): (address, options) = (parsed.address, parsed.options)
+        }
+        if isDuplicate(address) { return repeatedRecipient() }
+        if policy.reportDomain != nil, policy.isForReports(address) || policy.isForReports(envelope) {
+            // A report concerns one transaction, so its report address must be its only recipient.
+            guard envelope.recipients.isEmpty else { return rejectUncounted(.tooManyRecipients) }
+            if let refusal = reportRefusal(address) { return fail(refusal) }
+        } else {
+            guard mayRelay else { return fail(relayRefusal) }
+            guard envelope.recipients.count < policy.maximumRecipients else {
+                return rejectUncounted(.tooManyRecipients)
+            }
+            if envelope.reversePath == nil, user == nil,
+                envelope.recipients.count >= policy.maximumNullSenderRecipients
+            {
+                return rejectUncounted(.tooManyForReport)
+            }
+            // The client cannot know the suppression list, so these rejections do not count as errors, up to a limit.
+            if let refusal = refusal(address) {
+                return refusal == ServerSession.undecided ? .reply(refusal, mayWait: true) : rejectUncounted(refusal)
+            }
+        }
+        envelope.recipients.append(address)
+        envelope.options.set(options, of: envelope.recipients.count - 1)
+        if !recipientIndex.isEmpty { recipientIndex.insert(address.mailboxKey) }
+        return .reply(.recipientOk, mayWait: true)
+    }
+
+    /// Whether the envelope already has this recipient. A repeated recipient gets the message only once.
+    private mutating func isDuplicate(_ address: Address) -> Bool {
+        let linearLimit = 32
+        if envelope.recipients.count < linearLimit {
+            return envelope.recipients.contains { $0.isSameMailbox(as: address) }
+        }
+        if recipientIndex.isEmpty { recipientIndex = Set(envelope.recipients.map(\.mailboxKey)) }
+        return recipientIndex.contains(address.mailboxKey)
+    }
+
+    /// Accepts a duplicate RCPT. Beyond `maximumRecipients` duplicates in a transaction, each counts as an idle command.
+    private mutating func repeatedRecipient() -> Action {
+        guard repeatedRecipients < policy.maximumRecipients else { return idle(.recipientOk, mayWait: true) }
+        repeatedRecipients += 1
+        return .reply(.recipientOk, mayWait: true)
+    }
+
+    mutating func data(_ command: ServerCommand) -> Action {
+        guard case .transaction = stage else { return failWithoutMail(mayWait: false) }
+        guard !command.hasArgument else { return fail(.takesNoArgument) }
+        guard !envelope.recipients.isEmpty else { return idle(.noRecipients) }
+        if envelope.body == .binary { return fail(.binaryNeedsChunks) }
+        endRecipients()
+        stage = .content
+        return .collectMessage(envelope, .startMail)
+    }
+
+    var isInTransaction: Bool {
+        switch stage {
+        case .transaction, .chunks: true
+        default: false
+        }
+    }
+
+    mutating func endTransaction() {
+        if isInTransaction { stage = .ready }
+        envelope = Envelope(reversePath: nil)
+        endRecipients()
+    }
+
+    /// Resets the state that is only needed while RCPT commands may follow.
+    mutating func endRecipients() {
+        uncountedRejections = 0
+        repeatedRecipients = 0
+        if !recipientIndex.isEmpty { recipientIndex = [] }
+    }
+
+    mutating func failWithoutMail(mayWait: Bool = true) -> Action {
+        if case .chunks = stage { return fail(.chunksBegan) }
+        return hello == nil ? fail(.sayHello) : rejectUncounted(.sayMail, mayWait: mayWait)
+    }
+}

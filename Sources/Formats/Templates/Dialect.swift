@@ -1,0 +1,36 @@
+/// The differences between the template languages of the providers (`templates.md`).
+package enum Dialect: String, Codable, CaseIterable, Sendable {
+    case baton, sendgrid, ses, mailgun, postmark, resend
+
+    /// Whether `{{name}}` escapes its value for HTML.
+    func escapes(in part: TemplatePart) -> Bool {
+        switch self {
+        case .baton, .mailgun, .postmark: part == .html
+        case .sendgrid: true
+        case .ses, .resend: false
+        }
+    }
+
+    /// Whether a message is rejected if a value that it prints is missing.
+    package var requiresValues: Bool { self == .ses || self == .resend }
+
+    /// Names that stand for an unsubscribe link unless the data defines them, and the placeholders that they become.
+    package var unsubscribeNames: [String: String] {
+        switch self {
+        case .baton: ["unsubscribe_url": "{{unsubscribe_url}}"]
+        case .sendgrid:
+            ["unsubscribe": "%asm_group_unsubscribe_raw_url%", "unsubscribe_preferences": "%asm_preferences_raw_url%"]
+        case .ses: ["amazonSESUnsubscribeUrl": "{{amazonSESUnsubscribeUrl}}"]
+        case .mailgun: [:]
+        case .postmark: ["pm:unsubscribe": "{{{pm:unsubscribe}}}"]
+        case .resend: ["RESEND_UNSUBSCRIBE_URL": "{{{RESEND_UNSUBSCRIBE_URL}}}"]
+        }
+    }
+
+    /// The names that rendering leaves as placeholders, for tracking to fill in.
+    var reservedNames: [String: String] {
+        unsubscribeNames.merging(self == .ses ? ["ses:openTracker": "{{ses:openTracker}}"] : [:]) { $1 }
+    }
+}
+
+package enum TemplatePart: String, CaseIterable, Sendable { case subject, text, html }

@@ -1,0 +1,41 @@
+/// The contexts, variables and partials that are visible at one point of a template.
+struct Scope {
+    /// The body of a partial, with the names that were visible where it is defined.
+    final class Closure {
+        let program: Program
+        let scope: Scope
+
+        init(_ program: Program, _ scope: Scope) { (self.program, self.scope) = (program, scope) }
+    }
+
+    static let partialBlockName = "@partial-block"
+
+    /// The stack of contexts: `this` is the last one, and `../` the one before it.
+    var contexts: [TemplateValue] = []
+    /// The variables with `@`: those of the template, and then those of each enclosing loop.
+    var frames: [[String: TemplateValue]] = []
+    var parameters: [String: TemplateValue] = [:]
+    var partials: [String: Closure] = [:]
+    /// What `{{> @partial-block}}` renders.
+    var partialBlock: Closure?
+
+    var this: TemplateValue { contexts.last ?? .null }
+
+    /// The values along a path, beginning with the context in which it starts. The last one is nil if the path does not
+    /// exist.
+    ///
+    /// - Parameter stopsAtRoot: Whether `../` at the root stays at the root, as at Postmark.
+    func trail(of path: Path, stopsAtRoot: Bool) -> [TemplateValue?] {
+        var names = path.names[...]
+        var value: TemplateValue?
+        if path.isData {
+            let name = names.popFirst() ?? ""
+            value = frames.dropLast(path.depth).last { $0[name] != nil }?[name]
+        } else if !path.isScoped, let parameter = names.first.flatMap({ parameters[$0] }) {
+            (value, names) = (parameter, names.dropFirst())
+        } else {
+            value = contexts.dropLast(path.depth).last ?? (stopsAtRoot ? contexts.first : nil)
+        }
+        return names.reduce(into: [value]) { trail, name in trail.append(trail[trail.count - 1]?[name]) }
+    }
+}

@@ -1,0 +1,130 @@
+/// Finds the tags of an HTML document in one pass, as the tokenizer of the HTML Standard does (§13.2.5).
+///
+/// It works on bytes, so any charset that extends ASCII will do. Unlike a browser, it also reads Outlook's conditional comments,
+/// which hold the links of buttons.
+package struct HTMLScanner: Sequence, IteratorProtocol {
+    package struct Attribute {
+        /// In lower case.
+        package let name: String
+        /// Without quotes.
+        package let value: Range<Int>
+    }
+
+    package struct Tag {
+        /// In lower case; that of an end tag starts with `/`.
+        package let name: String
+        package let attributes: [Attribute]
+        package let range: Range<Int>
+    }
+
+    /// Elements whose content is text, even if it looks like markup.
+    private static let rawText: Set = ["script", "style", "textarea", "title", "xmp", "iframe", "noembed", "noframes"]
+    /// Longer names and further attributes are ignored; no caller needs them.
+    private static let maximumName = 32
+    private static let maximumAttributes = 100
+
+    private let html: [UInt8]
+    private var position = 0
+    /// The last place seen so far at which the document can be divided: before markup, or after a line of text.
+    private(set) var lastBreak = 0
+
+    package init(_ html: [UInt8]) { self.html = html }
+
+    package mutating func next() -> Tag? {
+        while skipToMarkup() {
+            let start = position
+            position += 1
+            let isEndTag = consume("/")
+            if position < html.count, (0x61...0x7a).contains(html[position] | 0x20) {
+                return readTag(from: start, isEndTag: isEndTag)
+            } else if !isEndTag, consume("!--"), !matches("[if") {
+                skipComment()
+            } else if position > start + 1 || matches("!") || matches("?") {
+                skip { $0 == ">" }
+            }
+        }
+        return nil
+    }
+
+    private mutating func skipToMarkup() -> Bool {
+        let start = position
+        let isFound = skip { $0 == "<" }
+        lastBreak = isFound ? position : html[start...].lastIndex(of: 0x0a).map { $0 + 1 } ?? lastBreak
+        return isFound
+    }
+
+    /// Nil if the document ends inside the tag.
+    private mutating func readTag(from start: Int, isEndTag: Bool) -> Tag? {
+        let name = (isEndTag ? "/" : "") + readName { $0 == "/" || $0 == ">" }
+        var attributes: [Attribute] = []
+        while skip(until: { !$0.isHTMLSpace && $0 != "/" }) {
+            guard !consume(">") else {
+                let tag = Tag(name: name, attributes: attributes, range: start..<position)
+                skipText(of: name)
+                return tag
+            }
+            let attribute = Attribute(name: readName { $0 == "/" || $0 == ">" || $0 == "=" }, value: readValue())
+            if attributes.count < Self.maximumAttributes { attributes.append(attribute) }
+        }
+        return nil
+    }
+
+    /// The first byte always belongs to the name.
+    private mutating func readName(until isEnd: (Unicode.Scalar) -> Bool) -> String {
+        let start = position
+        position += 1
+        skip { $0.isHTMLSpace || isEnd($0) }
+        return String(decoding: html[start..<position].prefix(Self.maximumName).map(lowercase), as: UTF8.self)
+    }
+
+    private mutating func readValue() -> Range<Int> {
+        skip { !$0.isHTMLSpace }
+        guard consume("=") else { return position..<position }
+        skip { !$0.isHTMLSpace }
+        let quote: Unicode.Scalar? = consume("\"") ? "\"" : consume("'") ? "'" : nil
+        let start = position
+        let isClosed = skip { quote == nil ? $0.isHTMLSpace || $0 == ">" : $0 == quote }
+        defer { if isClosed, quote != nil { position += 1 } }
+        return start..<position
+    }
+
+    private mutating func skipComment() {
+        if consume(">") || consume("->") { return }
+        while skip(until: { $0 == "-" }), !consume("-->"), !consume("--!>") { position += 1 }
+    }
+
+    private mutating func skipText(of element: String) {
+        if element == "plaintext" { position = html.count }
+        guard Self.rawText.contains(element) else { return }
+        let endTag = "</" + element
+        while skip(until: { $0 == "<" }) {
+            if matches(endTag), let next = html.dropFirst(position + endTag.utf8.count).first.map(Unicode.Scalar.init),
+                next.isHTMLSpace || next == "/" || next == ">"
+            {
+                return
+            }
+            position += 1
+        }
+    }
+
+    /// Returns false at the end of the document.
+    @discardableResult
+    private mutating func skip(until isFound: (Unicode.Scalar) -> Bool) -> Bool {
+        while position < html.count, !isFound(Unicode.Scalar(html[position])) { position += 1 }
+        return position < html.count
+    }
+
+    private func matches(_ text: String) -> Bool { html[position...].starts(with: text.utf8) { lowercase($0) == $1 } }
+
+    private mutating func consume(_ text: String) -> Bool {
+        guard matches(text) else { return false }
+        position += text.utf8.count
+        return true
+    }
+}
+
+func lowercase(_ byte: UInt8) -> UInt8 { (0x41...0x5a).contains(byte) ? byte | 0x20 : byte }
+
+extension Unicode.Scalar {
+    fileprivate var isHTMLSpace: Bool { self == " " || self == "\n" || self == "\r" || self == "\t" || self == "\u{c}" }
+}

@@ -1,0 +1,158 @@
+internal import Primitives
+package import SMTP
+
+/// How one recipient's copy of a message is changed: tracking links, a pixel, and the means to unsubscribe.
+package struct TrackingPlan: Sendable {
+    package typealias LinkMaker = (TrackingToken.Kind, _ detail: String) -> String
+
+    /// The most links that are rewritten in one body, which bounds how much a message can grow.
+    private static let maximumLinks = 1000
+    /// HTML above this size gets the pixel at the top, because Gmail clips HTML after about 102 kB.
+    private static let clippedSize = 90_000
+
+    package var opens = false
+    package var isPixelAtTop = false
+    /// Text that marks the pixel's place.
+    package var pixelTag: String?
+    package var clicksInHTML = false
+    package var clicksInText = false
+    package var unsubscribe: UnsubscribeLinks?
+
+    package init() {}
+
+    package var isEmpty: Bool { !opens && !clicksInHTML && !clicksInText && unsubscribe == nil }
+
+    /// - Parameters:
+    ///   - message: With CRLF line ends, and not dot-stuffed.
+    ///   - messageID: Added unless the message has one.
+    ///   - origin: How every URL from `link` starts.
+    package func apply(
+        to message: RawMessage, messageID: String?, origin: String, link: LinkMaker,
+        output: @escaping EditableMessage.Output
+    ) {
+        let editable = EditableMessage(message)
+        let removed = unsubscribe?.replacesHeader == true ? UnsubscribeLinks.fieldNames : []
+        guard !editable.isProtected else { return editable.write(removing: removed, to: output) { _, _ in false } }
+        var fields = ""
+        if let messageID, !editable.has(field: "message-id") { fields += "Message-ID: \(messageID)\r\n" }
+        if let unsubscribe, unsubscribe.replacesHeader || !UnsubscribeLinks.fieldNames.contains(where: editable.has) {
+            // Do not fold this field: some relays would refold it and break the DKIM signature (RFC 8058 §3.1, §4).
+            fields += "List-Unsubscribe: <\(link(.unsubscribe, unsubscribe.list))>\r\n"
+            fields += "List-Unsubscribe-Post: List-Unsubscribe=One-Click\r\n"
+        }
+        output(Array(fields.utf8))
+        editable.write(removing: removed, to: output) { edit($0, origin: origin, link, $1) }
+    }
+
+    package func apply(to message: [UInt8], messageID: String?, origin: String, link: LinkMaker) -> [UInt8] {
+        var result: [UInt8] = []
+        apply(to: RawMessage(message), messageID: messageID, origin: origin, link: link) { result += $0 }
+        return result
+    }
+
+    /// Returns whether anything changed.
+    private func edit(
+        _ body: EditableMessage.Body, origin: String, _ link: LinkMaker, _ output: EditableMessage.Output
+    ) -> Bool {
+        let (isHTML, isUTF8) = (body.isHTML, body.charset == "utf-8")
+        // Rewrite no links in ISO 2022 text, where any ASCII byte can be half of a two-byte character.
+        let tracksClicks = (isHTML ? clicksInHTML : clicksInText) && !body.charset.hasPrefix("iso-2022")
+        guard isHTML || tracksClicks || unsubscribe != nil else { return false }
+        var (unsubscribe, linksLeft) = (unsubscribe, tracksClicks ? TrackingPlan.maximumLinks : 0)
+        var (sections, isChanged) = ((pixel: 0, footer: Int?.some(0)), false)
+        body.forEachSection { original, number, isLast in
+            if number == 0, !isLast { sections = findSections(in: body) }
+            var content =
+                unsubscribe?.apply(
+                    to: original, isHTML: isHTML, isUTF8: isUTF8, isEnd: number == sections.footer, link) ?? original
+            let links = TrackingPlan.links(in: content, isHTML: isHTML, isUTF8: isUTF8, limit: linksLeft)
+            linksLeft -= links.count
+            var edits: [Edit] = []
+            for found in links where !found.target.hasPrefix(bytes: origin + "/u/") {
+                edits.append((found.range, link(.click, found.target)))
+            }
+            content = content.applying(edits)
+            if isHTML, number == sections.pixel {
+                content = addingPixel(to: content, isWhole: number == 0 && isLast, link)
+            }
+            isChanged = isChanged || content != original
+            output(content)
+        }
+        return isChanged
+    }
+
+    /// Which sections of a large body get the pixel and the footer. A body with a placeholder gets no footer.
+    private func findSections(in body: EditableMessage.Body) -> (pixel: Int, footer: Int?) {
+        var (tagged, start, end, last): (Int?, Int?, Int?, Int) = (nil, nil, nil, 0)
+        var hasPlaceholder = false
+        body.forEachSection { content, number, _ in
+            last = number
+            hasPlaceholder =
+                hasPlaceholder || unsubscribe?.placeholders.contains { content.place(of: $0) != nil } == true
+            guard body.isHTML else { return }
+            if tagged == nil, pixelTag.flatMap(content.place) != nil { tagged = number }
+            for tag in HTMLScanner(content) {
+                if tag.name == "body" { start = start ?? number }
+                if tag.name == "/body" || tag.name == "/html" && end == nil { end = number }
+            }
+        }
+        return (tagged ?? start ?? 0, hasPlaceholder ? nil : end ?? last)
+    }
+
+    private static func links(in content: [UInt8], isHTML: Bool, isUTF8: Bool, limit: Int) -> [Link] {
+        guard isHTML else { return Link.all(inText: content, isUTF8: isUTF8, limit: limit) }
+        var (links, tags) = ([Link](), HTMLScanner(content))
+        while links.count < limit, let tag = tags.next() {
+            if let link = Link(of: tag, in: content, isUTF8: isUTF8) { links.append(link) }
+        }
+        return links
+    }
+
+    private func addingPixel(to html: [UInt8], isWhole: Bool, _ link: LinkMaker) -> [UInt8] {
+        let pixel = opens ? "<img src=\"\(link(.open, ""))\" width=\"1\" height=\"1\" alt=\"\" style=\"border:0\">" : ""
+        if let place = pixelTag.flatMap(html.place) { return html.applying([(place, pixel)]) }
+        guard opens else { return html }
+        let body = html.htmlBody
+        let isAtTop = isPixelAtTop || !isWhole || html.count > TrackingPlan.clippedSize
+        let place = isAtTop ? body.lowerBound : body.upperBound
+        return html.applying([(place..<place, pixel)])
+    }
+}
+
+typealias Edit = (range: Range<Int>, text: String)
+
+extension [UInt8] {
+    /// Edits that overlap an earlier one are skipped.
+    func applying(_ edits: [Edit]) -> [UInt8] {
+        guard !edits.isEmpty else { return self }
+        var (result, position) = ([UInt8](), 0)
+        for edit in edits where edit.range.lowerBound >= position {
+            result += self[position..<edit.range.lowerBound]
+            result += edit.text.utf8
+            position = edit.range.upperBound
+        }
+        result += self[position...]
+        return result
+    }
+
+    /// The first occurrence of a text.
+    func place(of text: String) -> Range<Int>? { BytePattern(text).firstRange(in: self) }
+
+    /// The content of the `body` element, or the closest equivalent in a document without one.
+    var htmlBody: Range<Int> {
+        var (start, end): (Int?, Int?) = (nil, nil)
+        // Anything before the doctype would put browsers into quirks mode.
+        let hasDoctype = drop { $0 <= 0x20 || $0 >= 0x80 }.starts(with: "<!doctype".utf8) { lowercase($0) == $1 }
+        var afterHead = hasDoctype ? firstIndex(of: 0x3e).map { $0 + 1 } ?? 0 : 0
+        for tag in HTMLScanner(self) {
+            switch tag.name {
+            case "html", "/head": if start == nil { afterHead = tag.range.upperBound }
+            case "body": start = start ?? tag.range.upperBound
+            case "/body": end = tag.range.lowerBound
+            case "/html": end = end ?? tag.range.lowerBound
+            default: break
+            }
+        }
+        return Swift.min(start ?? afterHead, end ?? count)..<(end ?? count)
+    }
+}

@@ -1,0 +1,106 @@
+internal import CCrypto
+package import Primitives
+internal import SMTP
+
+/// Everything that a node needs to answer a tracking link. The link carries it in encrypted form.
+package struct TrackingToken: Hashable, Sendable {
+    /// The raw value is the first segment of the link's path.
+    package enum Kind: String, Sendable {
+        case open = "o"
+        case click = "c"
+        case unsubscribe = "u"
+    }
+
+    package var kind: Kind
+    package var message: MessageID
+    package var user: String
+    package var recipient: String
+    /// The target of a click, or the list to unsubscribe from.
+    package var detail: String
+
+    package init(_ kind: Kind, message: MessageID, user: String, recipient: String, detail: String) {
+        (self.kind, self.message, self.user, self.recipient, self.detail) = (kind, message, user, recipient, detail)
+    }
+
+    /// Links in delivered mail depend on this layout, so it never changes.
+    fileprivate var encoded: [UInt8] {
+        var writer = ByteWriter()
+        writer.write(message.ulid)
+        for text in [kind.rawValue, user, recipient, detail] { writer.writeString(text) }
+        return writer.bytes
+    }
+
+    fileprivate init(_ bytes: [UInt8]) throws(MalformedBytes) {
+        var reader = ByteReader(bytes)
+        message = MessageID(try reader.readULID())
+        guard let kind = Kind(rawValue: try reader.readText()) else { throw MalformedBytes("unknown kind of link") }
+        self.kind = kind
+        (user, recipient, detail) = try (reader.readText(), reader.readText(), reader.readText())
+    }
+}
+
+/// The cluster's keys for tracking links. New links use the newest; the others still open old links.
+///
+/// A link's path is `/KIND/` and then, in base64url, the key's id and the token encrypted with AES-SIV (RFC 5297), which
+/// authenticates it and needs no nonce.
+package struct TrackingKeys: Sendable {
+    /// A key's first bytes are its id.
+    package static let keySize = idSize + 32
+    private static let idSize = 4
+    private static let tagSize = 16
+
+    private let keys: [[UInt8]]
+
+    /// - Parameter keys: Oldest first.
+    package init(_ keys: [[UInt8]] = []) { self.keys = keys.filter { $0.count == TrackingKeys.keySize } }
+
+    package var isEmpty: Bool { keys.isEmpty }
+
+    /// The link's path, encrypted with the newest key. The caller ensures that there is a key.
+    package func path(for token: TrackingToken) -> String {
+        guard let key = keys.last, let sealed = Self.siv(encrypting: true, token.encoded, tag: nil, key: key) else {
+            preconditionFailure("there is no key, or OpenSSL lacks AES-SIV")
+        }
+        return "/\(token.kind.rawValue)/" + Base64.encodeForURL(key.prefix(Self.idSize) + sealed)
+    }
+
+    /// Nil for a forged or damaged link.
+    package func token(at path: String) -> TrackingToken? {
+        // Use only the last two segments, because a load balancer may leave a prefix in the path.
+        let segments = Array(path.split(bytes: "/").suffix(2))
+        guard segments.count == 2, let bytes = Base64.decode(fromURL: segments[1]),
+            bytes.count > Self.idSize + Self.tagSize
+        else { return nil }
+        let sealed = bytes.dropFirst(Self.idSize)
+        let (tag, text) = (Array(sealed.prefix(Self.tagSize)), Array(sealed.dropFirst(Self.tagSize)))
+        for key in keys where key.starts(with: bytes.prefix(Self.idSize)) {
+            // A token that decrypts but cannot be parsed must come from a newer version, and is treated as invalid.
+            guard let plain = Self.siv(encrypting: false, text, tag: tag, key: key),
+                let token = try? TrackingToken(plain)
+            else { continue }
+            return token.kind.rawValue == segments[0] ? token : nil
+        }
+        return nil
+    }
+
+    /// Encryption returns the tag and the ciphertext. Decryption returns nil unless the tag matches.
+    private static func siv(encrypting: Bool, _ input: [UInt8], tag: [UInt8]?, key: [UInt8]) -> [UInt8]? {
+        let (cipher, context) = (EVP_CIPHER_fetch(nil, "AES-128-SIV", nil), EVP_CIPHER_CTX_new())
+        defer {
+            EVP_CIPHER_CTX_free(context)
+            EVP_CIPHER_free(cipher)
+            ERR_clear_error()
+        }
+        var tag = tag ?? [UInt8](repeating: 0, count: tagSize)
+        var (output, rest, count) = (
+            [UInt8](repeating: 0, count: input.count), [UInt8](repeating: 0, count: 16), Int32(0)
+        )
+        guard EVP_CipherInit_ex2(context, cipher, Array(key.dropFirst(idSize)), nil, encrypting ? 1 : 0, nil) == 1,
+            encrypting || EVP_CIPHER_CTX_ctrl(context, EVP_CTRL_AEAD_SET_TAG, Int32(tagSize), &tag) == 1,
+            EVP_CipherUpdate(context, &output, &count, input, Int32(input.count)) == 1,
+            EVP_CipherFinal_ex(context, &rest, &count) == 1
+        else { return nil }
+        guard encrypting else { return output }
+        return EVP_CIPHER_CTX_ctrl(context, EVP_CTRL_AEAD_GET_TAG, Int32(tagSize), &tag) == 1 ? tag + output : nil
+    }
+}

@@ -1,0 +1,103 @@
+internal import Primitives
+
+/// Puts a recipient's unsubscribe link into a body, in place of the providers' placeholders or as a footer.
+package struct UnsubscribeLinks: Sendable {
+    /// Appended to a body without a placeholder. In both forms `<% words %>` marks the link, as at SendGrid.
+    package struct Footer: Sendable {
+        package var text: String?
+        package var html: String?
+
+        package init(text: String? = nil, html: String? = nil) { (self.text, self.html) = (text, html) }
+    }
+
+    package static let fieldNames = ["list-unsubscribe", "list-unsubscribe-post"]
+    /// The most links per body. Further placeholders are only removed, which bounds how much a message can grow.
+    private static let maximumLinks = 100
+
+    package var list: String
+    /// The placeholders' names, without the braces or angle brackets and the spaces around them.
+    package var placeholders: [String]
+    package var footer: Footer?
+    /// Whether the message's own `List-Unsubscribe` field has a placeholder, so that Baton replaces the field.
+    package var replacesHeader = false
+    private var linksLeft = UnsubscribeLinks.maximumLinks
+
+    package init(list: String, placeholders: [String], footer: Footer?) {
+        (self.list, self.placeholders, self.footer) = (list, placeholders, footer)
+    }
+
+    /// Inserts the links into one section of a body. Call it for each section in turn.
+    ///
+    /// - Parameter isEnd: Whether to add the footer to this section, unless the section has a placeholder.
+    mutating func apply(to body: [UInt8], isHTML: Bool, isUTF8: Bool, isEnd: Bool, _ link: TrackingPlan.LinkMaker)
+        -> [UInt8]
+    {
+        let patterns = placeholders.map(BytePattern.init)
+        // The next occurrence of each placeholder. A list of all of them could be many times as large as the body.
+        var upcoming = patterns.map { $0.firstRange(in: body) }
+        guard upcoming.contains(where: { $0 != nil }) else {
+            guard isEnd, let footer else { return body }
+            let end = isHTML ? body.htmlBody.upperBound : body.count
+            return body.applying([(end..<end, footer.text(isHTML: isHTML, isUTF8: isUTF8, link(.unsubscribe, list)))])
+        }
+        var (result, position, tags) = ([UInt8](), 0, HTMLScanner(isHTML ? body : []))
+        var tag = tags.next()
+        while let index = upcoming.indices.min(by: {
+            upcoming[$0]?.lowerBound ?? .max < upcoming[$1]?.lowerBound ?? .max
+        }),
+            let place = upcoming[index]
+        {
+            upcoming[index] = patterns[index].firstRange(in: body, from: place.upperBound)
+            let (name, range) = (placeholders[index], Self.withDelimiters(place, in: body))
+            guard range.lowerBound >= position else { continue }
+            result += body[position..<range.lowerBound]
+            position = range.upperBound
+            guard linksLeft > 0 else { continue }
+            linksLeft -= 1
+            let isGlobal = name == "%unsubscribe_url%" || name.contains(bytes: "asm_global")
+            let url = link(.unsubscribe, isGlobal ? MailingList.all : list)
+            while let current = tag, current.range.upperBound <= range.lowerBound { tag = tags.next() }
+            // In HTML text (outside a tag), these placeholders become a whole `<a>` element instead of a bare URL.
+            let isLink = name == "pm:unsubscribe" || name.hasPrefix(bytes: "<%asm")
+            let isInText = isHTML && tag?.range.contains(range.lowerBound) != true
+            result += (isLink && isInText ? "<a href=\"\(url)\">Unsubscribe</a>" : url).utf8
+        }
+        return result + body[position...]
+    }
+
+    private static func withDelimiters(_ place: Range<Int>, in body: [UInt8]) -> Range<Int> {
+        var (start, end) = (place.lowerBound, place.upperBound)
+        func absorb(_ before: String, _ after: String) -> Bool {
+            guard body[..<start].suffix(before.utf8.count).elementsEqual(before.utf8),
+                body[end...].starts(with: after.utf8)
+            else { return false }
+            (start, end) = (start - before.utf8.count, end + after.utf8.count)
+            return true
+        }
+        if body[place].starts(with: "%asm".utf8) { _ = absorb("<", ">") || absorb("&lt;", "&gt;") }
+        if body[place].starts(with: "pm:".utf8) {
+            _ = ["{{{ ", "{{{", "{{ ", "{{"].contains { before in
+                [" }}}", "}}}", " }}", "}}"].contains { absorb(before, $0) }
+            }
+        }
+        // Also replace a preceding scheme, which HTML editors add to a placeholder that is typed into their link dialog.
+        _ = absorb("http://", "") || absorb("https://", "")
+        return start..<end
+    }
+}
+
+extension UnsubscribeLinks.Footer {
+    fileprivate func text(isHTML: Bool, isUTF8: Bool, _ url: String) -> String {
+        let standard = isHTML ? "<p><% Unsubscribe %></p>" : "Unsubscribe: <% %>"
+        // Use the application's footer only if the body's charset can represent it: the body is UTF-8, or the footer is ASCII.
+        let own = (isHTML ? html : text).flatMap { isUTF8 || $0.utf8.allSatisfy { $0 < 0x80 } ? $0 : nil } ?? standard
+        let halves = own.split(bytes: "<%", maxSplits: 1, omittingEmptySubsequences: false)
+        let rest = halves.last?.split(bytes: "%>", maxSplits: 1, omittingEmptySubsequences: false) ?? []
+        guard halves.count == 2, rest.count == 2 else { return Self().text(isHTML: isHTML, isUTF8: isUTF8, url) }
+        let words = rest[0].trimmingScalars { $0 == " " }
+        let link = isHTML ? "<a href=\"\(url)\">\(words.isEmpty ? "Unsubscribe" : words)</a>" : url
+        let lines = (halves[0] + link + rest[1]).replacing(bytes: "\r\n", with: "\n").replacing(
+            bytes: "\n", with: "\r\n")
+        return isHTML ? lines : "\r\n" + lines + "\r\n"
+    }
+}

@@ -1,4 +1,0 @@
-/// From the system's cryptographic generator.
-package func randomBits() -> UInt64 { .random(in: .min ... .max) }
-
-package func randomBytes(_ count: Int) -> [UInt8] { (0..<count).map { _ in .random(in: .min ... .max) } }

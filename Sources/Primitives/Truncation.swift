@@ -1,9 +1,0 @@
-extension BidirectionalCollection<UInt8> {
-    /// At most `limit` bytes of UTF-8 text, without a partial character at the end. `prefix` may leave one, which decodes as U+FFFD.
-    package func characterSafePrefix(_ limit: Int) -> SubSequence {
-        var end = index(startIndex, offsetBy: limit, limitedBy: endIndex) ?? endIndex
-        // A character has at most three continuation bytes (RFC 3629 §3).
-        for _ in 0..<3 where end > startIndex && end < endIndex && self[end] & 0xc0 == 0x80 { formIndex(before: &end) }
-        return self[..<end]
-    }
-}

@@ -1,0 +1,19 @@
+internal import Primitives
+
+/// Encodes CSV fields (RFC 4180) so that spreadsheets can open them safely.
+package enum CSV {
+    /// Quotes a field if necessary. A field that would start a formula gets a leading apostrophe, which
+    /// `SeparatedTable` removes.
+    package static func field(_ text: String) -> String {
+        let text = needsApostrophe(text) ? "'" + text : text
+        // Spreadsheets in many locales also split at semicolons and tabs, which would start a new cell.
+        guard text.utf8.contains(where: ",;\t\"\r\n".utf8.contains) else { return text }
+        return "\"" + text.replacing(bytes: "\"", with: "\"\"") + "\""
+    }
+
+    /// Whether the text starts like a formula. Skips leading white space, as spreadsheets may. Also skips apostrophes, so that a
+    /// field such as `'=1` gets a second one, and keeps its own when an import removes the first.
+    package static func needsApostrophe(_ text: String) -> Bool {
+        text.utf8.first { $0 > 0x20 && $0 != UInt8(ascii: "'") }.map("=+-@".utf8.contains) ?? false
+    }
+}

@@ -1,0 +1,184 @@
+internal import CLinux
+internal import EventLoop
+internal import Glibc
+
+/// A non-blocking connection of `baton send` or `baton sink`. Subclasses override `received` and append to `output`.
+class BufferedSocket: WatchedDescriptor {
+    unowned let loop: CallbackLoop
+    /// Bytes waiting to be sent by `flush`.
+    var output: [UInt8] = []
+    /// The total bytes written to the kernel, which tells whether a message's final dot was sent.
+    private(set) var sentBytes = 0
+    private(set) var isClosed = false
+    private var sent = 0
+    private var isWatchingOutput = false
+    /// Input that `received` has not consumed yet, such as half a line.
+    private var rest: [UInt8] = []
+    /// Nil without TLS.
+    private(set) var tls: TLSStream?
+    private var isInHandshake: Bool
+
+    init(descriptor: Int32, loop: CallbackLoop, isConnecting: Bool = false, tls: TLSStream? = nil) {
+        self.loop = loop
+        self.tls = tls
+        isInHandshake = tls != nil
+        super.init(descriptor: descriptor)
+        isWatchingOutput = isConnecting
+        loop.add(self, writable: isConnecting)
+        var on: Int32 = 1
+        setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, &on, socklen_t(MemoryLayout<Int32>.size))
+    }
+
+    /// Handles input and returns how many bytes it consumed. The rest is passed again when more arrives.
+    func received(_ bytes: UnsafeRawBufferPointer) -> Int { bytes.count }
+
+    /// Called when the peer closes the connection or it fails. `why` is shown to the user.
+    func lost(_ why: String) {}
+
+    final override func readable() {
+        tls?.note(hasInput: true)
+        if isInHandshake { return continueHandshake() }
+        // A closed or failed connection is detected by this read.
+        let count: Int
+        switch tls?.read(into: loop.scratch) ?? receive() {
+        case .moved(let moved): count = moved
+        case .wouldBlock: return
+        case .end: return end("the peer closed the connection")
+        case .failed(.reset(let number)): return end(BufferedSocket.text(of: number))
+        case .failed(let error): return end(error.description)
+        }
+        if rest.isEmpty {
+            let bytes = UnsafeRawBufferPointer(rebasing: loop.scratch[0..<count])
+            let taken = received(bytes)
+            if taken < count, !isClosed { rest.append(contentsOf: UnsafeRawBufferPointer(rebasing: bytes[taken...])) }
+        } else {
+            rest.append(contentsOf: UnsafeRawBufferPointer(rebasing: loop.scratch[0..<count]))
+            let taken = rest.withUnsafeBytes { received($0) }
+            rest.removeFirst(min(taken, rest.count))
+        }
+    }
+
+    private func receive() -> Connection.Step {
+        let count = recv(descriptor, loop.scratch.baseAddress, loop.scratch.count, 0)
+        if count > 0 { return .moved(count) }
+        if count == 0 { return .end }
+        return errno == EAGAIN || errno == EINTR ? .wouldBlock : .failed(.reset(errno))
+    }
+
+    private func transmit(_ bytes: UnsafeRawBufferPointer) -> Connection.Step {
+        let count = send(descriptor, bytes.baseAddress, bytes.count, Int32(MSG_NOSIGNAL))
+        if count >= 0 { return .moved(count) }
+        return errno == EAGAIN || errno == EINTR ? .wouldBlock : .failed(.reset(errno))
+    }
+
+    private func end(_ why: String) {
+        close()
+        lost(why)
+    }
+
+    /// Starts a client handshake on a plaintext connection. Output waits until the handshake is complete.
+    final func startTLS(_ context: TLSClientContext) {
+        do throws(ConnectionError) { tls = try TLSStream(client: context, descriptor: descriptor) } catch {
+            return end(error.description)
+        }
+        isInHandshake = true
+        tls?.note(hasRoom: true)
+        continueHandshake()
+    }
+
+    private func continueHandshake() {
+        switch tls?.handshake() ?? .done {
+        case .done:
+            isInHandshake = false
+            flush()
+        case .needsInput: watchOutput(false)
+        case .needsRoom: watchOutput(true)
+        case .failed(let error): end(error.description)
+        }
+    }
+
+    override func writable() {
+        if isClosed { return }
+        tls?.note(hasRoom: true)
+        if isInHandshake { return continueHandshake() }
+        if output.isEmpty {
+            watchOutput(false)
+        } else {
+            flush()
+        }
+    }
+
+    final func flush() {
+        if isInHandshake { return }
+        while sent < output.count, !isClosed {
+            let step = output.withUnsafeBytes { bytes in
+                let rest = UnsafeRawBufferPointer(rebasing: bytes[sent...])
+                return tls?.write(rest) ?? transmit(rest)
+            }
+            guard case .moved(let count) = step else {
+                // The next read reports the error, after any data that the peer sent before it.
+                if case .wouldBlock = step { return watchOutput(true) }
+                return watchOutput(false)
+            }
+            sent += count
+            sentBytes += count
+        }
+        output.removeAll(keepingCapacity: output.capacity < 1 << 20)
+        sent = 0
+        watchOutput(false)
+    }
+
+    /// The value that `sentBytes` will have once the current `output` is sent.
+    final var queuedBytes: Int { sentBytes + output.count - sent }
+
+    final func close() {
+        guard !isClosed else { return }
+        isClosed = true
+        loop.remove(self)
+    }
+
+    private func watchOutput(_ wanted: Bool) {
+        guard wanted != isWatchingOutput, !isClosed else { return }
+        isWatchingOutput = wanted
+        loop.watch(self, writable: wanted)
+    }
+
+    static func text(of number: Int32) -> String { String(cString: strerror(number)) }
+}
+
+extension SocketAddress {
+    /// Parses `127.0.0.1:25`, `[::1]:25` or `name:25`. A name is resolved once, to its first address.
+    init?(lookingUp text: String) {
+        guard let (host, port) = SocketAddress.splitHostPort(text),
+            let first = try? SocketAddress.lookUp(host, port: port).first
+        else { return nil }
+        self = first
+    }
+
+    /// Starts a non-blocking connect and returns the socket; nil if it fails immediately.
+    func connect() -> Int32? {
+        guard let descriptor = socket() else { return nil }
+        let result = connect(descriptor)
+        if result == 0 || errno == EINPROGRESS { return descriptor }
+        close(descriptor)
+        return nil
+    }
+
+    /// Returns a listening socket and its port, or the system's error text.
+    func listen() -> (descriptor: Int32, port: UInt16, failure: String?) {
+        guard let descriptor = socket() else { return (-1, 0, BufferedSocket.text(of: errno)) }
+        var on: Int32 = 1
+        setsockopt(descriptor, SOL_SOCKET, SO_REUSEADDR, &on, socklen_t(MemoryLayout<Int32>.size))
+        guard bind(descriptor) == 0, Glibc.listen(descriptor, 4096) == 0 else {
+            defer { close(descriptor) }
+            return (-1, 0, BufferedSocket.text(of: errno))
+        }
+        return (descriptor, SocketAddress(of: descriptor)?.port ?? 0, nil)
+    }
+
+    private func socket() -> Int32? {
+        let type = Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue)
+        let descriptor = Glibc.socket(family, type, 0)
+        return descriptor < 0 ? nil : descriptor
+    }
+}

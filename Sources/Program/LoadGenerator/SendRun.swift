@@ -1,0 +1,268 @@
+internal import CLinux
+internal import CommandSupport
+internal import EventLoop
+internal import Glibc
+
+/// One run of `baton send`: hands messages to the sessions, records their outcomes, and collects the statistics.
+final class SendRun {
+    struct Message {
+        let number: Int
+        /// The wall-clock time of the first attempt in nanoseconds, which is sent in `X-Baton-Sent`.
+        let firstTry: Int64
+        var tries: Int
+    }
+
+    let options: SendOptions
+    let mail: TestMail
+    let loop = CallbackLoop()
+    private(set) var statistics = SendStatistics()
+    private let book: MessageLog?
+    private var signals: SignalPipe?
+    private var sessions: [ObjectIdentifier: SendSession] = [:]
+    private var idleSessions: [SendSession] = []
+    private var isWakeSet = false
+    private var nextNumber: Int
+    private var isStopping = false
+    private var nextServer = 0
+    /// Messages to retry, oldest first, each with the earliest time for its retry.
+    private var retryQueue: [(message: Message, from: Int64)] = []
+    private var pending = 0
+    /// Connections lost since the last 250.
+    private var losses = 0
+    private let started: Int64
+    private var lastAccepted: Int64
+
+    /// The delay before a retry or reconnect. It is short compared with the failover times that a run measures.
+    private static let pause = Duration.milliseconds(50)
+
+    init(_ options: SendOptions, book: MessageLog?) {
+        self.options = options
+        self.book = book
+        mail = TestMail(
+            seed: options.seed, from: options.from, to: options.to, size: options.size, run: options.run)
+        nextNumber = options.first
+        started = loop.now
+        lastAccepted = loop.now
+    }
+
+    func run() {
+        signals = SignalPipe(
+            on: loop, stop: { [self] in isStopping = true },
+            report: { [self] in printLine(statistics.text(options, seconds: elapsed)) })
+        loop.endOfTurn = { [self] in
+            book?.flush()
+            if isFinished { loop.isStopped = true }
+        }
+        statistics.startedAt = NanosecondClock.wall()
+        for _ in 0..<options.sessions { connect() }
+        watchProgress()
+        loop.run()
+        for item in retryQueue { settle(item.message, "unsent", reply: "given up") }
+        book?.flush()
+        statistics.endedAt = NanosecondClock.wall()
+    }
+
+    var elapsed: Double { Double(NanosecondClock.monotonic() - started) / 1e9 }
+
+    private var isExhausted: Bool {
+        if nextNumber - options.first >= options.count { return true }
+        guard let limit = options.limit else { return false }
+        return loop.now - started >= limit
+    }
+
+    private var isFinished: Bool { pending == 0 && (isStopping || isExhausted && retryQueue.isEmpty) }
+
+    // MARK: Scheduling
+
+    /// Returns the next message that is due, retries first.
+    func next() -> Message? {
+        if let first = retryQueue.first, first.from <= loop.now {
+            retryQueue.removeFirst()
+            pending += 1
+            return first.message
+        }
+        guard !isStopping, !isExhausted, dueAt(nextNumber) <= loop.now else { return nil }
+        defer { nextNumber += 1 }
+        pending += 1
+        return Message(number: nextNumber, firstTry: NanosecondClock.wall(), tries: 0)
+    }
+
+    private func dueAt(_ number: Int) -> Int64 {
+        guard let rate = options.rate else { return 0 }
+        return started + Int64(whole(Double(number - options.first) / rate * 1e9))
+    }
+
+    /// Parks a session that has nothing to send, until a message is due.
+    func rest(_ session: SendSession) {
+        if session.isIdle { idleSessions.append(session) }
+        setWake()
+    }
+
+    private func setWake() {
+        guard !isWakeSet, !idleSessions.isEmpty else { return }
+        var time = retryQueue.first?.from ?? .max
+        if !isStopping, !isExhausted { time = min(time, dueAt(nextNumber)) }
+        guard time != .max else { return }
+        isWakeSet = true
+        loop.after(.nanoseconds(max(0, time - loop.now))) { [self] in
+            isWakeSet = false
+            // The session that has been idle longest wakes first, so that all sessions share the work.
+            let woken = idleSessions.prefix(options.rate == nil ? idleSessions.count : 1)
+            idleSessions.removeFirst(woken.count)
+            for session in woken where !session.isClosed {
+                session.takeNext()
+                session.flush()
+            }
+            setWake()
+        }
+    }
+
+    // MARK: Outcomes
+
+    func accepted(_ transaction: SendSession.Transaction, reply: String) {
+        pending -= 1
+        let latency = loop.now - transaction.dotSentAt
+        lastAccepted = loop.now
+        losses = 0
+        statistics.accepted += 1
+        statistics.acceptedBytes += transaction.size
+        statistics.latencies.add(nanoseconds: latency)
+        if let book {
+            let words = reply.split(separator: " ")
+            let id = words.lastIndex { $0 == "as" }.flatMap { words.dropFirst($0 + 1).first } ?? ""
+            book.add(
+                line(
+                    transaction.message, "accepted", id: String(id), digest: transaction.digest, size: transaction.size,
+                    latency: latency, recipients: transaction.acceptedRecipients, reply: reply))
+        }
+    }
+
+    /// Records a rejection, or schedules a retry. The message was certainly not accepted.
+    func refused(_ transaction: SendSession.Transaction) {
+        let (code, text) = transaction.rejection ?? (0, "no reply")
+        statistics.refusals[code, default: 0] += 1
+        if options.retries, code < 500 {
+            scheduleRetry(transaction.message)
+        } else {
+            pending -= 1
+            settle(transaction.message, "refused", reply: text)
+        }
+    }
+
+    /// Handles a connection that ended before the final dot was sent. The message was certainly not accepted.
+    func interrupted(_ transaction: SendSession.Transaction, _ why: String) {
+        statistics.interrupted += 1
+        if options.retries {
+            scheduleRetry(transaction.message)
+        } else {
+            pending -= 1
+            settle(transaction.message, "interrupted", reply: why)
+        }
+    }
+
+    /// Handles a final dot that got no reply. The message may or may not have been accepted.
+    func unanswered(_ transaction: SendSession.Transaction, _ why: String) {
+        statistics.unanswered += 1
+        if options.resendsUnanswered {
+            scheduleRetry(transaction.message)
+        } else {
+            pending -= 1
+            if let book {
+                book.add(
+                    line(
+                        transaction.message, "unanswered", id: "", digest: transaction.digest, size: transaction.size,
+                        latency: loop.now - transaction.dotSentAt, recipients: transaction.acceptedRecipients,
+                        reply: why))
+            }
+        }
+    }
+
+    private func scheduleRetry(_ message: Message) {
+        pending -= 1
+        var message = message
+        message.tries += 1
+        retryQueue.append((message, loop.now + Int64(SendRun.pause.components.attoseconds / 1_000_000_000)))
+        setWake()
+    }
+
+    private func settle(_ message: Message, _ status: String, reply: String) {
+        statistics.unsent += 1
+        if statistics.failureReason.isEmpty || status == "refused" { statistics.failureReason = reply }
+        book?.add(
+            line(message, status, id: "", digest: 0, size: 0, latency: 0, recipients: 0, reply: reply))
+    }
+
+    static let header =
+        "number,id,status,started,ended,latency_ms,tries,recipients,digest,size,from,reply"
+
+    private func line(
+        _ message: Message, _ status: String, id: String, digest: UInt32, size: Int, latency: Int64, recipients: Int,
+        reply: String
+    ) -> String {
+        let times = "\(SendRun.seconds(message.firstTry)),\(SendRun.seconds(NanosecondClock.wall()))"
+        return "\(mail.run)-\(message.number),\(id),\(status),\(times),\(fixedPoint(Double(latency) / 1e6, 3)),"
+            + "\(message.tries + 1),\(recipients),\(String(digest, radix: 16)),\(size),"
+            + "\(singleLineField(mail.sender(message.number))),\(singleLineField(reply))\n"
+    }
+
+    private static func seconds(_ wall: Int64) -> String { fixedPoint(Double(wall) / 1e9, 6) }
+
+    // MARK: Connections
+
+    private func connect() {
+        let server = options.servers[nextServer % options.servers.count]
+        nextServer += 1
+        guard let descriptor = server.connect() else { return reconnect() }
+        var tls: TLSStream?
+        do throws(ConnectionError) {
+            if case .implicit(let context) = options.tls {
+                tls = try TLSStream(client: context, descriptor: descriptor)
+            }
+        } catch {
+            close(descriptor)
+            statistics.lastLoss = error.description
+            return reconnect()
+        }
+        let session = SendSession(descriptor: descriptor, run: self, tls: tls)
+        sessions[ObjectIdentifier(session)] = session
+    }
+
+    func ended(_ session: SendSession, why: String?) {
+        sessions[ObjectIdentifier(session)] = nil
+        idleSessions.removeAll { $0 === session }
+        guard let why else { return connect() }
+        statistics.lostConnections += 1
+        statistics.lastLoss = why
+        reconnect()
+    }
+
+    private func reconnect() {
+        losses += 1
+        // Without retries a server that cannot be reached ends the run, once every session has tried it.
+        if !options.retries, losses > 2 * options.sessions + options.servers.count {
+            isStopping = true
+            statistics.failureReason = statistics.lastLoss
+        }
+        loop.after(SendRun.pause) { [self] in
+            if !isStopping { connect() }
+        }
+    }
+
+    /// Checks once a second for sessions that have timed out, and ends the run after `--give-up` without progress.
+    private func watchProgress() {
+        loop.after(.seconds(1)) { [self] in
+            let timeout = options.timeout
+            for session in Array(sessions.values) where session.isWaiting {
+                if loop.now - session.lastProgress > timeout { session.giveUpWaiting() }
+            }
+            // With a low `--rate`, no message may be due for a while, which is no reason to give up.
+            let isOverdue = !isExhausted && dueAt(nextNumber) < loop.now - options.giveUp
+            if loop.now - lastAccepted > max(timeout, options.giveUp), pending > 0 || !retryQueue.isEmpty || isOverdue {
+                statistics.failureReason = "nothing accepted for \(options.giveUp / 1_000_000_000) s"
+                for session in Array(sessions.values) { session.giveUpWaiting() }
+                isStopping = true
+            }
+            watchProgress()
+        }
+    }
+}

@@ -1,0 +1,216 @@
+internal import CLinux
+internal import EventLoop
+internal import Glibc
+
+/// One SMTP client connection of `baton send`. It pipelines commands (RFC 2920), and with `--pipelining ahead` sends
+/// the next envelope right after a final dot.
+final class SendSession: BufferedSocket {
+    /// The state of one message's SMTP transaction.
+    struct Transaction {
+        let message: SendRun.Message
+        var acceptedRecipients = 0
+        /// The first reply that rejected the sender, a recipient or the message.
+        var rejection: (code: Int, text: String)?
+        var digest: UInt32 = 0
+        var size = 0
+        var dotSentAt: Int64 = 0
+        /// The value of `queuedBytes` just after the final dot.
+        var dotEnd = 0
+    }
+
+    private enum Awaited { case greeting, ehlo, helo, startTLS, login, reset, mail, recipient, data, dot, quit }
+
+    private unowned let run: SendRun
+    private var awaited: [Awaited] = []
+    /// `opening` is the transaction that is sending its envelope; `finishing` awaits the reply to its final dot.
+    private var opening: Transaction?
+    private var finishing: Transaction?
+    /// Without pipelining, the commands that wait for the reply to the previous one.
+    private var held: [(String, Awaited)] = []
+    private var pipelines = false
+    private var pipelinesAhead = false
+    private var isReady = false
+    private var mustReset = false
+    private var messages = 0
+    private(set) var lastProgress: Int64
+
+    init(descriptor: Int32, run: SendRun, tls: TLSStream?) {
+        self.run = run
+        lastProgress = run.loop.now
+        awaited = [.greeting]
+        super.init(descriptor: descriptor, loop: run.loop, isConnecting: true, tls: tls)
+    }
+
+    var isIdle: Bool { isReady && opening == nil && finishing == nil && awaited.isEmpty }
+    var isWaiting: Bool { !awaited.isEmpty }
+
+    /// Starts the next transaction if a message is due. The caller must call `flush`.
+    func takeNext() {
+        guard isReady, opening == nil, held.isEmpty, finishing == nil || pipelinesAhead else { return }
+        if let limit = run.options.messagesPerSession, messages >= limit {
+            if finishing == nil, awaited.isEmpty { command("QUIT", .quit) }
+            return
+        }
+        guard let message = run.next() else { return run.rest(self) }
+        messages += 1
+        opening = Transaction(message: message)
+        if mustReset { command("RSET", .reset) }
+        mustReset = false
+        command("MAIL FROM:<\(run.mail.sender(message.number))>", .mail)
+        for recipient in run.mail.recipients(message.number) { command("RCPT TO:<\(recipient)>", .recipient) }
+        command("DATA", .data)
+    }
+
+    private func command(_ line: String, _ expected: Awaited) {
+        if pipelines || awaited.isEmpty {
+            output.append(contentsOf: line.utf8)
+            output.append(contentsOf: [0x0d, 0x0a])
+            awaited.append(expected)
+        } else {
+            held.append((line, expected))
+        }
+    }
+
+    override func received(_ bytes: UnsafeRawBufferPointer) -> Int {
+        lastProgress = loop.now
+        var start = 0
+        while !isClosed, let end = bytes[start...].firstIndex(of: 0x0a) {
+            let line = UnsafeRawBufferPointer(rebasing: bytes[start...end])
+            start = end + 1
+            guard let code = SendSession.code(of: line) else {
+                abandon("the server's response is not an SMTP reply")
+                break
+            }
+            if line.count > 3, line[3] == 0x2d {
+                noteExtension(line)
+            } else {
+                noteExtension(line)
+                answered(code, line)
+            }
+        }
+        if !isClosed { flush() }
+        return start
+    }
+
+    private func answered(_ code: Int, _ line: UnsafeRawBufferPointer) {
+        guard !awaited.isEmpty else { return abandon(SendSession.text(line)) }
+        let isPositive = code < 400
+        switch awaited.removeFirst() {
+        case .greeting:
+            guard isPositive else { return abandon(SendSession.text(line)) }
+            command("EHLO \(run.options.helo)", .ehlo)
+        case .ehlo:
+            if case .starttls = run.options.tls, tls == nil { return command("STARTTLS", .startTLS) }
+            if !isPositive { return command("HELO \(run.options.helo)", .helo) }
+            if let login = run.options.login { return command("AUTH PLAIN \(login)", .login) }
+            isReady = true
+        case .startTLS:
+            guard isPositive, case .starttls(let context) = run.options.tls else {
+                return abandon(SendSession.text(line))
+            }
+            startTLS(context)
+            // The earlier EHLO no longer counts (RFC 3207 §4.2).
+            return command("EHLO \(run.options.helo)", .ehlo)
+        case .login:
+            guard isPositive else { return abandon(SendSession.text(line)) }
+            isReady = true
+        case .helo:
+            guard isPositive else { return abandon(SendSession.text(line)) }
+            isReady = true
+        case .reset: break
+        case .mail:
+            if !isPositive { noteRejection(code, line) }
+        case .recipient:
+            if isPositive { opening?.acceptedRecipients += 1 } else { noteRejection(code, line) }
+        case .data: dataAnswered(code, line)
+        case .dot: dotAnswered(code, line)
+        case .quit:
+            close()
+            return run.ended(self, why: nil)
+        }
+        if code == 421, !isClosed { return abandon(SendSession.text(line)) }
+        if awaited.isEmpty, !held.isEmpty {
+            let (next, expected) = held.removeFirst()
+            command(next, expected)
+        }
+        takeNext()
+    }
+
+    private func noteRejection(_ code: Int, _ line: UnsafeRawBufferPointer) {
+        if opening?.rejection == nil { opening?.rejection = (code, SendSession.text(line)) }
+    }
+
+    private func dataAnswered(_ code: Int, _ line: UnsafeRawBufferPointer) {
+        guard var transaction = opening else { return }
+        opening = nil
+        guard code == 354 else {
+            if transaction.rejection == nil { transaction.rejection = (code, SendSession.text(line)) }
+            mustReset = true
+            return run.refused(transaction)
+        }
+        (transaction.digest, transaction.size) = run.mail.append(
+            transaction.message.number, stamp: transaction.message.firstTry, to: &output)
+        transaction.dotEnd = queuedBytes
+        transaction.dotSentAt = loop.now
+        awaited.append(.dot)
+        finishing = transaction
+    }
+
+    private func dotAnswered(_ code: Int, _ line: UnsafeRawBufferPointer) {
+        guard var transaction = finishing else { return }
+        finishing = nil
+        if code < 400 {
+            run.accepted(transaction, reply: SendSession.text(line))
+        } else {
+            transaction.rejection = (code, SendSession.text(line))
+            run.refused(transaction)
+        }
+    }
+
+    /// Closes the connection after a fatal reply or a timeout.
+    private func abandon(_ why: String) {
+        close()
+        lost(why)
+    }
+
+    override func lost(_ why: String) {
+        if let transaction = finishing {
+            // If the final dot is still in the output buffer, the server cannot have accepted the message.
+            if sentBytes >= transaction.dotEnd {
+                run.unanswered(transaction, why)
+            } else {
+                run.interrupted(transaction, why)
+            }
+        }
+        if let transaction = opening { run.interrupted(transaction, why) }
+        finishing = nil
+        opening = nil
+        run.ended(self, why: why)
+    }
+
+    func giveUpWaiting() { abandon("timed out waiting for a reply") }
+
+    private func noteExtension(_ line: UnsafeRawBufferPointer) {
+        guard awaited.first == .ehlo, line.count >= 14 else { return }
+        if SendSession.text(line).dropFirst(4).uppercased() == "PIPELINING" {
+            pipelines = run.options.pipelining != .off
+            pipelinesAhead = run.options.pipelining == .ahead
+        }
+    }
+
+    private static func code(of line: UnsafeRawBufferPointer) -> Int? {
+        guard line.count >= 4 else { return nil }
+        var code = 0
+        for index in 0..<3 {
+            guard line[index] >= 0x30, line[index] <= 0x39 else { return nil }
+            code = code * 10 + Int(line[index] - 0x30)
+        }
+        return code
+    }
+
+    private static func text(_ line: UnsafeRawBufferPointer) -> String {
+        var end = line.count
+        while end > 0, line[end - 1] <= 0x20 { end -= 1 }
+        return String(decoding: UnsafeRawBufferPointer(rebasing: line[..<end]), as: UTF8.self)
+    }
+}

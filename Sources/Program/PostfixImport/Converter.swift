@@ -1,0 +1,159 @@
+internal import Primitives
+
+/// The state that all parts of a conversion share.
+final class Converter {
+    let postfix: any PostfixInstallation
+    /// The settings of main.cf.
+    let main: Parameters
+    let services: [Service]
+    var files: [String: [UInt8]] = [:]
+    /// Patterns to which Postfix's restrictions limit senders and recipients.
+    var senderDomains: [String]?
+    var allowedRecipients: [String]?
+    var tables: [String: LookupTable] = [:]
+    private(set) var differences: [String] = []
+    private var noted: Set<String> = []
+    /// The settings that the conversion has read, prefixed with `SERVICE/TYPE/` if master.cf overrides them.
+    private let used = Parameters.Usage()
+
+    init(_ postfix: any PostfixInstallation) throws(ImportFailure) {
+        self.postfix = postfix
+        let (output, warnings) = try postfix.run("postconf", ["-x"])
+        main = Parameters(output, used: used)
+        services = Service.all(try postfix.run("postconf", ["-M"]).output, try postfix.run("postconf", ["-P"]).output)
+        explicit = Parameters.assignments(try postfix.run("postconf", ["-n"]).output)
+        defaults = Dictionary(Parameters.assignments(try postfix.run("postconf", ["-d"]).output)) { $1 }
+        guard !services.isEmpty else { throw ImportFailure("master.cf is missing or defines no service") }
+        try rejectAttachedOptions()
+        for warning in warnings.lines {
+            // Omit the text after `=`, which may be a password.
+            note("postconf", String((warning.removing(prefix: "postconf: warning: ") ?? warning).prefix { $0 != "=" }))
+        }
+    }
+
+    /// Postfix obeys `-oname=value`, but postconf misreads it, which could hide a restriction.
+    private func rejectAttachedOptions() throws(ImportFailure) {
+        let text = String(decoding: try postfix.read(main.peek("config_directory") + "/master.cf"), as: UTF8.self)
+        for (number, line) in text.logicalLines {
+            let words = line.split(whereSeparator: \.isWhitespace).dropFirst(7)
+            guard ["smtpd", "postscreen", "smtp", "cleanup"].contains(words.first),
+                words.contains(where: { $0.firstMatch(of: /^-[A-Za-z]*?o[^{]/) != nil })
+            else { continue }
+            throw ImportFailure("master.cf, line \(number): postconf misreads -oNAME=VALUE; write it as -o NAME=VALUE")
+        }
+    }
+
+    /// The settings that main.cf sets explicitly, without expansion of `$name`.
+    private let explicit: [(name: String, value: String)]
+    private let defaults: [String: String]
+
+    func note(_ subject: String, _ text: String) {
+        if noted.insert("\(subject): \(text)").inserted { differences.append("\(subject): \(text)") }
+    }
+
+    func isExplicit(_ name: String) -> Bool { explicit.contains { $0.name == name } }
+
+    /// The settings as this service sees them. postconf applies the overrides, because other defaults depend on them.
+    func parameters(of service: Service) throws(ImportFailure) -> Parameters {
+        guard !service.overrides.isEmpty else { return main }
+        let options = service.overrides.flatMap { ["-o", "\($0.name)=\($0.value)"] }
+        return Parameters(try postfix.run("postconf", ["-x"] + options).output, used: used, service: service)
+    }
+
+    /// `myorigin`, the domain for addresses without one. Debian also allows the path of a file that holds it.
+    private(set) lazy var origin: String = {
+        let value = main["myorigin"]
+        guard value.hasPrefix(bytes: "/") else { return value.lowercased() }
+        do throws(ImportFailure) {
+            let text = String(decoding: try postfix.read(value), as: UTF8.self)
+            if let name = text.words.first { return name.lowercased() }
+        } catch {
+            note("myorigin", "\(error.text); myhostname is used instead")
+        }
+        return main["myhostname"].lowercased()
+    }()
+
+    /// The domains for which Postfix delivers to local mailboxes.
+    private(set) lazy var localDomains: [String] = domains(in: "mydestination")
+
+    func domains(in parameter: String) -> [String] {
+        main[parameter].words.compactMap { word in
+            if !word.contains(where: "/:![".contains) { return word.lowercased() }
+            note("\(parameter) \(word)", "not converted: only plain domain names are")
+            return nil
+        }.unique
+    }
+
+    func matchesSubdomains(_ feature: String) -> Bool {
+        main["parent_domain_matches_subdomains"].words.contains(feature)
+    }
+
+    func delivery() -> [Setting] {
+        var members: [Setting] = []
+        let times = [
+            ("maximal_queue_lifetime", "lifetime", 86400), ("bounce_queue_lifetime", "nullSenderLifetime", 86400),
+            ("delay_warning_time", "delayWarning", 3600),
+        ]
+        for (name, key, unit) in times {
+            guard let seconds = seconds(name, unit: unit), seconds > 0 || key != "delayWarning" else { continue }
+            let limited = clamped(seconds, to: 10...60 * 86400, name, unit: " s")
+            let (size, suffix) = [(86400, "d"), (3600, "h"), (60, "m")].first { limited % $0.0 == 0 } ?? (1, "s")
+            members.append(.init(key, "\(limited / size)\(suffix)"))
+        }
+        if main.isOn("soft_bounce") { members.append(.init("softBounce", .flag(true))) }
+        return members
+    }
+
+    // MARK: Numbers
+
+    func number(_ name: String, of parameters: Parameters? = nil) -> Int? {
+        let text = (parameters ?? main)[name]
+        if Int(text) == nil, !text.isEmpty { note("\(name) = \(text)", "not converted: expected a whole number") }
+        return Int(text)
+    }
+
+    /// Reads a Postfix time value, in seconds.
+    ///
+    /// - Parameter unit: The unit of a value that has none, in seconds.
+    func seconds(_ name: String, unit: Int) -> Int? {
+        let text = main[name]
+        let size = text.last.flatMap { ["s": 1, "m": 60, "h": 3600, "d": 86400, "w": 604_800][$0] }
+        if let count = UInt32(text.dropLast(size == nil ? 0 : 1)) { return Int(count) * (size ?? unit) }
+        if !text.isEmpty { note("\(name) = \(text)", "not converted: expected a time such as 5d") }
+        return nil
+    }
+
+    func clamped(_ value: Int, to range: ClosedRange<Int>, _ name: String, unit: String = "") -> Int {
+        let result = min(max(value, range.lowerBound), range.upperBound)
+        if result != value { note(name, "\(value)\(unit) is outside Baton's range; \(result)\(unit) is used") }
+        return result
+    }
+
+    // MARK: Unconverted settings
+
+    /// Adds a note for every non-default setting that the conversion never read. Returns those that need no Baton equivalent.
+    func listRemainingSettings() -> [String] {
+        var remaining = explicit.filter { !used.names.contains($0.name) && defaults[$0.name] != $0.value }
+            .map { (label: $0.name, name: $0.name, value: $0.value) }
+        for service in services {
+            remaining += service.overrides.map { ("\(service.name)/\(service.type)/\($0.name)", $0.name, $0.value) }
+                .filter { !used.names.contains($0.0) }
+        }
+        let values = (explicit + services.flatMap(\.overrides)).map(\.value)
+        var ignored: [String] = []
+        for (label, name, value) in remaining where name != "config_directory" {
+            let isMacro =
+                defaults[name] == nil
+                && values.contains { $0.contains(bytes: "$\(name)") || $0.contains(bytes: "${\(name)}") }
+            if isMacro || KnownParameters.needsNoCounterpart(name) {
+                ignored.append(label)
+            } else {
+                let shown = name.contains(bytes: "password") ? label : "\(label) = \(value)"
+                let isOverridden = used.names.contains { $0 != label && $0.hasSuffix("/" + name) }
+                let advice = isOverridden ? "master.cf overrides it" : KnownParameters.advice[name]
+                note(shown, "not converted" + (advice.map { "; \($0)" } ?? ""))
+            }
+        }
+        return ignored
+    }
+}

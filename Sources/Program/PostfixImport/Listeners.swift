@@ -1,0 +1,190 @@
+internal import Primitives
+
+/// The `smtp` section: the SMTP servers of master.cf, their certificates and limits, and who may relay.
+extension Converter {
+    private struct Listener {
+        var name: String
+        var addresses: [String]
+        var isLoopback: Bool
+        var parameters: Parameters
+        var access: RelayAccess
+        var settings: [Setting]
+        var hasLogins: Bool
+    }
+
+    func server(relayFrom: [AddressRange]?, balancer: String?) throws(ImportFailure) -> [Setting] {
+        var candidates: [Listener] = []
+        for service in services where service.type == "inet" {
+            if let listener = try listener(service, balancer: balancer) { candidates.append(listener) }
+        }
+        let trusted =
+            relayFrom.map { NetworkSet.loopback.union(NetworkSet($0)) }
+            ?? candidates.map(\.access.clients).first { !$0.isEmpty } ?? NetworkSet()
+        var listeners: [JSON] = []
+        for listener in candidates {
+            guard let login = authentication(of: listener, trusted: trusted, isChosen: relayFrom != nil) else {
+                continue
+            }
+            listeners += listener.addresses.map { .object([.init("address", $0)] + listener.settings + login) }
+        }
+        let isClosed = listeners.isEmpty
+        if isClosed {
+            listeners = [.object([.init("address", "127.0.0.1:2525")])]
+            note("master.cf", "no SMTP server was converted; Baton listens on 127.0.0.1:2525")
+        }
+        var members: [Setting] = [
+            .init("hostname", main["myhostname"]), .init("listeners", .list(listeners.unique)),
+            .init("relayFrom", isClosed && relayFrom == nil ? [] : trusted.networks),
+        ]
+        if main.isOn("append_at_myorigin") { members.append(.init("domain", origin)) }
+        if main.isOn("append_dot_mydomain") {
+            note("append_dot_mydomain = yes", "not converted: domains without a dot stay as they are")
+        }
+        if files["smtp.key"] != nil {
+            members += [.init("certificateFile", "smtp.pem"), .init("privateKeyFile", "smtp.key")]
+        }
+        if let senderDomains { members.append(.init("senderDomains", senderDomains)) }
+        if let size = number("message_size_limit") {
+            let bytes = clamped(size == 0 ? 1 << 30 : size, to: 65536...1 << 30, "message_size_limit")
+            members.append(.init("maximumMessageSize", bytes % (1 << 20) == 0 ? "\(bytes >> 20)MiB" : "\(bytes)B"))
+        }
+        if let count = number("smtpd_recipient_limit"), count != 1000 {
+            members.append(
+                .init("maximumRecipients", .number(clamped(count, to: 100...50_000, "smtpd_recipient_limit"))))
+        }
+        return members
+    }
+
+    /// A listener's login settings; nil if the listener must be left out. Baton has one `relayFrom` for all listeners,
+    /// so a listener that trusts fewer clients must require logins.
+    private func authentication(of listener: Listener, trusted: NetworkSet, isChosen: Bool) -> [Setting]? {
+        let reach: NetworkSet = listener.isLoopback ? .loopback : .all
+        let own = listener.access.clients.intersection(reach)
+        let (gained, lost) = (trusted.intersection(reach).subtracting(own), own.subtracting(trusted))
+        // `--relay-from` overrides restrictions that could not be evaluated, but does not open a login-only service.
+        let isForLogins = listener.hasLogins && own.isEmpty && !(isChosen && listener.access.isUncertain)
+        let needsLogin = isForLogins || !gained.isEmpty && !isChosen
+        if needsLogin, !listener.hasLogins {
+            note(listener.name, "not converted: smtp.relayFrom would let \(gained.summary) relay through it")
+            return nil
+        }
+        if !(needsLogin ? own : lost).isEmpty {
+            note(listener.name, "\((needsLogin ? own : lost).summary) may no longer relay without a login")
+        }
+        guard listener.hasLogins else { return [] }
+        note(
+            "smtpd_sasl_auth_enable",
+            "the accounts were not converted; users from baton user add can log in from any address")
+        let hasTLS = listener.settings.contains { $0.key == "tls" && $0.value != .text("optional") }
+        let isCleartext = !listener.parameters.isOn("smtpd_tls_auth_only") && !hasTLS
+        return [.init("authentication", needsLogin ? "required" : "optional")]
+            + (isCleartext ? [.init("authenticationWithoutTls", .flag(true))] : [])
+    }
+
+    private func listener(_ service: Service, balancer: String?) throws(ImportFailure) -> Listener? {
+        let name = "master.cf service \(service.name)"
+        func skip(_ reason: String) -> Listener? {
+            note(name, "not converted: \(reason)")
+            return nil
+        }
+        if isDisabled(service) { return nil }
+        var parameters = try parameters(of: service)
+        let proxyProtocol = parameters["\(service.command)_upstream_proxy_protocol"]
+        if service.command == "postscreen",
+            let server = services.first(where: { $0.type == "pass" && $0.command == "smtpd" })
+        {
+            guard parameters["postscreen_access_list"] == "permit_mynetworks" else {
+                return skip("postscreen_access_list may reject clients")
+            }
+            note(name, "the tests of postscreen were not converted")
+            parameters = try self.parameters(of: server)
+        } else if service.command != "smtpd" {
+            return skip("it does not run smtpd")
+        }
+        let (host, portName) = service.name.split(atLast: ":") ?? ("", service.name)
+        guard let port = Service.port(portName) else { return skip("its port is not known; write it as a number") }
+        let hosts = addresses(host.isEmpty ? main["inet_interfaces"].words : [host], of: name)
+        guard !hosts.isEmpty else { return nil }
+        guard var settings = tls(parameters, of: name) else {
+            return skip("it requires TLS, which could not be set up")
+        }
+        if !proxyProtocol.isEmpty {
+            guard let balancer else { return skip("it expects the PROXY protocol; name the balancer with --balancer") }
+            settings.append(.init("proxyProtocol", [balancer]))
+        }
+        let access = RelayAccess(self, parameters)
+        let offersLogins = parameters.isOn("smtpd_sasl_auth_enable")
+        let canLogIn = settings.contains { $0.key == "tls" } || !parameters.isOn("smtpd_tls_auth_only")
+        if offersLogins, !(access.permitsLogins && canLogIn) {
+            note(name, "logins were not converted, because they do not permit relaying or lack TLS")
+        }
+        return Listener(
+            name: name, addresses: hosts.map { $0.contains(bytes: ":") ? "[\($0)]:\(port)" : "\($0):\(port)" },
+            isLoopback: hosts.allSatisfy { IPAddress($0)?.isLoopback == true }, parameters: parameters, access: access,
+            settings: settings, hasLogins: offersLogins && access.permitsLogins && canLogIn)
+    }
+
+    private func isDisabled(_ service: Service) -> Bool {
+        let names = ["inet", "\(service.name)/inet", "\(service.name).inet", "*/inet", "\(service.name)/*", "*/*"]
+        let match = main["master_service_disable"].words.first { names.contains($0.removing(prefix: "!") ?? $0) }
+        return match?.hasPrefix(bytes: "!") == false
+    }
+
+    private func addresses(_ interfaces: [String], of service: String) -> [String] {
+        let protocols = main["inet_protocols"].lowercased().words
+        return interfaces.flatMap { interface -> [String] in
+            if interface == "all" { return ["0.0.0.0", "::"] }
+            if interface == "loopback-only" || interface == "localhost" { return ["127.0.0.1", "::1"] }
+            if IPAddress(interface.withoutBrackets) != nil { return [interface.withoutBrackets] }
+            note("\(service), interface \(interface)", "not converted: add a listener with its numeric address")
+            return []
+        }.unique.filter { address in
+            let isIPv6 = address.contains(bytes: ":")
+            return (protocols.contains("all") || protocols.contains(isIPv6 ? "ipv6" : "ipv4"))
+                && (!isIPv6 || postfix.hasIPv6)
+        }
+    }
+
+    /// A listener's TLS settings; nil if it requires TLS and that cannot be set up.
+    private func tls(_ parameters: Parameters, of service: String) -> [Setting]? {
+        let (level, isImplicit) = (parameters.tlsLevel(of: "smtpd"), parameters.isOn("smtpd_tls_wrappermode"))
+        guard level != "none" || isImplicit else { return [] }
+        let mode = isImplicit ? "implicit" : level == "may" ? "optional" : "required"
+        guard copyCertificate(of: "smtpd", parameters, to: "smtp") else {
+            if mode == "optional" { note(service, "STARTTLS is not offered, because there is no certificate") }
+            return mode == "optional" ? [] : nil
+        }
+        guard mode != "optional", parameters.isOn("smtpd_tls_req_ccert") else { return [.init("tls", mode)] }
+        let authorities = parameters["smtpd_tls_CAfile"]
+        guard !authorities.isEmpty else { return nil }
+        return [
+            .init("tls", mode), .init("clientCertificate", "required"),
+            .init("clientCaFile", postfix.locate(authorities)),
+        ]
+    }
+
+    /// Copies the certificate and key of `smtp` or `smtpd` to NAME.pem and NAME.key. Postfix reads them as root; Baton cannot.
+    func copyCertificate(of side: String, _ parameters: Parameters, to name: String) -> Bool {
+        var (certificate, key) = (parameters["\(side)_tls_cert_file"], parameters["\(side)_tls_key_file"])
+        let chain = parameters["\(side)_tls_chain_files"].words
+        if let first = chain.first {
+            // The key comes first, followed by its certificates in the same file or the next.
+            (key, certificate) = (first, chain.count == 2 ? chain[1] : first)
+            if chain.count > 2 { note("\(side)_tls_chain_files", "only the first file was converted") }
+        }
+        guard !certificate.isEmpty, certificate != "none" else { return false }
+        do {
+            let copies = [name + ".pem": try postfix.read(certificate), name + ".key": try postfix.read(key)]
+            if files[name + ".key"] == nil {
+                files.merge(copies) { $1 }
+                note(certificate, "copied to \(name).pem and \(name).key; when you renew it, copy it again and reload")
+            } else if files[name + ".pem"] != copies[name + ".pem"] {
+                note(certificate, "not converted: \(name).pem is used instead")
+            }
+            return true
+        } catch {
+            note("\(side)_tls_cert_file", "not converted: \(error.text)")
+            return false
+        }
+    }
+}

@@ -1,0 +1,157 @@
+package import Primitives
+
+/// A set of IP addresses, as networks that do not overlap. Baton's lists have no negation, so exclusions split networks.
+///
+/// It is an immutable binary trie, so adding or removing one network takes at most one step per address bit, whatever the
+/// size of the set. Networks are listed in the order in which they were added, which is that of Postfix's files.
+package struct NetworkSet {
+    private struct Block {
+        var isIPv6: Bool
+        /// The address, aligned to the most significant bit.
+        var bits: UInt128
+        var length: Int
+        /// The network's position in insertion order. The parts of a split network keep its rank, and are listed by address.
+        var rank = 0
+
+        var position: (Int, UInt128) { (rank, bits) }
+    }
+
+    /// The root branches by address family, and each further level by one address bit.
+    private enum Trie {
+        case empty
+        case leaf(Block)
+        indirect case branch(Trie, Trie)
+
+        var isEmpty: Bool { if case .empty = self { true } else { false } }
+
+        /// Inserts the block, replacing any networks inside it. Changes nothing if a network already contains it.
+        func inserting(_ block: Block, depth: Int = -1) -> Trie {
+            if case .leaf = self { return self }
+            if depth == block.length { return .leaf(block) }
+            let (low, high) = halves
+            let isHigh = depth < 0 ? block.isIPv6 : block.bits >> (127 - depth) & 1 == 1
+            return isHigh
+                ? .branch(low, high.inserting(block, depth: depth + 1))
+                : .branch(low.inserting(block, depth: depth + 1), high)
+        }
+
+        func subtracting(_ other: Trie) -> Trie {
+            switch (self, other) {
+            case (.empty, _), (_, .leaf): return .empty
+            case (_, .empty): return self
+            case (_, .branch(let otherLow, let otherHigh)):
+                let (low, high) = (halves.low.subtracting(otherLow), halves.high.subtracting(otherHigh))
+                return low.isEmpty && high.isEmpty ? .empty : .branch(low, high)
+            }
+        }
+
+        /// Visits the networks of the intersection, each with the network of this trie that contains it.
+        func forEachOverlap(with other: Trie, _ visit: (_ own: Block, _ common: Block) -> Void) {
+            switch (self, other) {
+            case (.empty, _), (_, .empty): break
+            case (_, .leaf): forEach { visit($0, $0) }
+            case (.leaf(let own), .branch): other.forEach { visit(own, $0) }
+            case (.branch(let low, let high), .branch(let otherLow, let otherHigh)):
+                low.forEachOverlap(with: otherLow, visit)
+                high.forEachOverlap(with: otherHigh, visit)
+            }
+        }
+
+        func forEach(_ visit: (Block) -> Void) {
+            switch self {
+            case .empty: break
+            case .leaf(let block): visit(block)
+            case .branch(let low, let high):
+                low.forEach(visit)
+                high.forEach(visit)
+            }
+        }
+
+        private var halves: (low: Trie, high: Trie) {
+            switch self {
+            case .empty: return (.empty, .empty)
+            case .branch(let low, let high): return (low, high)
+            case .leaf(let block):
+                var (low, high) = (block, block)
+                (low.length, high.length) = (block.length + 1, block.length + 1)
+                high.bits |= 1 << (127 - block.length)
+                return (.leaf(low), .leaf(high))
+            }
+        }
+    }
+
+    static var all: NetworkSet { NetworkSet(["0.0.0.0/0", "::/0"].compactMap(AddressRange.init)) }
+    static var loopback: NetworkSet { NetworkSet(["127.0.0.0/8", "::1"].compactMap(AddressRange.init)) }
+
+    private var trie = Trie.empty
+    private var nextRank = 0
+
+    package init(_ ranges: [AddressRange] = []) {
+        for range in ranges {
+            var block = Self.block(range)
+            block.bits &= ~(UInt128.max >> block.length)
+            insert(block)
+        }
+    }
+
+    /// Parses `10.0.0.0/8` or `[2001:db8::]/32`. Like Postfix, it refuses a network with host bits, such as `10.0.0.1/8`.
+    package init?(network text: String) {
+        guard let range = AddressRange(text.withoutBrackets) else { return nil }
+        let block = Self.block(range)
+        guard block.bits << range.prefixLength == 0 else { return nil }
+        insert(block)
+    }
+
+    private mutating func insert(_ block: Block) {
+        var block = block
+        block.rank = nextRank
+        (trie, nextRank) = (trie.inserting(block), nextRank + 1)
+    }
+
+    private var blocks: [Block] {
+        var blocks: [Block] = []
+        trie.forEach { blocks.append($0) }
+        return blocks.sorted { $0.position < $1.position }
+    }
+
+    private static func block(_ range: AddressRange) -> Block {
+        switch range.base {
+        case .v4(let bits): Block(isIPv6: false, bits: UInt128(bits) << 96, length: range.prefixLength)
+        case .v6(let high, let low, _):
+            Block(isIPv6: true, bits: UInt128(high) << 64 | UInt128(low), length: range.prefixLength)
+        }
+    }
+
+    package var isEmpty: Bool { trie.isEmpty }
+
+    package var networks: [String] {
+        blocks.map { block in
+            let base: IPAddress =
+                block.isIPv6
+                ? .v6(high: UInt64(block.bits >> 64), low: UInt64(truncatingIfNeeded: block.bits))
+                : .v4(UInt32(block.bits >> 96))
+            return block.length == (block.isIPv6 ? 128 : 32) ? "\(base)" : "\(base)/\(block.length)"
+        }
+    }
+
+    /// The first networks, for a message to the operator.
+    var summary: String { networks.prefix(8).joined(separator: ", ") + (blocks.count > 8 ? " and more" : "") }
+
+    package func subtracting(_ other: NetworkSet) -> NetworkSet {
+        var result = self
+        result.trie = trie.subtracting(other.trie)
+        return result
+    }
+
+    /// Its cost depends only on the size of `other`, so a loop should pass the smaller set.
+    package func union(_ other: NetworkSet) -> NetworkSet { other.blocks.reduce(into: self) { $0.insert($1) } }
+
+    package func intersection(_ other: NetworkSet) -> NetworkSet {
+        var overlaps: [(own: Block, common: Block)] = []
+        trie.forEachOverlap(with: other.trie) { overlaps.append(($0, $1)) }
+        overlaps.sort { a, b in
+            a.own.position == b.own.position ? a.common.position < b.common.position : a.own.position < b.own.position
+        }
+        return overlaps.reduce(into: NetworkSet()) { $0.insert($1.common) }
+    }
+}

@@ -1,0 +1,38 @@
+package import Primitives
+
+/// A Postfix relay's settings as a Baton configuration, and a list of everything that will behave differently.
+package struct PostfixConversion {
+    /// Sections of the configuration file, without `node` and `cluster`.
+    package private(set) var lines: [String] = []
+    /// The content of the password, certificate and key files that `lines` refers to, by file name.
+    package let files: [String: [UInt8]]
+    /// What will behave differently. Each note starts with the setting or table entry that it concerns, and none
+    /// contains a password.
+    package let differences: [String]
+    /// Settings of Postfix's own installation and tuning, which need no counterpart.
+    package let ignored: [String]
+
+    /// - Parameters:
+    ///   - relayFrom: Replaces the networks that Postfix trusts.
+    ///   - balancer: The address from which PROXY headers are accepted.
+    package init(
+        _ postfix: any PostfixInstallation, relayFrom: [AddressRange]? = nil, balancer: String? = nil
+    ) throws(ImportFailure) {
+        let converter = try Converter(postfix)
+        let server = try converter.server(relayFrom: relayFrom, balancer: balancer)
+        let transports = Transports(converter)
+        let senders = SenderRewriting(converter)
+        let (upstreams, routes) = try transports.convert(renamedSenders: senders.renamedOnDelivery)
+        let sections: [Setting] = [
+            .init("smtp", .object(server)), .init("upstreams", .list(upstreams)), .init("routes", .list(routes)),
+            .init("rewrite", .list(converter.headerRules() + senders.rules)),
+            .init("recipients", .object(RecipientRewriting(converter, transports).section())),
+            .init("delivery", .object(converter.delivery())),
+        ]
+        for section in sections where !section.value.isEmpty || section.key == "upstreams" {
+            lines += section.lines(indent: "  ")
+        }
+        ignored = converter.listRemainingSettings()
+        (files, differences) = (converter.files, converter.differences)
+    }
+}

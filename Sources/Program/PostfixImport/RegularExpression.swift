@@ -1,0 +1,76 @@
+internal import Primitives
+
+/// The regular expressions that have an equivalent in patterns with `*`: literals, anchors, `.*`, and groups of alternatives.
+package enum RegularExpression {
+    package struct Alternative: Hashable {
+        /// A pattern with `*`, in lower case.
+        package var pattern: String
+        /// The part of `pattern` that the first group matches; nil without a group.
+        package var firstGroup: String?
+    }
+
+    private static let maximumAlternatives = 64
+    private static let maximumLength = 1000
+    /// The expressions that become `*`. `.+` is treated like `.*`, because no part of an address is empty.
+    private static let wildcards = [".*?", ".+?", ".*", ".+", "[^@]*", "[^@]+", "\\S*", "\\S+"]
+
+    /// The patterns that together match what the expression matches; nil if there are none. An unescaped dot is taken
+    /// literally, which is nearly always what its author meant.
+    package static func alternatives(of expression: String) -> [Alternative]? {
+        guard expression.utf8.count <= maximumLength else { return nil }
+        if expression == "." { return [Alternative(pattern: "*")] }
+        var rest = Array(expression.unicodeScalars)[...]
+        let start = rest.first == "^" ? "" : "*"
+        let end = rest.last == "$" ? "" : "*"
+        rest = rest.dropFirst(start.isEmpty ? 1 : 0).dropLast(end.isEmpty ? 1 : 0)
+        guard let found = sequence(&rest, depth: 0), rest.isEmpty else { return nil }
+        return found.map { alternative in
+            var pattern = ""
+            for scalar in (start + alternative.pattern + end).unicodeScalars
+            where scalar != "*" || pattern.unicodeScalars.last != "*" { pattern.unicodeScalars.append(scalar) }
+            return Alternative(pattern: pattern, firstGroup: alternative.firstGroup)
+        }
+    }
+
+    /// Reads up to `|`, `)` or the end.
+    private static func sequence(_ rest: inout ArraySlice<Unicode.Scalar>, depth: Int) -> [Alternative]? {
+        var result = [Alternative(pattern: "")]
+        while let first = rest.first, first != "|", first != ")" {
+            guard
+                let choices = first == "("
+                    ? group(&rest, depth: depth + 1) : atom(&rest).map({ [Alternative(pattern: $0)] }),
+                result.count * choices.count <= maximumAlternatives
+            else { return nil }
+            result = result.flatMap { head in
+                choices.map {
+                    Alternative(pattern: head.pattern + $0.pattern, firstGroup: head.firstGroup ?? $0.firstGroup)
+                }
+            }
+        }
+        return result
+    }
+
+    private static func group(_ rest: inout ArraySlice<Unicode.Scalar>, depth: Int) -> [Alternative]? {
+        var patterns: [String] = []
+        while let opener = rest.popFirst(), opener != ")" {
+            guard depth <= 8, let choices = sequence(&rest, depth: depth), !rest.isEmpty else { return nil }
+            patterns += choices.map(\.pattern)
+        }
+        if rest.first == "?" {
+            rest.removeFirst()
+            patterns.append("")
+        }
+        return patterns.map { Alternative(pattern: $0, firstGroup: $0) }
+    }
+
+    private static func atom(_ rest: inout ArraySlice<Unicode.Scalar>) -> String? {
+        if let wildcard = wildcards.first(where: { rest.starts(with: $0.unicodeScalars) }) {
+            rest.removeFirst(wildcard.unicodeScalars.count)
+            return "*"
+        }
+        guard let first = rest.popFirst(), !"^$*+?[]{}".unicodeScalars.contains(first) else { return nil }
+        guard first == "\\" else { return String(first).lowercased() }
+        guard let escaped = rest.popFirst(), ".@+-_/=: ".unicodeScalars.contains(escaped) else { return nil }
+        return String(escaped)
+    }
+}

@@ -1,0 +1,268 @@
+internal import Configuration
+internal import Primitives
+internal import Routing
+
+/// The clients that one Postfix listener lets relay without a login.
+///
+/// The result may be too small but never too large: at a rule that cannot be evaluated and that might reject a client, all
+/// clients that are still undecided are left out.
+struct RelayAccess {
+    private static let stages = ["client", "helo", "sender", "relay", "recipient", "data", "end_of_data"]
+    private static let rejections: Set = [
+        "reject", "defer", "defer_if_permit", "reject_unauth_destination", "defer_unauth_destination",
+    ]
+    /// Restrictions that check the form of a command or address, or a login, and not which client sends it.
+    private static let formalChecks = [
+        "reject_non_fqdn_*", "reject_invalid_*", "reject_unknown_sender_domain", "reject_unknown_recipient_domain",
+        "reject_unlisted_*", "reject_unauth_pipelining", "reject_multi_recipient_bounce",
+        "reject_authenticated_sender_login_mismatch", "defer_if_reject", "sleep",
+    ].map(Glob.init)
+    private static let withArgument = [
+        "check_*_access", "check_policy_service", "reject_rbl*", "reject_rhsbl*", "permit_*swl_client", "sleep",
+    ].map(Glob.init)
+
+    private let converter: Converter
+    private let parameters: Parameters
+    private let ownNetworks: NetworkSet
+    /// The clients listed in `mynetworks` or an access table. Only these are converted, even if Postfix lets others relay.
+    private var named: NetworkSet
+    private var unconvertedRules: [(subject: String, clients: NetworkSet)] = []
+    private(set) var clients = NetworkSet.all
+    private(set) var permitsLogins = false
+    /// Whether Postfix might let some clients relay that are missing from `clients`.
+    private(set) var isUncertain = false
+
+    init(_ converter: Converter, _ parameters: Parameters) {
+        (self.converter, self.parameters) = (converter, parameters)
+        ownNetworks = converter.ownNetworks(parameters)
+        named = ownNetworks
+        var isGuarded = false
+        var possible = NetworkSet.all
+        for stage in Self.stages {
+            let name = "smtpd_\(stage)_restrictions"
+            let words = parameters[name].words
+            let (earlier, passing) = (unconvertedRules.count, evaluate(words, name))
+            clients = clients.intersection(passing)
+            possible = possible.intersection(unconvertedRules[earlier...].reduce(passing) { $0.union($1.clients) })
+            guard stage == "relay" || stage == "recipient" else { continue }
+            if words.contains(where: { Self.rejections.contains($0.lowercased()) }) { isGuarded = true }
+            if words.contains("permit_sasl_authenticated") { permitsLogins = true }
+        }
+        if !isGuarded {
+            unconvertedRules.append(
+                ("smtpd_relay_restrictions (without a reject, so that Postfix refuses all mail)", clients))
+            clients = NetworkSet()
+        }
+        if !clients.subtracting(named).isEmpty {
+            converter.note(
+                "smtpd_relay_restrictions", "Postfix may relay for clients outside mynetworks; Baton does not")
+        }
+        clients = named.intersection(clients)
+        isUncertain = !named.intersection(possible).isEmpty && !unconvertedRules.isEmpty
+        for rule in unconvertedRules {
+            let lost = named.intersection(rule.clients)
+            let effect = ", so \(lost.summary) may not relay; if they should, name all networks with --relay-from"
+            converter.note(rule.subject, "not converted" + (lost.isEmpty ? "" : effect))
+        }
+    }
+
+    /// The clients that pass one list of restrictions, whatever they send.
+    private mutating func evaluate(_ words: [String], _ name: String) -> NetworkSet {
+        var (permitted, undecided) = (NetworkSet(), NetworkSet.all)
+        var rest = words[...]
+        var isWarning = false
+        while let word = rest.popFirst()?.lowercased() {
+            let argument = Self.withArgument.contains { $0.matches(word.utf8) } ? rest.popFirst() ?? "" : ""
+            let subject = "\(name) \(word) \(argument)".trimmed
+            defer { isWarning = word == "warn_if_reject" }
+            switch word {
+            case "warn_if_reject", "permit_sasl_authenticated": break
+            case "permit": return permitted.union(undecided)
+            case "permit_mynetworks":
+                permitted = permitted.union(ownNetworks.intersection(undecided))
+                undecided = undecided.subtracting(ownNetworks)
+            case _
+            where isWarning || word.hasPrefix(bytes: "permit_") || Self.formalChecks.contains { $0.matches(word.utf8) }:
+                converter.note(subject, "not converted")
+            case _ where Self.rejections.contains(word): return permitted
+            case "check_client_access":
+                if checkClients(converter.table(named: argument, in: name), &permitted, &undecided) { continue }
+                unconvertedRules.append((subject, undecided))
+                return permitted
+            case "check_sender_access", "check_recipient_access", "check_helo_access":
+                let table = converter.table(named: argument, in: name)
+                let isExclusive = named.intersection(permitted).isEmpty && word != "check_helo_access"
+                if isExclusive, convertAllowList(table, isSender: word == "check_sender_access", next: rest.first) {
+                    return permitted.union(undecided)
+                }
+                if table.isComplete, table.entries.allSatisfy({ ["OK", "DUNNO"].contains($0.action) }) {
+                    converter.note(subject, "not converted: its entries no longer permit anything")
+                    continue
+                }
+                fallthrough
+            default:
+                unconvertedRules.append((subject, undecided))
+                return permitted
+            }
+        }
+        return permitted.union(undecided)
+    }
+
+    /// Applies an access(5) table. Returns false if it may reject clients by something other than their IP address.
+    private mutating func checkClients(
+        _ table: LookupTable, _ permitted: inout NetworkSet, _ undecided: inout NetworkSet
+    ) -> Bool {
+        var rules: [(clients: NetworkSet, entry: LookupTable.Entry, rank: Int)] = []
+        var isComplete = table.isComplete
+        for entry in table.entries {
+            let octets = entry.key.split(bytes: ".")
+            let prefix = (octets + ["0", "0", "0"]).prefix(4).joined(separator: ".") + "/\(octets.count * 8)"
+            if entry.isNetwork, let clients = NetworkSet(network: entry.key) {
+                rules.append((clients, entry, 0))
+            } else if entry.key.contains(bytes: "/") {
+                converter.note(entry.origin, "not converted: Postfix matches networks only in cidr tables")
+            } else if let clients = NetworkSet(network: entry.key) {
+                rules.append((clients, entry, 0))
+            } else if !entry.isPattern, let clients = NetworkSet(network: prefix) {
+                // Postfix looks up the whole address first, and then shorter and shorter prefixes of its octets.
+                rules.append((clients, entry, 4 - octets.count))
+            } else if entry.action == "OK" {
+                converter.note(entry.origin, "not converted: Baton identifies clients by address")
+            } else {
+                converter.note(entry.origin, "not converted: it may reject clients, but is not an address")
+                isComplete = false
+            }
+        }
+        // Remember the clients that the table permits, to warn if the converted configuration omits them.
+        for rule in rules where !rule.entry.isRejection && rule.entry.action != "DUNNO" {
+            named = named.union(rule.clients)
+        }
+        guard isComplete else { return false }
+        var unmatched = undecided
+        for (clients, entry, _) in rules.sorted(by: { $0.rank < $1.rank }) {
+            let matched = clients.intersection(unmatched)
+            unmatched = unmatched.subtracting(clients)
+            if entry.action == "DUNNO" { continue }
+            undecided = undecided.subtracting(matched)
+            if entry.action == "OK" {
+                permitted = permitted.union(matched)
+            } else if !entry.isRejection {
+                unconvertedRules.append((entry.origin, matched))
+            }
+        }
+        return true
+    }
+
+    /// Converts a table that permits some senders or recipients, provided that its last entry or `next` rejects all others.
+    private func convertAllowList(_ table: LookupTable, isSender: Bool, next: String?) -> Bool {
+        var entries = table.entries
+        if let last = entries.last, last.isPattern, last.key == "*", last.isRejection {
+            entries.removeLast()
+        } else if next?.lowercased() != "reject" {
+            return false
+        }
+        guard table.isComplete, entries.allSatisfy({ $0.action == "OK" }) else { return false }
+        let patterns = entries.flatMap { entry -> [String] in
+            if entry.isPattern, let domain = entry.key.removing(prefix: "*@") { return [domain] }
+            if !isSender, entry.key.contains(bytes: "@"), !entry.key.hasPrefix(bytes: "@") {
+                return [entry.key.hasSuffix("@") ? entry.key + "*" : entry.key]
+            }
+            if isDomainName(entry.key), IPAddress(entry.key) == nil {
+                return [entry.key] + (converter.matchesSubdomains("smtpd_access_maps") ? ["*." + entry.key] : [])
+            }
+            converter.note(entry.origin, "not converted to \(isSender ? "smtp.senderDomains" : "recipients.allow")")
+            return []
+        }
+        // Baton has only one sender list and one recipient list for all listeners, so a second, different table fails.
+        let earlier = isSender ? converter.senderDomains : converter.allowedRecipients
+        guard !patterns.isEmpty, earlier == nil || earlier == patterns else { return false }
+        if isSender {
+            converter.senderDomains = patterns
+            converter.note(
+                "check_sender_access", "smtp.senderDomains applies to all clients, and accepts the null sender")
+        } else {
+            converter.allowedRecipients = patterns
+            converter.note("check_recipient_access", "recipients.allow also applies to alias targets and bounces")
+        }
+        return true
+    }
+}
+
+extension LookupTable.Entry {
+    fileprivate var isRejection: Bool {
+        ["REJECT", "DEFER"].contains(action) || (400..<600).contains(Int(action) ?? 0)
+    }
+}
+
+extension Converter {
+    /// The networks of `mynetworks`, a list in which the first match decides.
+    fileprivate func ownNetworks(_ parameters: Parameters) -> NetworkSet {
+        var (networks, excluded) = (NetworkSet(), NetworkSet())
+        func add(_ clients: NetworkSet, isExcluded: Bool) {
+            if isExcluded {
+                excluded = excluded.union(clients)
+            } else {
+                networks = networks.union(clients.subtracting(excluded))
+            }
+        }
+        /// Returns false at an item that may exclude clients in a way that cannot be converted.
+        func read(_ items: [String], isExcluded: Bool, depth: Int) -> Bool {
+            for item in items {
+                let pattern = String(item.drop { $0 == "!" })
+                let isExcluded = isExcluded != ((item.count - pattern.count) % 2 == 1)
+                var isKnown = true
+                if let clients = NetworkSet(network: pattern) {
+                    // Skip Debian's default IPv4-mapped network. Neither Postfix nor Baton sees clients in that form.
+                    if pattern != "[::ffff:127.0.0.0]/104" { add(clients, isExcluded: isExcluded) }
+                } else if pattern.hasPrefix(bytes: "/") {
+                    do throws(ImportFailure) {
+                        let words = try text(ofFile: pattern).lines.flatMap { $0.words.prefix { !$0.hasPrefix("#") } }
+                        guard depth < 4, read(words, isExcluded: isExcluded, depth: depth + 1) else { return false }
+                    } catch {
+                        note("mynetworks \(item)", "not converted: \(error.text)")
+                        return false
+                    }
+                } else if pattern.contains(bytes: ":"), !pattern.hasPrefix(bytes: "[") {
+                    let table = table(named: pattern, in: "mynetworks")
+                    isKnown = table.isComplete
+                    for entry in table.entries {
+                        if entry.isNetwork || IPAddress(entry.key) != nil, let clients = NetworkSet(network: entry.key)
+                        {
+                            add(clients, isExcluded: isExcluded)
+                        } else {
+                            note(entry.origin, "not converted: expected a single address")
+                            isKnown = false
+                        }
+                    }
+                } else {
+                    note("mynetworks \(item)", "not converted: expected an address, or a network without host bits")
+                    // Postfix fails at a malformed network, and so never reaches the items after it.
+                    if !isDomainName(pattern.removing(prefix: ".") ?? pattern) { return false }
+                    isKnown = false
+                }
+                if !isKnown, isExcluded { return false }
+            }
+            return true
+        }
+        if !read(parameters["mynetworks"].words, isExcluded: false, depth: 0) {
+            note("mynetworks", "the items after one that could not be converted were left out")
+        }
+        parameters.cover("mynetworks_style")
+        let derived = networks.subtracting(.loopback)
+        guard !isExplicit("mynetworks"), parameters.peek("mynetworks") == main.peek("mynetworks"), !derived.isEmpty
+        else {
+            return networks
+        }
+        if postfix.belongsToThisMachine {
+            note(
+                "mynetworks_style",
+                "smtp.relayFrom has \(derived.summary), and does not follow changes of the interfaces")
+            return networks
+        }
+        note(
+            "mynetworks_style",
+            "only loopback may relay, because this directory may come from another machine; name the networks with "
+                + "--relay-from")
+        return networks.intersection(.loopback)
+    }
+}

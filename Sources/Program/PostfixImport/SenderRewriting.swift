@@ -1,0 +1,99 @@
+internal import Primitives
+internal import SMTP
+
+/// Turns canonical maps, masquerading and generic maps into `rewrite` rules for the envelope sender and From.
+struct SenderRewriting {
+    private(set) var rules: [JSON] = []
+    /// Senders that a generic map rewrites. Postfix routes them by the original address, but Baton by the rewritten one.
+    private(set) var renamedOnDelivery: [(pattern: String, before: String, after: String)] = []
+
+    init(_ converter: Converter) {
+        let generic = converter.addressMap("smtp_generic_maps", isNarrowed: false)
+        let (envelopeMaps, headerMaps) = (
+            converter.senderMaps("envelope_sender"), converter.senderMaps("header_sender")
+        )
+        let clients = converter.main["local_header_rewrite_clients"].words
+        let rewritesAllHeaders =
+            clients.contains("static:all") || clients.contains("permit_mynetworks")
+            || !converter.main.peek("remote_header_rewrite_domain").isEmpty
+        let patterns = AddressMap.patterns(of: envelopeMaps + headerMaps + [generic]).filter { $0 != "<>" }
+        for pattern in patterns {
+            let queued = converter.canonical(pattern.sample, by: envelopeMaps)
+            let sent = converter.rewrite(queued, by: generic)
+            if sent != queued { renamedOnDelivery.append((pattern, queued, sent)) }
+            let localAuthor = converter.rewrite(converter.canonical(pattern.sample, by: headerMaps), by: generic)
+            let remoteAuthor = converter.rewrite(pattern.sample, by: generic)
+            guard let sender = sent.asTarget(of: pattern) else {
+                converter.note("the sender \(pattern)", "not converted: its replacement is not an address or @domain")
+                continue
+            }
+            func add(author: String, client: [Setting] = []) {
+                var members = (pattern == "*" ? [] : [Setting("sender", pattern)]) + client
+                members.append(.init("envelopeSender", sender))
+                if author != pattern.sample, let address = author.asTarget(of: pattern) {
+                    members.append(.init("fromAddress", address))
+                }
+                rules.append(.object(members))
+            }
+            // By default, canonical maps change the header only for clients on the same machine.
+            if !rewritesAllHeaders, !clients.isEmpty, localAuthor != remoteAuthor {
+                add(author: localAuthor, client: [.init("client", ["127.0.0.1", "::1"])])
+            }
+            add(author: rewritesAllHeaders ? localAuthor : remoteAuthor)
+        }
+        guard !patterns.isEmpty else { return }
+        converter.note(
+            "address rewriting",
+            "Baton rewrites From only together with the envelope sender, and no other header field")
+        if patterns.contains(where: { !$0.localPart.isWildcard }) { converter.noteSenderExtensions() }
+    }
+}
+
+extension Converter {
+    fileprivate func senderMaps(_ addressClass: String) -> [AddressMap] {
+        var maps = canonicalMaps(for: addressClass, isNarrowed: false)
+        let domains = main.peek("masquerade_domains").lowercased().words
+        // Postfix masquerades to the first matching domain. A recursive map does the same only if no domain is another's subdomain.
+        let isSimple = !domains.contains { domain in
+            domain.hasPrefix("!") || domains.contains { domain.hasSuffix("." + $0) }
+        }
+        if isSimple, main.peek("masquerade_exceptions").isEmpty,
+            main.peek("masquerade_classes").words.contains(addressClass)
+        {
+            main.cover("masquerade_domains")
+            maps.append(
+                AddressMap(domains.map { .init(pattern: "*@*." + $0, value: "@" + $0, origin: "masquerade_domains") }))
+        }
+        return maps
+    }
+
+    func noteSenderExtensions() {
+        let delimiter = main["recipient_delimiter"]
+        guard let first = delimiter.first else { return }
+        note(
+            "recipient_delimiter = \(delimiter)", "rules and routes for the sender NAME@ do not match NAME\(first)TAG@")
+    }
+
+    /// Converts header checks that replace From or remove an X- or User-Agent field. `continue` lets later rules apply too.
+    func headerRules() -> [JSON] {
+        ["header_checks", "smtp_header_checks"].flatMap { table($0).entries }.compactMap { entry in
+            let (name, rest) = entry.key.split(atFirst: ":") ?? ("", "")
+            let isWholeField =
+                rest.trimmed == "*" && name.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-") }
+            let (field, value) = String(entry.value.dropFirst(entry.action.count)).split(atFirst: ":") ?? ("", "")
+            let addresses = MailboxList.addresses(in: value.utf8)
+            let change: Setting
+            if isWholeField, entry.action == "IGNORE", name.hasPrefix("x-") || name == "user-agent" {
+                change = .init("remove", name)
+            } else if isWholeField, entry.action == "REPLACE", name == "from", field.trimmed.lowercased() == "from",
+                addresses.count == 1, addresses[0].contains(bytes: "@")
+            {
+                change = .init("from", value.trimmed)
+            } else {
+                note(entry.origin, "not converted: see the rewrite section for what Baton can change in a header")
+                return nil
+            }
+            return .object([change, .init("continue", .flag(true))])
+        }
+    }
+}

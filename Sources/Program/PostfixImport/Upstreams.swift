@@ -1,0 +1,245 @@
+internal import Configuration
+internal import Primitives
+
+/// Turns next hops into `upstreams`, with the TLS policy, login and limits of the transport that leads to each.
+final class Upstreams {
+    private struct Upstream: Hashable {
+        var host: String
+        var settings: [Setting]
+        var password: String?
+    }
+
+    private let converter: Converter
+    private var parameters: [String: Parameters] = [:]
+    private var all: [(name: String, upstream: Upstream)] = []
+    private var knownNames: [Upstream: String] = [:]
+    /// How many upstreams have a host that starts with these characters.
+    private var hostCounts: [Substring: Int] = [:]
+    /// The entries of the password and TLS policy tables, and whether a next hop has used each.
+    private var isUsed: [String: Bool] = [:]
+
+    init(_ converter: Converter) { self.converter = converter }
+
+    /// The patterns of the senders that have a password of their own.
+    func sendersWithLogins() throws(ImportFailure) -> [String] {
+        var patterns: [String] = []
+        for service in converter.services where service.command == "smtp" {
+            let parameters = try parameters(of: service)
+            guard parameters.peek("smtp_sender_dependent_authentication").lowercased() == "yes" else { continue }
+            for entry in passwords(parameters)?.entries ?? [] where entry.key.contains(bytes: "@") {
+                patterns.append(entry.key.hasPrefix(bytes: "@") ? "*" + entry.key : entry.key)
+            }
+        }
+        return patterns
+    }
+
+    /// The upstreams for a list of next hops and then for the fallback relays, in the order in which Postfix tries them.
+    func names(via service: Service, to nexthops: String, from sender: String) throws(ImportFailure) -> [String] {
+        let parameters = try parameters(of: service)
+        parameters.cover("fallback_relay")
+        var names: [String] = []
+        for nexthop in (nexthops.isEmpty ? [""] : nexthops.words) + parameters["smtp_fallback_relay"].words {
+            var upstream = nexthop.isEmpty ? direct(parameters) : try relay(nexthop, parameters, from: sender)
+            upstream.settings += limits(of: service.name, parameters, isDirect: nexthop.isEmpty)
+            names.append(name(of: upstream))
+        }
+        return names.unique
+    }
+
+    func finish() -> [JSON] {
+        for origin in isUsed.filter({ !$0.value }).keys.sorted() {
+            converter.note(origin, "not converted: no relay host uses this entry")
+        }
+        return all.map { name, upstream in
+            var members = [Setting("name", name)] + upstream.settings
+            if let password = upstream.password {
+                converter.files[name + ".password"] = Array((password + "\n").utf8)
+                members.append(.init("passwordFile", name + ".password"))
+            }
+            return .object(members)
+        }
+    }
+
+    private func parameters(of service: Service) throws(ImportFailure) -> Parameters {
+        if let known = parameters[service.name] { return known }
+        let result = try converter.parameters(of: service)
+        parameters[service.name] = result
+        return result
+    }
+
+    private func name(of upstream: Upstream) -> String {
+        if let known = knownNames[upstream] { return known }
+        let host = upstream.host.lowercased().prefix(28)
+        let (base, count) = (String(host.map { $0 == ":" ? "-" : $0 }), hostCounts[host, default: 0] + 1)
+        let name = count == 1 ? base : "\(base)_\(count)"
+        (knownNames[upstream], hostCounts[host]) = (name, count)
+        all.append((name, upstream))
+        return name
+    }
+
+    // MARK: Next hops
+
+    private func direct(_ parameters: Parameters) -> Upstream {
+        var settings: [Setting] = [.init("type", "mx")]
+        if let port = Service.port(parameters["smtp_tcp_port"]), port != 25 {
+            settings.append(.init("port", .number(Int(port))))
+        }
+        _ = lookUp([], in: converter.table("smtp_tls_policy_maps", of: parameters))
+        _ = passwords(parameters).map { lookUp([], in: $0) }
+        let mode = tlsMode(parameters.tlsLevel(of: "smtp"), for: "direct delivery")
+        if mode != "off" {
+            converter.note("direct delivery", "Baton also honours the DANE and MTA-STS policies of recipients")
+        }
+        return Upstream(host: "direct", settings: settings + [.init("tls", mode)])
+    }
+
+    private func relay(_ nexthop: String, _ parameters: Parameters, from sender: String) throws(ImportFailure)
+        -> Upstream
+    {
+        let parts = nexthop.hasSuffix("]") ? nil : nexthop.split(atLast: ":")
+        let written = parts?.before ?? nexthop
+        let host = written.withoutBrackets.replacing(bytes: "ipv6:", with: "").replacing(bytes: "IPv6:", with: "")
+        let isNumeric = IPAddress(host) != nil
+        guard isNumeric || isDomainName(host), let port = Service.port(parts?.after ?? parameters["smtp_tcp_port"])
+        else {
+            throw ImportFailure("the next hop \(nexthop) is not valid: expected [HOST]:PORT")
+        }
+        if !written.hasPrefix(bytes: "["), !isNumeric {
+            converter.note(
+                "next hop \(nexthop)", "Baton connects to \(host) itself; if that has MX records, list their hosts")
+        }
+        var upstream = Upstream(
+            host: host,
+            settings: [.init("address", host.contains(bytes: ":") ? "[\(host)]:\(port)" : "\(host):\(port)")])
+        let parents = host.split(bytes: ".").indices.dropFirst().map {
+            "." + host.split(bytes: ".")[$0...].joined(separator: ".")
+        }
+        let policies = converter.table("smtp_tls_policy_maps", of: parameters)
+        let policy = lookUp([nexthop] + (nexthop == host ? parents : []), in: policies)
+        var mode = tlsMode(policy?.action.lowercased() ?? parameters.tlsLevel(of: "smtp"), for: nexthop)
+        let isImplicit = parameters.isOn("smtp_tls_wrappermode")
+        var login: [Setting] = []
+        if let (user, password) = credentials(parameters, host: host, nexthop: nexthop, sender: sender) {
+            (login, upstream.password) = ([.init("user", user)], password)
+            parameters.cover("smtp_sasl_tls_security_options")
+            let refusesCleartext = parameters["smtp_sasl_security_options"].words.contains("noplaintext")
+            if mode == "off", !refusesCleartext {
+                login.append(.init("authenticationWithoutTls", .flag(true)))
+            } else if mode == "off" || mode == "opportunistic" {
+                mode = "required"
+                converter.note("next hop \(nexthop)", "TLS is now required, to protect the password")
+            }
+        }
+        upstream.settings.append(.init("tls", mode))
+        if mode != "off", isImplicit || port == 465 {
+            upstream.settings.append(.init("implicitTls", .flag(isImplicit)))
+        }
+        upstream.settings += verification(policy, parameters, host: host, isVerified: mode == "verify") + login
+        if mode != "off", converter.copyCertificate(of: "smtp", parameters, to: "client") {
+            upstream.settings += [.init("certificateFile", "client.pem"), .init("privateKeyFile", "client.key")]
+        }
+        return upstream
+    }
+
+    // MARK: TLS and logins
+
+    private func tlsMode(_ level: String, for destination: String) -> String {
+        let modes = [
+            "none": "off", "may": "opportunistic", "encrypt": "required", "verify": "verify", "secure": "verify",
+        ]
+        if let mode = modes[level] { return mode }
+        let mode = level == "dane" ? "opportunistic" : "verify"
+        converter.note("TLS level \(level) for \(destination)", "converted to tls: \"\(mode)\"; see also publicKeyPins")
+        return mode
+    }
+
+    private func verification(
+        _ policy: LookupTable.Entry?, _ parameters: Parameters, host: String, isVerified: Bool
+    ) -> [Setting] {
+        let (file, directory) = (parameters["smtp_tls_CAfile"], parameters["smtp_tls_CApath"])
+        var name = IPAddress(host) == nil ? nil : host
+        for attribute in policy?.value.words.dropFirst() ?? [] {
+            let match = attribute.removing(prefix: "match=") ?? ""
+            if isVerified, match.contains(bytes: "."), isDomainName(match) {
+                name = match
+            } else if let policy {
+                converter.note(policy.origin, "its attribute \(attribute) was not converted")
+            }
+        }
+        guard isVerified else { return [] }
+        if name == host { converter.note("next hop \(host)", "set serverName to the name in its certificate") }
+        if !["", "/etc/ssl/certs", "/etc/pki/tls/certs"].contains(directory) {
+            converter.note("smtp_tls_CApath = \(directory)", "not converted: put these certificates into one caFile")
+        }
+        return (name.map { [.init("serverName", $0.replacing(bytes: ":", with: "0"))] } ?? [])
+            + (file.isEmpty ? [] : [.init("caFile", converter.postfix.locate(file))])
+    }
+
+    private func passwords(_ parameters: Parameters) -> LookupTable? {
+        parameters.isOn("smtp_sasl_auth_enable") ? converter.table("smtp_sasl_password_maps", of: parameters) : nil
+    }
+
+    /// Postfix looks up the sender, then the host, and then the next hop as it is written.
+    private func credentials(_ parameters: Parameters, host: String, nexthop: String, sender: String) -> (
+        String, String
+    )? {
+        guard let table = passwords(parameters) else { return nil }
+        let senders =
+            parameters.isOn("smtp_sender_dependent_authentication") && sender != "<>"
+            ? [sender, "@" + sender.domainPart] : []
+        guard let entry = lookUp(senders + [host, nexthop], in: table) else { return nil }
+        guard let (user, password) = entry.value.split(atFirst: ":"), !user.isEmpty, !password.isEmpty else {
+            converter.note(entry.origin, "not converted: expected USER:PASSWORD")
+            return nil
+        }
+        return (user, password)
+    }
+
+    private func lookUp(_ keys: [String], in table: LookupTable) -> LookupTable.Entry? {
+        for entry in table.entries where isUsed[entry.origin] == nil { isUsed[entry.origin] = false }
+        guard let entry = keys.lazy.compactMap(table.entry).first else { return nil }
+        isUsed[entry.origin] = true
+        return entry
+    }
+
+    // MARK: Limits
+
+    private func limits(of transport: String, _ parameters: Parameters, isDirect: Bool) -> [Setting] {
+        var members: [Setting] = []
+        let (helo, sources) = (
+            parameters["smtp_helo_name"], [parameters["smtp_bind_address"], parameters["smtp_bind_address6"]]
+        )
+        if helo != converter.main["myhostname"] {
+            if isDomainName(helo) {
+                members.append(.init("helo", helo))
+            } else {
+                converter.note("smtp_helo_name = \(helo)", "not converted")
+            }
+        }
+        let addresses = sources.map(\.withoutBrackets).filter { !["", "0.0.0.0", "::"].contains($0) }
+        if !addresses.isEmpty { members.append(.init("sourceAddresses", addresses)) }
+        // Postfix's queue manager applies these limits, so a service's overrides in master.cf have no effect.
+        converter.main.cover(
+            "default_destination_concurrency_limit", "default_destination_recipient_limit",
+            "default_destination_rate_delay")
+        let counts = [
+            ("concurrency_limit", isDirect ? "maximumConnectionsPerDomain" : "maximumConnections", 20, 1000),
+            ("recipient_limit", "maximumRecipients", 50, 50_000),
+        ]
+        for (suffix, key, standard, maximum) in counts {
+            let name = "\(transport)_destination_\(suffix)"
+            guard let count = converter.number(name), count != standard else { continue }
+            members.append(.init(key, .number(converter.clamped(count == 0 ? maximum : count, to: 1...maximum, name))))
+        }
+        let name = "\(transport)_destination_rate_delay"
+        guard let delay = converter.seconds(name, unit: 1), delay > 0 else { return members }
+        guard !isDirect,
+            let (period, unit) = [(1, "s"), (60, "m"), (3600, "h"), (86400, "d")].first(where: { $0.0 >= delay })
+        else {
+            converter.note(
+                "\(name) = \(converter.main[name])", "not converted; see the upstream's rate and perProvider")
+            return members
+        }
+        return members + [.init("rate", "\(period / delay) messages/\(unit)")]
+    }
+}

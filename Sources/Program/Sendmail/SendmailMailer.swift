@@ -1,0 +1,154 @@
+internal import CLinux
+internal import CommandSupport
+internal import EventLoop
+internal import Glibc
+internal import Platform
+internal import Primitives
+internal import SMTP
+
+/// Submits messages. Each recipient ends up accepted by a node, waiting in the spool, or rejected.
+///
+/// A rejection is returned to the sender. The message is also held in the spool if it reached nobody or if the sender
+/// cannot be notified.
+struct SendmailMailer {
+    let settings: SendmailSettings
+
+    var spool: SendmailSpool { SendmailSpool(directory: settings.spool) }
+
+    /// Builds the envelope and the content of a program's message. Aliases are not expanded yet.
+    func letter(_ text: [UInt8], _ options: SendmailOptions) -> SendmailLetter {
+        let user = getpwuid(getuid())?.pointee
+        let login = user.map { String(cString: $0.pw_name) } ?? "uid\(getuid())"
+        // The full name is the first part of the comment field (passwd(5)).
+        let ownName = options.sender == nil ? user.map { String(cString: $0.pw_gecos).prefix { $0 != "," } } : nil
+        let sender = settings.qualified(options.sender ?? login)
+        let authors = [sender, settings.qualified(login)].compactMap { try? Address(path: $0.utf8, isLenient: true) }
+        let defaults = MessageRepair.Defaults(
+            domain: settings.domain, author: authors.first, authorName: options.fullName ?? String(ownName ?? ""))
+        let id = "\(Clock.wall().milliseconds).\(String(randomBits(), radix: 36))@\(settings.hostname)"
+        let message = SendmailMessage(text, defaults: defaults, id: id, date: Clock.wall())
+        return SendmailLetter(
+            sender: sender, recipients: options.recipients + (options.readsHeader ? message.recipients : []),
+            notify: options.notify?.rawValue, returned: options.returned?.rawValue,
+            envelopeID: options.envelopeID.isEmpty ? nil : options.envelopeID, content: message.content)
+    }
+
+    /// Sends a new message; throws if a part of it could be neither sent nor stored.
+    func submit(_ letter: SendmailLetter) throws(CommandFailure) -> SendmailOutcome {
+        if let error = settings.error { throw hold(letter, forSettingsError: error) }
+        var outcome = expand(letter.recipients)
+        deliver(letter, &outcome)
+        do {
+            try settle(letter, &outcome, arrival: Clock.wall())
+        } catch {
+            let cause = outcome.rejected.first?.description ?? outcome.reason
+            let sent = outcome.accepted == 0 ? "not sent" : "sent to only \(counted(outcome.accepted, "recipient"))"
+            throw CommandFailure(
+                "the message was \(sent) (\(cause)) and cannot be spooled: \(error.text)", code: EX_TEMPFAIL)
+        }
+        return outcome
+    }
+
+    private func hold(_ letter: SendmailLetter, forSettingsError reason: String) -> CommandFailure {
+        var held = letter
+        held.recipients = letter.recipients.map { settings.aliases.localName($0) ?? $0 }
+        held.holdReason = reason
+        do {
+            return CommandFailure("\(reason); \(Self.note(heldAs: try spool.add(held)))", code: EX_CONFIG)
+        } catch {
+            return CommandFailure("\(reason); the message cannot be spooled: \(error.text)", code: EX_CONFIG)
+        }
+    }
+
+    private static func note(heldAs name: String) -> String {
+        "the message is held; to resend it: sendmail -qI \(name)"
+    }
+
+    /// Expands aliases. An alias that fails is recorded without its domain, so that a resend expands it again (see `pending`).
+    func expand(_ recipients: [String]) -> SendmailOutcome {
+        var outcome = SendmailOutcome()
+        for recipient in recipients {
+            let expansion = settings.expand(recipient)
+            outcome.waiting += expansion.addresses
+            outcome.notes += expansion.warnings.map { "\(recipient): \($0)" }
+            if let failure = expansion.failure {
+                outcome.reject(settings.aliases.localName(recipient) ?? recipient, Reply(550, 5, 2, 4, failure))
+            }
+        }
+        return outcome
+    }
+
+    /// Offers the waiting recipients to each server in turn. A server that was silent after the final dot may have the
+    /// message; the nodes recognize the second copy.
+    func deliver(_ letter: SendmailLetter, _ outcome: inout SendmailOutcome) {
+        outcome.validate(sender: letter.sender)
+        var isReachable = outcome.waiting.isEmpty
+        for server in settings.servers {
+            // A server may close the session at its error or message limit, so reconnect while there is progress.
+            var before = Int.max
+            while (1..<before).contains(outcome.waiting.count) {
+                before = outcome.waiting.count
+                do {
+                    let results = try SendmailSession.send(
+                        letter, to: outcome.waiting, at: server, helo: settings.hostname)
+                    outcome.record(results, from: server)
+                    isReachable = true
+                } catch {
+                    outcome.reason = "\(server): \(error)"
+                }
+            }
+        }
+        outcome.isUnreachable = !isReachable
+    }
+
+    /// Bounces, holds or spools the recipients that were not accepted. If it throws, `outcome.unsettled` lists those left.
+    func settle(_ letter: SendmailLetter, _ outcome: inout SendmailOutcome, arrival: WallTime) throws(CommandFailure) {
+        var rest = letter
+        if !outcome.waiting.isEmpty {
+            (rest.recipients, rest.holdReason) = (outcome.waiting, nil)
+            _ = try spool.add(rest)
+            outcome.isSpooled = true
+        }
+        guard let first = outcome.rejected.first else { return }
+        (rest.recipients, rest.holdReason) = (outcome.rejected.map(\.address), first.reply.description)
+        // Store the held message before bouncing it; otherwise a full spool would cause a bounce on every attempt.
+        var name = outcome.accepted == 0 ? try spool.add(rest) : nil
+        // The sender of a held message has had a bounce already.
+        let isReturned = letter.holdReason == nil && bounce(letter, &outcome, arrival: arrival)
+        if name == nil, !isReturned { name = try spool.add(rest) }
+        if let name { outcome.notes.append(Self.note(heldAs: name)) }
+    }
+
+    /// Notifies the sender of the rejected recipients; false if that is unwanted or impossible.
+    private func bounce(_ letter: SendmailLetter, _ outcome: inout SendmailOutcome, arrival: WallTime) -> Bool {
+        guard letter.recipientOptions.wants(.failure),
+            let sender = try? Address(path: letter.sender.utf8, isLenient: true)
+        else { return false }
+        let now = Clock.wall()
+        let id = MessageID(ULID(high: UInt64(now.milliseconds) << 16, low: randomBits()))
+        let returnsWhole =
+            letter.content.count <= DeliveryReport.maximumWhole
+            && letter.returned != EnvelopeOptions.Returned.header.rawValue
+            && !outcome.rejected.contains { $0.reply.code == 552 }
+        var report = DeliveryReport(
+            id: id, date: now, from: Address(parsed: Array("postmaster@\(settings.domain)".utf8)), to: sender,
+            reportingHost: settings.hostname, originalID: id, arrival: arrival,
+            recipients: outcome.rejected.map {
+                .init(Address(parsed: Array($0.address.utf8)), .refused, reply: $0.reply)
+            },
+            original: returnsWhole ? .whole(letter.content) : .header(letter.content))
+        report.envelopeID = XText.encode((letter.envelopeID ?? "").utf8)
+        var notice = SendmailLetter(sender: "", recipients: [], content: report.content().bytes)
+        var delivery = expand([letter.sender])
+        deliver(notice, &delivery)
+        guard !delivery.waiting.isEmpty else { return delivery.accepted > 0 }
+        notice.recipients = delivery.waiting
+        do {
+            _ = try spool.add(notice)
+            return true
+        } catch {
+            outcome.notes.append("the sender cannot be notified: \(error.text)")
+            return false
+        }
+    }
+}

@@ -1,0 +1,88 @@
+internal import CLinux
+internal import CommandSupport
+internal import EventLoop
+internal import Glibc
+internal import Primitives
+
+/// The commands on spooled messages: `-q`, `-qI` and `-bp`.
+extension SendmailMailer {
+    /// Sends the waiting messages, oldest first. A failure of one does not stop the others.
+    func flush() throws -> Int32 {
+        var status: Int32 = 0
+        for name in try spool.names where !name.hasSuffix(SendmailSpool.heldSuffix) {
+            guard let entry = spool.open(name) else { continue }
+            defer { close(entry.descriptor) }
+            var outcome = pending(entry.letter)
+            deliver(entry.letter, &outcome)
+            guard outcome.accepted + outcome.rejected.count > 0 || outcome.waiting.isEmpty else {
+                SendmailCommand.warn(
+                    "\(outcome.isUnreachable ? "all messages stay in the spool" : "\(name) stays in the spool"): \(outcome.reason)"
+                )
+                if outcome.isUnreachable { break } else { continue }
+            }
+            do {
+                try finish(entry, entry.letter, &outcome)
+            } catch {
+                SendmailCommand.warn("\(name): \(error.text)")
+                status = error.code
+            }
+        }
+        return status
+    }
+
+    /// Sends one message, even a held one. The options may replace its sender and recipients.
+    func resend(_ name: String, _ options: SendmailOptions) throws -> Int32 {
+        guard try spool.names.contains(name), let entry = spool.open(name) else {
+            throw CommandFailure("\(name) is not in the spool or cannot be read; see: sendmail -bp", code: EX_NOINPUT)
+        }
+        defer { close(entry.descriptor) }
+        var letter = entry.letter
+        letter.sender = options.sender.map(settings.qualified) ?? letter.sender
+        var outcome = options.recipients.isEmpty ? pending(letter) : expand(options.recipients)
+        deliver(letter, &outcome)
+        if !outcome.waiting.isEmpty { outcome.notes.append("stays in the spool: \(outcome.reason)") }
+        try finish(entry, letter, &outcome)
+        return outcome.exitStatus
+    }
+
+    func list() throws {
+        let names = try spool.names
+        for name in names {
+            guard let entry = spool.open(name) else {
+                Output.line(printable("\(name)  being sent, damaged, or not readable by this user"))
+                continue
+            }
+            close(entry.descriptor)
+            let letter = entry.letter
+            let sender = letter.sender.isEmpty ? "<>" : letter.sender
+            Output.line(printable("\(name)  \(sender)  \(letter.recipients.joined(separator: " "))"))
+            if let reason = letter.holdReason { Output.line(printable("    held: \(reason)")) }
+        }
+        if names.contains(where: { $0.hasSuffix(SendmailSpool.heldSuffix) }) {
+            Output.line("Resend a held message with sendmail -qI NAME [RECIPIENT…], or delete its file.")
+        }
+        Output.line(
+            "\(counted(names.count, "message")) in \(settings.spool); for the cluster's queue, run: baton queue list")
+    }
+
+    /// Expands only the recipients without a domain; the others were expanded before they were spooled.
+    private func pending(_ letter: SendmailLetter) -> SendmailOutcome {
+        var outcome = expand(letter.recipients.filter { settings.qualified($0) != $0 })
+        outcome.waiting += letter.recipients.filter { settings.qualified($0) == $0 }
+        return outcome
+    }
+
+    private func finish(
+        _ entry: SendmailSpool.Entry, _ letter: SendmailLetter, _ outcome: inout SendmailOutcome
+    ) throws(CommandFailure) {
+        defer { for note in outcome.notes { SendmailCommand.warn("\(entry.name): \(note)") } }
+        do {
+            try settle(letter, &outcome, arrival: entry.arrival)
+        } catch {
+            // Drop the settled recipients in place, or each queue run would resend to them while the disk is full.
+            try spool.narrow(entry, to: outcome.unsettled)
+            throw error
+        }
+        try spool.remove(entry.name)
+    }
+}

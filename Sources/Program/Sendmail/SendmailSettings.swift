@@ -1,0 +1,80 @@
+internal import CLinux
+internal import CommandSupport
+internal import EventLoop
+internal import Glibc
+internal import Platform
+internal import SMTP
+
+/// `/etc/baton-sendmail.conf`: one key and its value per line.
+struct SendmailSettings {
+    /// Tried in order.
+    private(set) var servers: [HostPort] = []
+    private(set) var spool = "/var/spool/baton"
+    /// Qualifies addresses that have no domain.
+    private(set) var domain = ""
+    private(set) var aliasesFile = "/etc/aliases"
+    private(set) var aliases = SendmailAliases()
+    /// The first error in the file. The other lines still apply, so that a message can be held in the right spool.
+    private(set) var error: String?
+
+    init(path: String) {
+        let lines = optionalText(path).split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
+        for (index, line) in lines.enumerated() {
+            let words = line.prefix { $0 != "#" }.split(whereSeparator: \.isWhitespace).map(String.init)
+            guard let key = words.first else { continue }
+            if let problem = words.count == 2 ? set(key, to: words[1]) : "\(key) needs one value" {
+                error = error ?? "\(path), line \(index + 1): \(problem)"
+            }
+        }
+        if servers.isEmpty { servers = [HostPort(host: "127.0.0.1", port: 2525)] }
+        if domain.isEmpty {
+            let name = String(decoding: FileContent.read("/etc/mailname") ?? [], as: UTF8.self)
+            domain = name.split(whereSeparator: \.isWhitespace).first.map(String.init) ?? ownHostName()
+        }
+        aliases = SendmailAliases(optionalText(aliasesFile), domain: domain)
+    }
+
+    /// Our name in EHLO and `Message-ID`, which must be ASCII.
+    var hostname: String { domain.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7f } ? domain : "localhost" }
+
+    func qualified(_ address: String) -> String {
+        address.isEmpty || address.utf8.contains(UInt8(ascii: "@")) ? address : "\(address)@\(domain)"
+    }
+
+    func expand(_ address: String) -> SendmailAliases.Expansion { aliases.expand(address, readFile: Self.text) }
+
+    /// Returns what is wrong with the setting, if anything.
+    private mutating func set(_ key: String, to value: String) -> String? {
+        switch key {
+        case "server":
+            guard let server = HostPort(text: value), server.port > 0 else { return "expected HOST:PORT, got \(value)" }
+            servers.append(server)
+        case "domain":
+            guard (try? Address(path: "a@\(value)".utf8, isLenient: true)) != nil else {
+                return "expected a domain name, got \(value)"
+            }
+            domain = value
+        case "spool": spool = value
+        case "aliases": aliasesFile = value
+        default: return "\(key) is not a known setting; expected server, spool, domain or aliases"
+        }
+        return nil
+    }
+
+    /// A missing file counts as empty.
+    private mutating func optionalText(_ path: String) -> String {
+        guard access(path, F_OK) == 0 || errno != ENOENT else { return "" }
+        do {
+            return try Self.text(path)
+        } catch {
+            self.error = self.error ?? error.text
+            return ""
+        }
+    }
+
+    private static func text(_ path: String) throws(CommandFailure) -> String {
+        let bytes = try FileContent.require(path)
+        guard !bytes.contains(0) else { throw CommandFailure("\(path): UTF-16 or binary data; save it as UTF-8") }
+        return String(decoding: bytes.trimmingPrefix([0xef, 0xbb, 0xbf]), as: UTF8.self)
+    }
+}

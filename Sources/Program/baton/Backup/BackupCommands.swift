@@ -1,0 +1,132 @@
+internal import Backup
+internal import NodeServices
+internal import Primitives
+
+private let reasonOption = OptionSpec("reason", "TEXT", "a reason to record in the audit log")
+
+let backupCommands = [
+    CommandSpec(
+        ["backup"], "saves the running cluster's data in one file", arguments: "FILE",
+        options: [
+            OptionSpec("queue", nil, "also saves the queued messages, with their content"),
+            OptionSpec("allow-incomplete", nil, "saves what can be read although a node is down or a file is damaged"),
+            reasonOption,
+        ] + AdminClient.options,
+        examples: ["baton backup /var/backups/baton.backup", "baton backup /var/backups/baton.backup --queue"],
+        run: backUp),
+    CommandSpec(
+        ["restore"], "loads a backup into a new cluster", arguments: "FILE",
+        options: [
+            OptionSpec("merge", nil, "adds the backup to a cluster that is not empty; the later of two entries wins"),
+            OptionSpec("dry-run", nil, "checks the file and the cluster, and changes nothing"), reasonOption,
+        ] + AdminClient.options,
+        examples: ["baton restore /var/backups/baton.backup --dry-run", "baton restore /var/backups/baton.backup"],
+        run: restore),
+]
+
+private struct BackupResult: Encodable {
+    var file: String
+    var bytes: UInt64
+    var manifest: BackupManifest
+}
+
+private struct RestoreResult: Encodable {
+    var file: String
+    var dryRun: Bool
+    var repeated: Bool
+    var manifest: BackupManifest
+    var counts = RestoreCounts()
+    var failed = 0
+}
+
+private func file(_ arguments: Arguments) throws -> String {
+    let path = try arguments.plain(1...1, "the name of one file")[0]
+    guard !path.isEmpty, path != "-" else { throw UsageError("expected the name of a file; pipes are not supported") }
+    return path
+}
+
+/// Runs `work`, and appends `consequence` to the text of any error.
+private func explaining<Value>(_ consequence: String, _ work: () throws -> Value) throws -> Value {
+    do { return try work() } catch {
+        let failure = error as? CommandFailure ?? CommandFailure("\(error)")
+        throw CommandFailure("\(failure.text)\n  \(consequence)", code: failure.code)
+    }
+}
+
+private func backUp(_ arguments: Arguments) async throws -> Int32 {
+    let (path, client) = (try file(arguments), try AdminClient(arguments))
+    var request = BackupRequest()
+    (request.queue, request.allowIncomplete) = (arguments.has("queue"), arguments.has("allow-incomplete"))
+    (request.by, request.reason) = (invoker, arguments.text("reason"))
+    let result = try explaining("no backup was written") {
+        var run = try BackupRun(request, client, into: BackupWriter(path))
+        try run.run()
+        return BackupResult(file: path, bytes: try run.file.finish(run.manifest), manifest: run.manifest)
+    }
+    warn(of: result.manifest)
+    try arguments.output(result) {
+        Output.line("wrote \(path) (\(ByteCount(bytes: result.bytes))) from \(listed(result.manifest.nodes))")
+        printContents(of: result.manifest)
+    }
+    return 0
+}
+
+private func restore(_ arguments: Arguments) async throws -> Int32 {
+    let (path, client) = (try file(arguments), try AdminClient(arguments))
+    let backup = try explaining("nothing was restored") { try BackupReader(path) }
+    warn(of: backup.manifest)
+    var request = RestoreRequest(backup.manifest)
+    (request.merge, request.dryRun) = (arguments.has("merge"), arguments.has("dry-run"))
+    (request.by, request.reason) = (invoker, arguments.text("reason"))
+    let start: RestoreStart = try client.post("/api/v1/restore", request)
+    var result = RestoreResult(file: path, dryRun: start.dryRun, repeated: start.repeated, manifest: backup.manifest)
+    if !start.dryRun {
+        try explaining("the restore is unfinished; to complete it, run the command again") {
+            var run = RestoreRun(backup, client)
+            try run.run()
+            let _: DoneAnswer = try client.post("/api/v1/restore/finish", request)
+            (result.counts, result.failed) = (run.counts, run.failed)
+        }
+    }
+    try arguments.output(result) { print(result) }
+    return result.failed == 0 ? 0 : 1
+}
+
+private func warn(of manifest: BackupManifest) {
+    for gap in manifest.gaps { Output.error("warning: the backup may be incomplete: \(gap)") }
+}
+
+private func printContents(of manifest: BackupManifest) {
+    let contents = manifest.contents
+    let parts = [
+        counted(contents.suppressions, "suppression"), counted(contents.records, "cluster record"),
+        "\(counted(contents.historyDays, "day")) of history with \(counted(contents.historyRows, "recipient"))",
+        counted(contents.erasures, "erasure"), counted(contents.auditEntries, "audit entry", "audit entries"),
+        contents.messages.map { counted($0, "queued message") } ?? "without the queue",
+    ]
+    for line in wrapped(parts, lead: "  ", indent: "  ") { Output.line(line) }
+}
+
+private func print(_ result: RestoreResult) {
+    let (manifest, counts) = (result.manifest, result.counts)
+    Output.line(
+        "\(result.dryRun ? "would restore" : "restored") the backup of \(manifest.cluster) taken \(manifest.created)")
+    printContents(of: manifest)
+    guard !result.dryRun else { return Output.line("the file is intact; nothing was changed") }
+    let notes = [
+        (counts.held, "message", "queued and held"),
+        (counts.heldBefore, "message", "held before the backup too, which release --uncertain leaves held"),
+        (counts.repeated, "message", "skipped as already restored or still queued"),
+        (counts.erased, "queued recipient", "skipped as erased"),
+        (result.failed, "message", "rejected; correct the cause and run the command again"),
+        (counts.skippedRows, "history row", "skipped as older than history.retention, or for lack of disk space"),
+    ]
+    for (count, noun, text) in notes where count > 0 { Output.line("\(counted(count, noun)) \(text)") }
+    if counts.held + counts.repeated > 0 {
+        Output.line("restored messages are held, because they may have been delivered since the backup")
+        Output.line("  review them: baton queue list --state held")
+        Output.line("  send them:   baton queue release --uncertain")
+    }
+    Output.line("repeat the erasures, key removals and suppression changes that were made after the backup")
+    Output.line("before you stop a node: baton wait --for can-lose-one")
+}

@@ -1,0 +1,83 @@
+internal import Backup
+internal import EventLoop
+internal import Glibc
+internal import Primitives
+
+/// Saves the queue in ranges of ids. Journals change owners and messages finish meanwhile, so a range is listed again until
+/// every journal had an owner and every listed message is saved.
+extension BackupRun {
+    private static let idsPerRequest = 100
+    /// How long a range with gaps is retried: long enough for a takeover.
+    private static let patience = Duration.seconds(20)
+
+    private struct Listing {
+        /// The ids of the listed messages, by owning node.
+        var ids: [String: [String]] = [:]
+        var end: String
+        var journalsWithoutOwner = 0
+    }
+
+    /// Returns the number of messages.
+    mutating func saveQueue(through last: String) throws -> Int {
+        var (after, count) = (ULID.zero.description, 0)
+        // The saved ids above `after`.
+        var saved: Set<String> = []
+        while after < last {
+            let end = try saveRange(after: after, through: last, &saved)
+            count += saved.count { $0 <= end }
+            (after, saved) = (end, saved.filter { $0 > end })
+        }
+        return count
+    }
+
+    /// Saves as much of the range as one listing covers, and returns where that ends.
+    private mutating func saveRange(after: String, through last: String, _ saved: inout Set<String>) throws -> String {
+        var end = last
+        var deadline: Instant?
+        while true {
+            let listing = try list(after: after, through: end, except: saved)
+            end = listing.end
+            let unread = try save(listing, &saved)
+            var gaps = unread > 0 ? ["\(counted(unread, "queued message")) cannot be read"] : []
+            if listing.journalsWithoutOwner > 0 {
+                gaps.append("no node owns \(counted(listing.journalsWithoutOwner, "journal")) with queued mail")
+            }
+            if gaps.isEmpty || deadline.map({ Clock.instant() >= $0 }) == true {
+                try note(gaps: gaps)
+                return end
+            }
+            // The first retry is immediate: unread messages have usually just finished, and the next listing omits them.
+            if deadline == nil { deadline = Clock.instant() + BackupRun.patience } else { usleep(200_000) }
+        }
+    }
+
+    private func list(after: String, through: String, except saved: Set<String>) throws -> Listing {
+        let pages = try manifest.nodes.map { node -> BackupQueuePage in
+            try page("queue", of: node, ["after": after, "through": through])
+        }
+        var listing = Listing(end: pages.compactMap(\.end).min() ?? through)
+        listing.journalsWithoutOwner = Set(pages.flatMap(\.held)).subtracting(pages.flatMap(\.owned)).count
+        var known = saved
+        for (node, page) in zip(manifest.nodes, pages) {
+            listing.ids[node] = page.ids.filter { $0 <= listing.end && known.insert($0).inserted }
+        }
+        return listing
+    }
+
+    /// Fetches and saves the listed messages. Returns how many of them their owning nodes did not return.
+    private func save(_ listing: Listing, _ saved: inout Set<String>) throws -> Int {
+        var unread = 0
+        for (node, ids) in listing.ids {
+            var rest = ids[...]
+            while !rest.isEmpty {
+                let page: BackupMessagePage = try page(
+                    "messages", of: node, ["ids": rest.prefix(BackupRun.idsPerRequest).joined(separator: ",")])
+                if !page.messages.isEmpty { try save(.messages, page.messages) }
+                saved.formUnion(page.messages.map(\.id))
+                unread += page.covered - page.messages.count
+                rest = rest.dropFirst(page.covered)
+            }
+        }
+        return unread
+    }
+}

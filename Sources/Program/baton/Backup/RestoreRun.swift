@@ -1,0 +1,77 @@
+internal import Backup
+internal import FoundationEssentials
+internal import MailHistory
+internal import Node
+internal import Primitives
+
+/// Sends the parts of a backup to one node.
+struct RestoreRun {
+    /// Erasures come first, because they apply to all later parts. Messages are restored before the rules that could reject them,
+    /// and before the history, from which the unfinished rows of requeued messages are removed.
+    private static let order: [[BackupPartKind]] = [
+        [.erasures], [.messages], [.store, .records], [.rows, .totals], [.audit, .auditedMessages],
+    ]
+
+    private let client: AdminClient
+    private let file: BackupReader
+    private(set) var counts = RestoreCounts()
+    /// Messages that the node rejected.
+    private(set) var failed = 0
+    /// The former ids of the restored messages. The size limit of the queue bounds it.
+    private var requeued: Set<ULID> = []
+    private var daysLackingRows: Set<Int?> = []
+
+    init(_ file: BackupReader, _ client: AdminClient) {
+        self.client = client
+        self.file = file
+    }
+
+    mutating func run() throws {
+        let file = file
+        var done = 0
+        try file.forEach([.records]) { try restoreCrashes(in: $0) }
+        for kinds in RestoreRun.order {
+            try file.forEach(kinds) { part in
+                try restore(part)
+                done += 1
+                Output.progress(done, of: file.partCount)
+            }
+        }
+    }
+
+    /// Restores crash records before any message, so that the node can quarantine the affected messages under their new ids.
+    private func restoreCrashes(in part: BackupFile.Part) throws {
+        let crashes = try JSONDecoder().decode([BackupRecord].self, from: Data(part.body))
+            .filter { $0.key.hasPrefix(bytes: Quarantine.prefix) }
+        guard !crashes.isEmpty else { return }
+        let request = RestorePartRequest(
+            backup: file.manifest.id, kind: .records, day: part.day, body: Data(try JSONText.bytes(crashes)))
+        let _: RestorePartAnswer = try repeatingAfterTimeout { try client.post("/api/v1/restore/parts", request) }
+    }
+
+    private mutating func restore(_ part: BackupFile.Part) throws {
+        var request = RestorePartRequest(
+            backup: file.manifest.id, kind: part.kind, day: part.day, body: Data(part.body))
+        if part.kind == .rows, !requeued.isEmpty {
+            var rows = try JSONDecoder().decode(SegmentRows.self, from: request.body)
+            rows.removeUnfinished(of: requeued)
+            request.body = Data(try JSONText.bytes(rows))
+        }
+        if part.kind == .messages {
+            request.messages = try JSONDecoder().decode([BackupMessage].self, from: request.body)
+            request.body = Data()
+        }
+        if part.kind == .totals { request.lacksRows = daysLackingRows.contains(part.day) }
+        let answer: RestorePartAnswer = try repeatingAfterTimeout { try client.post("/api/v1/restore/parts", request) }
+        counts.add(answer.counts)
+        if answer.counts.skippedRows > 0 { daysLackingRows.insert(part.day) }
+        for message in request.messages ?? [] {
+            if let reason = answer.rejected[message.id] {
+                Output.error("\(message.id) was not restored: \(reason)")
+                failed += 1
+            } else if let id = ULID(text: message.id) {
+                requeued.insert(id)
+            }
+        }
+    }
+}

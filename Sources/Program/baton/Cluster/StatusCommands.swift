@@ -1,0 +1,47 @@
+internal import ClusterStatus
+internal import FoundationEssentials
+
+let statusCommands = [
+    CommandSpec(
+        ["status"], "shows the cluster's state, its problems and how to fix them",
+        options: [OptionSpec("watch", nil, "refreshes every 2 seconds until interrupted")] + AdminClient.options,
+        examples: ["baton status --config /etc/baton/baton.json5", "baton status --json | jq .queue"], run: status),
+    CommandSpec(
+        ["explain"], "explains a problem that baton status reports, and its remedy", arguments: "PROBLEM",
+        options: [OptionSpec("json", nil, "prints JSON: name, title, text")],
+        examples: ["baton explain upstream-down"], run: explain),
+]
+
+private func status(_ arguments: Arguments) async throws -> Int32 {
+    _ = try arguments.plain(0...0, "no arguments")
+    let client = try AdminClient(arguments)
+    guard arguments.has("watch") else { return try show(client, arguments) }
+    while true {
+        if Output.isTerminal { Output.clearScreen() }
+        do {
+            _ = try show(client, arguments)
+        } catch let failure as CommandFailure where failure.code == 3 {
+            // The node may be restarting, so keep watching.
+            Output.line(failure.text)
+        }
+        if !Output.isTerminal { Output.line("") }
+        guard Output.staysOpen(forMilliseconds: 2000) else { return 0 }
+    }
+}
+
+private func show(_ client: AdminClient, _ arguments: Arguments) throws -> Int32 {
+    let answer: StatusAnswer = try client.report("/api/v1/status", arguments) { Output.write(StatusText($0).text) }
+    return answer.verdict == .healthy ? 0 : 1
+}
+
+private func explain(_ arguments: Arguments) async throws -> Int32 {
+    let names = Runbook.entries.map(\.name).joined(separator: ", ")
+    guard let name = arguments.plain.first, arguments.plain.count == 1 else {
+        throw UsageError("expected the name of a problem: \(names)")
+    }
+    guard let entry = Runbook.entries.first(where: { $0.name == name }) else {
+        throw UsageError("unknown problem \(name); the problems are: \(names)")
+    }
+    try arguments.output(entry) { Output.line("\(entry.name): \(entry.title)\n\n\(entry.text)") }
+    return 0
+}

@@ -1,0 +1,148 @@
+internal import FoundationEssentials
+internal import Glibc
+internal import HTTP
+internal import NodeServices
+internal import Primitives
+
+/// A blocking client of a node's admin API.
+struct AdminClient: Sendable {
+    enum Target: Sendable, Hashable {
+        case unix(String)
+        /// `url` has no path. `caFile` replaces the system's certificate authorities.
+        case remote(url: String, token: String, caFile: String?)
+    }
+
+    static let options = [
+        OptionSpec("config", "FILE", "the node's configuration file, used to find its admin socket"),
+        OptionSpec("data", "DIR", "the node's data directory (default /var/lib/baton)"),
+        OptionSpec("socket", "PATH", "the path of the node's admin socket"),
+        OptionSpec("node", "URL", "a node's admin API, such as http://10.0.0.1:7480; needs --token-file"),
+        OptionSpec("token-file", "FILE", "the file with the token for --node"),
+        OptionSpec("ca-file", "FILE", "CA certificates for an https:// node (default: the system's)"),
+        OptionSpec("json", nil, "print JSON with stable keys"),
+    ]
+
+    private static let timeout = Duration.seconds(30)
+    /// The server limits a request's line, headers and parsed parameters to 32 KiB in total.
+    private static let maximumPath = 30_000
+
+    let target: Target
+
+    init(_ target: Target) { self.target = target }
+
+    /// Sends a GET request and decodes the response.
+    func get<Answer: Decodable>(_ path: String, as type: Answer.Type = Answer.self) throws -> Answer {
+        try decode(try ask("GET", path))
+    }
+
+    func post<Answer: Decodable>(_ path: String, _ body: some Encodable, as type: Answer.Type = Answer.self) throws
+        -> Answer
+    {
+        try decode(try ask("POST", path, body: Array(try JSONEncoder().encode(body))))
+    }
+
+    /// Prints the response: unchanged with `--json`, otherwise through `text`. Returns the exit status 0.
+    func show<Answer: Decodable>(
+        _ path: String, posting body: (any Encodable)? = nil, _ arguments: Arguments, text: (Answer) throws -> Void
+    ) throws -> Int32 {
+        let bytes = try ask(path, posting: body)
+        if arguments.has("json") { Output.write(bytes) } else { try text(try decode(bytes)) }
+        return 0
+    }
+
+    /// Like `show`, but decodes the response even with `--json`, and returns it for the exit status.
+    @discardableResult
+    func report<Answer: Decodable>(
+        _ path: String, posting body: (any Encodable)? = nil, _ arguments: Arguments, text: (Answer) -> Void
+    ) throws -> Answer {
+        let bytes = try ask(path, posting: body)
+        let answer: Answer = try decode(bytes)
+        if arguments.has("json") { Output.write(bytes) } else { text(answer) }
+        return answer
+    }
+
+    /// Posts a command and prints its outcome. Returns the exit status.
+    func perform(_ path: String, _ body: some Encodable, _ arguments: Arguments) throws -> Int32 {
+        try report(path, posting: body, arguments) { (answer: DoneAnswer) in Output.line(answer.text) }.done ? 0 : 1
+    }
+
+    private func ask(_ path: String, posting body: (any Encodable)?) throws -> [UInt8] {
+        try body.map { try ask("POST", path, body: try JSONText.bytes($0)) } ?? ask("GET", path)
+    }
+
+    func decode<Answer: Decodable>(_ bytes: [UInt8]) throws -> Answer {
+        do {
+            return try JSONDecoder().decode(Answer.self, from: Data(bytes))
+        } catch {
+            throw CommandFailure("\(name) sent a response that this version of baton cannot read")
+        }
+    }
+
+    /// Returns the body of a 2xx response. Any other response is thrown with the node's error text.
+    func ask(_ method: String, _ path: String, body: [UInt8] = []) throws -> [UInt8] {
+        // Reject an empty path segment: the server would skip it, and match a different route.
+        guard
+            !path.prefix(while: { $0 != "?" }).split(separator: "/", omittingEmptySubsequences: false).dropFirst()
+                .contains("")
+        else { throw UsageError("expected a name or id, got an empty argument") }
+        guard path.utf8.count <= AdminClient.maximumPath else {
+            throw UsageError(
+                "the arguments make a URL of more than \(AdminClient.maximumPath) bytes; give fewer or shorter ones")
+        }
+        var client = HTTPClient(timeout: AdminClient.timeout)
+        var base = "http://baton"
+        switch target {
+        case .unix(let socket):
+            guard socket.utf8.count <= HTTPListener.maximumSocketPath else {
+                throw UsageError("\(socket) is too long for a Unix socket")
+            }
+            client.unixSocket = socket
+        case .remote(let url, let token, let caFile): (base, client.bearerToken, client.caFile) = (url, token, caFile)
+        }
+        let response: (status: Int, body: [UInt8])
+        do throws(HTTPClient.Failure) {
+            response = try client.send(to: base + path, body: method == "POST" ? body : nil)
+        } catch {
+            let isUnknown = method == "POST" && error.kind == .other
+            let advice = isUnknown ? "; the command may have taken effect, so check before you repeat it" : ""
+            throw CommandFailure(explain(error) + advice, code: 3)
+        }
+        guard (200..<300).contains(response.status) else {
+            let text = (try? JSONDecoder().decode(ErrorAnswer.self, from: Data(response.body)))?.error
+            throw CommandFailure(
+                text ?? "\(name) returned status \(response.status)",
+                code: [400, 401, 403].contains(response.status) ? 2 : 1)
+        }
+        return response.body
+    }
+
+    var name: String {
+        switch target {
+        case .unix(let path): path
+        case .remote(let url, _, _): url
+        }
+    }
+
+    private func explain(_ failure: HTTPClient.Failure) -> String {
+        switch (target, failure.kind) {
+        case (.unix, .connect(ENOENT)), (.unix, .connect(ECONNREFUSED)):
+            "no node answers at \(name): start the node, or select another with --config FILE, --data DIR or --node URL"
+        case (.unix, .connect(EACCES)): "\(name): permission denied; run the command as the node's user"
+        case (_, .connect(let code)) where code != 0: "no node answers at \(name): \(String(cString: strerror(code)))"
+        case (_, .certificate):
+            "cannot verify the certificate of \(name): \(failure.text); check the host name, and give its CA with --ca-file"
+        case (.remote, .wrongProtocol):
+            "no node answers at \(name): \(failure.text); use the port of admin.listen, with https:// if "
+                + "admin.certificateFile is set and http:// if not"
+        default: "no node answers at \(name): \(failure.text)"
+        }
+    }
+}
+
+/// Percent-encodes all but unreserved characters (RFC 3986 §2.3).
+func encoded(_ text: String) -> String { text.percentEncoded }
+
+/// Appends the parameters, if there are any, as a query.
+func url(_ path: String, _ query: [(String, String)]) -> String {
+    path + (query.isEmpty ? "" : "?" + query.map { "\($0)=\(encoded($1))" }.joined(separator: "&"))
+}

@@ -1,0 +1,100 @@
+internal import Configuration
+internal import Primitives
+internal import Relay
+
+/// One option of a command, as its help shows it.
+struct OptionSpec: Equatable, Sendable {
+    /// Without the dashes.
+    var name: String
+    /// The placeholder for the option's value in the help; nil for a flag.
+    var value: String?
+    var help: String
+
+    init(_ name: String, _ value: String? = nil, _ help: String) {
+        self.name = name
+        self.value = value
+        self.help = help
+    }
+
+    /// `--limit 100`.
+    var usage: String { "--\(name)" + (value.map { " \($0)" } ?? "") }
+}
+
+/// A command's parsed arguments: `--name value`, `--name=value`, `--flag` and positional ones; `--` ends the options.
+struct Arguments: Sendable {
+    private var values: [String: [String]] = [:]
+    private(set) var plain: [String] = []
+
+    init(_ words: some Collection<String>, _ options: [OptionSpec]) throws(UsageError) {
+        var rest = Array(words)[...]
+        var takesOptions = true
+        while let word = rest.popFirst() {
+            guard takesOptions, word.hasPrefix("-"), word != "-" else {
+                plain.append(word)
+                continue
+            }
+            if word == "--" {
+                takesOptions = false
+                continue
+            }
+            let parts = word.split(bytes: "=", maxSplits: 1, omittingEmptySubsequences: false)
+            let name = String(parts[0].drop { $0 == "-" })
+            guard word.hasPrefix("--"), let option = options.first(where: { $0.name == name }) else {
+                let hint = nearest(name, of: options.map(\.name)).map { "; did you mean --\($0)?" } ?? ""
+                throw UsageError("unknown option \(word)\(hint)")
+            }
+            if option.value == nil {
+                guard parts.count == 1 else { throw UsageError("--\(name) takes no value") }
+                values[name, default: []].append("")
+            } else {
+                guard let value = parts.count == 2 ? parts[1] : rest.popFirst() else {
+                    throw UsageError("--\(name) needs a value: \(option.value ?? "")")
+                }
+                values[name, default: []].append(value)
+            }
+        }
+    }
+
+    func has(_ name: String) -> Bool { values[name] != nil }
+
+    func text(_ name: String) -> String? { values[name]?.last }
+
+    /// All values of an option that may be repeated.
+    func texts(_ name: String) -> [String] { values[name] ?? [] }
+
+    func integer(_ name: String, in range: ClosedRange<Int>) throws(UsageError) -> Int? {
+        guard let text = text(name) else { return nil }
+        guard let value = Int(text), range.contains(value) else {
+            throw UsageError(
+                "--\(name): expected a whole number from \(range.lowerBound) to \(range.upperBound), got \(text)")
+        }
+        return value
+    }
+
+    func duration(_ name: String) throws(UsageError) -> Duration? {
+        guard let text = text(name) else { return nil }
+        guard let value = Duration(text: text) else {
+            throw UsageError("--\(name): expected a duration such as 2h, got \(text)")
+        }
+        return value
+    }
+
+    /// The query parameters for the options that were given; `names` maps options to parameters.
+    func parameters(_ names: [(option: String, name: String)]) -> [(String, String)] {
+        names.compactMap { option, name in text(option).map { (name, $0) } }
+    }
+
+    /// Prints a command's result: as JSON with `--json`, otherwise through `text`.
+    func output(_ result: some Encodable, text: () throws -> Void) throws {
+        if has("json") { Output.write(try JSONText.bytes(result)) } else { try text() }
+    }
+
+    /// Returns the positional arguments; throws if their number is outside `range`.
+    func plain(_ range: ClosedRange<Int>, _ expectation: String) throws(UsageError) -> [String] {
+        guard range.contains(plain.count) else {
+            let got = plain.isEmpty ? "nothing" : plain.joined(separator: " ")
+            throw UsageError("expected \(expectation), got \(got)")
+        }
+        return plain
+    }
+}

@@ -1,0 +1,67 @@
+internal import ClusterStatus
+internal import Configuration
+internal import FoundationEssentials
+internal import LoadGenerator
+internal import Relay
+internal import Sendmail
+
+let loadGeneratorCommands = [
+    CommandSpec(
+        ["send"], "sends test mail or load, and records what was accepted",
+        examples: ["baton send --server 127.0.0.1:2525 --count 1000 --sessions 10"], words: SendCommand.run),
+    CommandSpec(
+        ["sink"], "runs a test upstream with scripted replies",
+        examples: ["baton sink --listen 127.0.0.1:2600 --reply 'rcpt=450 4.7.1@20%'"], words: SinkCommand.run),
+]
+
+let miscellaneousCommands = [
+    CommandSpec(
+        ["sendmail"], "submits mail from local programs, like /usr/sbin/sendmail",
+        examples: ["baton sendmail -t -i < message", "baton sendmail -q"], words: SendmailCommand.run),
+    CommandSpec(
+        ["completions", "bash"], "prints the bash completion script", examples: ["source <(baton completions bash)"],
+        run: { _ in
+            Output.write(Help.bashCompletion)
+            return 0
+        }),
+    CommandSpec(
+        ["version"], "prints the version", options: [OptionSpec("json", nil, "prints JSON: {version}")],
+        examples: ["baton version"]
+    ) { arguments in
+        _ = try arguments.plain(0...0, "no arguments")
+        let version = BatonVersion.current
+        Output.line(arguments.has("json") ? "{\"version\":\"\(version)\"}" : "baton \(version)\(build)")
+        return 0
+    },
+]
+
+#if TRYOUT
+    private let build = ", a trial build by cluster/up; for full speed, run: swift build -c release --product baton"
+#else
+    private let build = ""
+#endif
+
+enum ConfigurationText {
+    private struct Answer: Codable {
+        struct Item: Codable {
+            var path: String
+            var line: Int
+            var text: String
+
+            init(_ problem: ConfigurationProblem) {
+                path = problem.path
+                line = problem.line
+                text = problem.text
+            }
+        }
+
+        var errors: [Item]
+        var warnings: [Item]
+    }
+
+    static func json(_ reading: Configuration.Reading) throws -> [UInt8] {
+        let answer = Answer(
+            errors: reading.errors.map(Answer.Item.init), warnings: reading.warnings.map(Answer.Item.init))
+        return try JSONText.bytes(answer)
+    }
+}

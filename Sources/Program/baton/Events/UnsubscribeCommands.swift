@@ -1,0 +1,201 @@
+internal import Campaigns
+internal import Events
+internal import Glibc
+internal import ListFiles
+internal import Primitives
+
+private typealias Entry = UnsubscribesAnswer.Entry
+
+private let scopeOptions = [
+    OptionSpec("user", "NAME", "the API key or SMTP user that sends the list; '' for clients without a login"),
+    OptionSpec("list", "NAME", "the list; '*' stands for all lists of the user"),
+]
+private let filterOptions = scopeOptions + [OptionSpec("match", "TEXT", "only addresses that contain this text")]
+private let changeOptions = scopeOptions + [OptionSpec("dry-run", nil, "shows the result without changing anything")]
+
+let unsubscribeCommands = [
+    CommandSpec(
+        ["unsubscribes", "list"], "lists the recipients who have left a list",
+        options: filterOptions + [OptionSpec("limit", "100", "the maximum number of lines (up to 10000)")]
+            + AdminClient.options,
+        examples: ["baton unsubscribes list --user shop --list news"], run: list),
+    CommandSpec(
+        ["unsubscribes", "add"], "unsubscribes addresses from a list", arguments: "ADDRESS...",
+        options: changeOptions + AdminClient.options,
+        examples: ["baton unsubscribes add ann@example.net --user shop --list news"]
+    ) { try change("unsubscribes", $0) },
+    CommandSpec(
+        ["unsubscribes", "remove"], "undoes unsubscribes", arguments: "ADDRESS...",
+        options: changeOptions + AdminClient.options,
+        examples: ["baton unsubscribes remove ann@example.net --user shop --list news"]
+    ) { try change("unsubscribes/remove", $0) },
+    CommandSpec(
+        ["unsubscribes", "import"], "adds unsubscribes from a CSV file", arguments: "FILE",
+        options: changeOptions + AdminClient.options,
+        examples: ["baton unsubscribes import sendgrid.csv --user shop --list '*'"], run: importTable),
+    CommandSpec(
+        ["unsubscribes", "export"], "prints the unsubscribes as CSV",
+        options: filterOptions + AdminClient.options.filter { $0.name != "json" },
+        examples: ["baton unsubscribes export --user shop > unsubscribes.csv"], run: export),
+]
+
+// MARK: Reading
+
+/// - Parameter visit: Returns the number of further entries that are wanted.
+private func forEachPage(_ arguments: Arguments, first: Int, _ visit: (UnsubscribesAnswer) -> Int) throws {
+    _ = try arguments.plain(0...0, "options such as --user shop")
+    let client = try AdminClient(arguments)
+    let filters = query(arguments, ["user", "list", "match"].map { ($0, $0) }).dropFirst()
+    var (after, wanted) = ("", first)
+    while wanted > 0 {
+        let page: UnsubscribesAnswer = try client.get("/api/v1/unsubscribes?limit=\(wanted)\(after)&\(filters)")
+        wanted = visit(page)
+        guard let next = page.next else { return }
+        after = "&after=" + encoded(next)
+    }
+}
+
+private func list(_ arguments: Arguments) async throws -> Int32 {
+    let limit = try arguments.integer("limit", in: 1...10_000) ?? 100
+    var (entries, last) = ([Entry](), nil as UnsubscribesAnswer?)
+    try forEachPage(arguments, first: limit) { page in
+        entries += page.unsubscribes
+        last = page
+        return limit - entries.count
+    }
+    last?.unsubscribes = entries
+    var table = TextTable([("SINCE", .left), ("USER", .left), ("LIST", .left), ("ADDRESS", .left)])
+    for entry in entries { table.add([String(entry.at?.prefix(10) ?? ""), entry.user, entry.list, entry.address]) }
+    try arguments.output(last) {
+        Output.line(entries.isEmpty ? "no unsubscribe matches" : table.lines.joined(separator: "\n"))
+        if last?.next != nil { Output.line("there may be more: raise --limit, or run baton unsubscribes export") }
+    }
+    return 0
+}
+
+private func export(_ arguments: Arguments) async throws -> Int32 {
+    var lines = ["address,user,list,at"]
+    try forEachPage(arguments, first: 10_000) { page in
+        lines += page.unsubscribes.map {
+            [$0.address, $0.user, $0.list, $0.at ?? ""].map(CSV.field).joined(separator: ",")
+        }
+        Output.export(Array(lines.map { $0 + "\n" }.joined().utf8))
+        lines = []
+        return 10_000
+    }
+    return 0
+}
+
+// MARK: Changing
+
+private struct Summary: Encodable {
+    struct Refused: Encodable {
+        var line: Int
+        var text: String
+    }
+
+    var dryRun: Bool
+    var changed = 0
+    var unchanged = 0
+    var refused: [Refused] = []
+
+    mutating func send(_ rows: [(line: Int, entry: Entry)], to path: String, _ client: AdminClient) throws {
+        guard !rows.isEmpty else { return }
+        let change: UnsubscribesChange = try client.post(
+            "/api/v1/" + path, UnsubscribesRequest(rows.map(\.entry), dryRun: dryRun, by: invoker))
+        changed += change.changed
+        unchanged += change.unchanged
+        refused += change.refused.map { Refused(line: rows[$0.index].line, text: $0.text) }
+    }
+
+    func report(_ verb: String, withLines: Bool, _ arguments: Arguments) throws -> Int32 {
+        try arguments.output(self) {
+            for entry in refused.sorted(by: { $0.line < $1.line }) {
+                Output.error((withLines ? "line \(entry.line): " : "") + entry.text)
+            }
+            let counts =
+                "\(grouped(changed)) \(verb) · \(grouped(unchanged)) unchanged · \(grouped(refused.count)) skipped"
+            Output.line(dryRun ? "dry run, nothing was changed; the result would be: \(counts)" : counts)
+        }
+        return refused.isEmpty ? 0 : 1
+    }
+}
+
+private func change(_ path: String, _ arguments: Arguments) throws -> Int32 {
+    let addresses = try arguments.plain(1...UnsubscribesRequest.maximumCount, "addresses")
+    guard let user = arguments.text("user"), let list = arguments.text("list") else {
+        throw UsageError("expected --user and --list; --list '*' stands for all lists of the user")
+    }
+    var summary = Summary(dryRun: arguments.has("dry-run"))
+    let rows = addresses.enumerated().map { ($0 + 1, Entry(address: $1, user: user, list: list)) }
+    let client = try AdminClient(arguments)
+    try summary.send(rows, to: path, client)
+    warnIfMisspelt(user: user, list: list, client)
+    return try summary.report(path.hasSuffix("remove") ? "removed" : "added", withLines: false, arguments)
+}
+
+/// Warns if there is no such contact list. That is not an error, because an application may use a list name in its requests without
+/// creating a contact list.
+private func warnIfMisspelt(user: String, list: String, _ client: AdminClient) {
+    // Nodes of earlier versions have no lists of contacts.
+    guard let lists = (try? client.get("/api/v1/lists", as: ListsAnswer.self))?.lists,
+        !lists.contains(where: { $0.key == user && ($0.name == list || list == "*") }),
+        let similar = lists.first(where: { $0.name == list }) ?? lists.first(where: { $0.key == user || list == "*" })
+    else { return }
+    let text = "\(user) has no contacts in \(list); did you mean --user \(similar.key) --list \(similar.name)?"
+    Output.error("warning: \(printable(text))", level: .warning)
+}
+
+private func importTable(_ arguments: Arguments) async throws -> Int32 {
+    let file = try arguments.plain(1...1, "one file, or - for standard input")[0]
+    let bytes = try FileContent.require(file)
+    let client = try AdminClient(arguments)
+    let addressNames = SuppressionList.addressColumns
+    var summary = Summary(dryRun: arguments.has("dry-run"))
+    func forEachBatch(_ visit: (SeparatedTable) throws -> Void) throws {
+        do {
+            var table = try SeparatedTable(bytes, batch: UnsubscribesRequest.maximumCount) {
+                $0.contains(where: addressNames.contains)
+            }
+            try visit(table)
+            while !table.isAtEnd {
+                try table.readNext()
+                try visit(table)
+            }
+        } catch let error as SeparatedTable.Malformed {
+            throw CommandFailure("\(file): line \(error.line): \(error.text)")
+        }
+    }
+    // The first pass finds a malformed file before anything is changed.
+    try forEachBatch { table in
+        for name in ["user", "list"] where !arguments.has(name) && table.header?.fields.contains(name) != true {
+            throw UsageError("\(file) has no column named \(name): add --\(name)")
+        }
+    }
+    try forEachBatch { table in
+        let names = table.header?.fields ?? ["address"]
+        var rows: [(line: Int, entry: Entry)] = []
+        for row in table.rows {
+            func field(_ wanted: [String]) -> String? {
+                zip(names, row.fields).first { wanted.contains($0.0) && !$0.1.isEmpty }?.1
+            }
+            var entry = Entry(
+                address: field(addressNames) ?? "", user: field(["user"]) ?? arguments.text("user") ?? "",
+                list: field(["list"]) ?? arguments.text("list") ?? "")
+            // An unclear date is dropped, so that the unsubscribe is still imported.
+            entry.at = field(["at", "created", "createdat"]).flatMap { try? WrittenDate.standard($0) }
+            if entry.time == nil { entry.at = nil }
+            if row.fields.count == names.count {
+                rows.append((row.line, entry))
+            } else {
+                summary.refused.append(
+                    .init(line: row.line, text: "expected \(names.count) columns, got \(row.fields.count)"))
+            }
+        }
+        try summary.send(rows, to: "unsubscribes", client)
+    }
+    if let user = arguments.text("user"), let list = arguments.text("list") {
+        warnIfMisspelt(user: user, list: list, client)
+    }
+    return try summary.report("added", withLines: true, arguments)
+}

@@ -1,0 +1,70 @@
+internal import EventLoop
+internal import Glibc
+internal import History
+internal import Primitives
+
+let eraseCommand = CommandSpec(
+    ["erase"], "removes an address from the message history", arguments: "ADDRESS",
+    options: [
+        OptionSpec("yes", nil, "skips the confirmation"),
+        OptionSpec("wait", nil, "waits until every node has removed the address from its files"),
+        OptionSpec("timeout", "10m", "the maximum time to wait"),
+        OptionSpec("reason", "TEXT", "a reason to record in the audit log"),
+    ] + AdminClient.options,
+    examples: ["baton erase ann@example.net", "baton erase ann@example.net --yes --wait"], run: erase)
+
+private func erase(_ arguments: Arguments) async throws -> Int32 {
+    let address = try arguments.plain(1...1, "one address")[0]
+    let timeout = try arguments.duration("timeout")
+    guard timeout == nil || arguments.has("wait") else { throw UsageError("--timeout needs --wait") }
+    let client = try AdminClient(arguments)
+    let question = "permanently remove \(address) from the history of all nodes?"
+    guard arguments.has("yes") || Output.confirmChange(question) else { return 1 }
+    let request = EraseRequest(address, by: invoker, reason: arguments.text("reason"))
+    let bytes = try client.ask("POST", "/api/v1/mail/erase", body: try JSONText.bytes(request))
+    var answer: EraseAnswer = try client.decode(bytes)
+    let isJSON = arguments.has("json")
+    if !isJSON {
+        Output.line("removed from the history: \(counted(answer.removed, "entry", "entries")), one for each recipient")
+        for place in answer.remains { Output.line("  still in  \(place)") }
+    }
+    guard arguments.has("wait") else {
+        let note =
+            answer.id == nil ? "" : "the nodes are now removing the address from their files; --wait follows this\n"
+        Output.write(isJSON ? bytes : Array((note + silence(answer.silent)).utf8))
+        return answer.silent.isEmpty ? 0 : 1
+    }
+    guard let id = answer.id else {
+        throw CommandFailure("cannot wait, because the node runs an older release; upgrade it and repeat the command")
+    }
+    let waiting = try follow(id, client, for: timeout ?? .minutes(10), isQuiet: isJSON)
+    answer.waitingFor = waiting
+    answer.silent.removeAll { name in !waiting.contains { $0.node == name } }
+    if isJSON {
+        Output.write(try JSONText.bytes(answer))
+    } else if waiting.isEmpty {
+        Output.line("all nodes have finished")
+    } else {
+        Output.line("timed out waiting for \(words(waiting)); the erasure continues")
+    }
+    return waiting.isEmpty ? 0 : 1
+}
+
+/// Waits for the erasure, and returns the nodes that have not finished it within `timeout`.
+private func follow(
+    _ id: String, _ client: AdminClient, for timeout: Duration, isQuiet: Bool
+) throws -> [ErasureAnswer.Node] {
+    let end = Clock.instant() + timeout
+    var last: [ErasureAnswer.Node] = []
+    while true {
+        let waiting = try client.get("/api/v1/mail/erasures/\(encoded(id))", as: ErasureAnswer.self).waitingFor
+        guard !waiting.isEmpty, Clock.instant() < end else { return waiting }
+        if waiting != last, !isQuiet { Output.line("waiting for \(words(waiting))") }
+        last = waiting
+        usleep(500_000)
+    }
+}
+
+private func words(_ nodes: [ErasureAnswer.Node]) -> String {
+    nodes.map { "\($0.node) (\($0.reason))" }.joined(separator: ", ")
+}

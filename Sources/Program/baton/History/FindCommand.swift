@@ -1,0 +1,116 @@
+internal import Glibc
+internal import History
+internal import Primitives
+
+let findCommands = [
+    CommandSpec(
+        ["find"], "searches the message history by recipient, sender or result",
+        options: [
+            OptionSpec("to", "ADDRESS", "by recipient; @example.net selects a domain"),
+            OptionSpec("from", "ADDRESS", "by sender, matched like --to; '<>' selects bounces"),
+            OptionSpec("subject", "WORDS", "by words of the subject, if history.subjects is true"),
+            OptionSpec("message-id", "ID", "by the Message-ID header"),
+            OptionSpec("queue-id", "ID", "by the queue id in the upstream's 250 reply"),
+            OptionSpec("user", "NAME", "submitted by this user"),
+            OptionSpec("upstream", "NAME", "last attempted through this upstream"),
+            OptionSpec(
+                "state", "STATE", "waiting, delivered, deferred, held, bounced, expired, suppressed or cancelled"),
+            OptionSpec("reply", "TEXT", "with this text in a rejection or deferral"),
+            OptionSpec("complained", nil, "reported as spam by the recipient"),
+            OptionSpec("late", "1h", "delivery or final failure took longer than this"),
+            OptionSpec("since", "2d", "accepted since then: a duration, a date, or 2026-12-01T12:00Z"),
+            OptionSpec("until", "1d", "accepted before then, in the same formats as --since"),
+            OptionSpec("limit", "100", "the maximum number of lines to print (up to 10000)"),
+            OptionSpec("csv", nil, "prints CSV, with the JSON keys as columns"),
+        ] + AdminClient.options,
+        examples: [
+            "baton find --to ann@example.net --since 2d", "baton find --state bounced --to @gmail.com",
+            "baton find --queue-id 4XyZ1k2Lm3z9", "baton find --late 1h --since 1d --csv",
+        ], run: find),
+    eraseCommand,
+]
+
+/// Builds a query string from the options that were given; `names` maps options to parameters.
+func query(_ arguments: Arguments, _ names: [(option: String, name: String)]) -> String {
+    url("", arguments.parameters(names))
+}
+
+private func find(_ arguments: Arguments) async throws -> Int32 {
+    _ = try arguments.plain(0...0, "options such as --to ann@example.net")
+    let limit = try arguments.integer("limit", in: 1...10_000) ?? 100
+    if arguments.has("csv"), arguments.has("json") { throw UsageError("--csv cannot be combined with --json") }
+    let client = try AdminClient(arguments)
+    var path = query(
+        arguments,
+        ["to", "from", "subject", "user", "upstream", "state", "reply", "late", "since", "until", "limit"].map {
+            ($0, $0)
+        }
+            + [("message-id", "messageId"), ("queue-id", "queueId")])
+    if arguments.has("complained") { path += (path.isEmpty ? "?" : "&") + "complained=1" }
+    return try client.show("/api/v1/mail" + path, arguments) { (answer: FindAnswer) in
+        guard arguments.has("csv") else { return Output.write(FindText.text(answer)) }
+        Output.write(FindText.csv(answer))
+        let cutOff =
+            answer.mail.count < limit
+            ? "" : "there may be more than these \(limit): raise --limit, or narrow the search\n"
+        Output.write(cutOff + FindText.notes(answer), to: STDERR_FILENO)
+    }
+}
+
+enum FindText {
+    static func text(_ answer: FindAnswer) -> String {
+        guard !answer.mail.isEmpty else {
+            let since = answer.since.map { "; the history begins at \($0.prefix(10))" } ?? "; the history is empty"
+            return "no message matches\(since)\n" + notes(answer)
+        }
+        var table = TextTable([
+            ("ACCEPTED (UTC)", .left), ("ID", .left), ("STATE", .left), ("AFTER", .right), ("TO", .left),
+        ])
+        for mail in answer.mail {
+            var text = mail.recipient
+            if let reply = mail.reply, mail.state != "delivered" {
+                text += ": " + (mail.code.map { "\($0) " } ?? "") + reply
+            } else if let upstream = mail.upstream {
+                text += " by \(upstream)"
+            }
+            let marks = [
+                (mail.complained, "spam"), (mail.opens ?? 0 > 0, "opened"), (mail.clicks ?? 0 > 0, "clicked"),
+                (mail.unsubscribed == true, "unsubscribed"),
+            ]
+            table.add([
+                "\(mail.accepted.prefix(10)) \(mail.accepted.dropFirst(11).prefix(8))", mail.id,
+                ([mail.state] + marks.filter(\.0).map(\.1)).joined(separator: ", "),
+                mail.state == "waiting" ? "-" : span(mail.delaySeconds),
+                text,
+            ])
+        }
+        return table.text + notes(answer)
+    }
+
+    static func csv(_ answer: FindAnswer) -> String {
+        func text(_ value: (some CustomStringConvertible)?) -> String { value?.description ?? "" }
+        let columns: KeyValuePairs<String, (FindAnswer.Mail) -> String> = [
+            "id": { $0.id }, "accepted": { $0.accepted }, "sender": { $0.sender }, "recipient": { $0.recipient },
+            "index": { text($0.index) }, "user": { text($0.user) }, "state": { $0.state }, "changed": { $0.changed },
+            "delaySeconds": { text($0.delaySeconds) }, "upstream": { text($0.upstream) }, "code": { text($0.code) },
+            "reply": { text($0.reply) }, "queueId": { text($0.queueId) }, "tries": { text($0.tries) },
+            "bytes": { text($0.bytes) }, "messageId": { $0.messageId }, "subject": { text($0.subject) },
+            "complained": { text($0.complained) }, "opens": { text($0.opens) }, "clicks": { text($0.clicks) },
+            "unsubscribed": { text($0.unsubscribed) },
+        ]
+        let rows = answer.mail.map { mail in columns.map { CSV.field($0.value(mail)) } }
+        return ([columns.map(\.key)] + rows).map { $0.joined(separator: ",") + "\r\n" }.joined()
+    }
+
+    /// Why the result may be incomplete.
+    static func notes(_ answer: FindAnswer) -> String {
+        let end =
+            answer.endedAt.map { "the search timed out at \($0.prefix(10)); narrow it with --to, --from or --since\n" }
+            ?? ""
+        return end + damage(answer.damaged) + silence(answer.silent)
+    }
+
+    static func damage(_ dates: [String]?) -> String {
+        dates.map { "may be incomplete for \(listed($0)): baton explain history-damaged\n" } ?? ""
+    }
+}

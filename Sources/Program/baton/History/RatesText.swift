@@ -1,0 +1,53 @@
+internal import EventStore
+internal import History
+
+/// Formats `baton report --rates`.
+enum RatesText {
+    private static func rates(_ row: ReportAnswer.Row) -> [Double?] {
+        [
+            row.rates?.delivery, row.rates?.bounce, row.rates?.complaint, row.rates?.open, row.rates?.click,
+            row.rates?.unsubscribe,
+        ]
+    }
+
+    /// Formats shares below 1 % with two decimals, because complaint rates are that small.
+    static func percent(_ share: Double?) -> String {
+        guard let share, share > 0, share < 0.00995 else { return percentage(share) }
+        return "0.\(String(100 + Int((share * 10_000).rounded())).dropFirst()) %"
+    }
+
+    static func text(_ answer: ReportAnswer, limit: Int) -> String {
+        guard !answer.rows.isEmpty else { return ReportText.nothingFound(answer) }
+        let heads = ["DELIVERED", "DELIVERY", "BOUNCE", "SPAM", "OPEN", "CLICK", "UNSUB."]
+        var table = TextTable([(answer.by.uppercased(), .left)] + heads.map { ($0, .right) })
+        for (name, row) in ReportText.namedRows(answer, limit: limit) {
+            table.add([name, grouped(row.delivered)] + rates(row).map(percent))
+        }
+        var lines = [ReportText.title(answer), ""] + table.lines
+        if answer.rows.count > limit { lines.append("and \(grouped(answer.rows.count - limit)) more: raise --limit") }
+        if let all = answer.total.engagement {
+            lines += [
+                "",
+                "\(grouped(all.opened)) opened (\(grouped(all.opens)) in total), \(grouped(all.openedByMachine)) of them likely by a machine",
+                "\(grouped(all.clicked)) clicked (\(grouped(all.clicks)) in total), \(grouped(all.clickedByMachine)) of them likely by a machine",
+                "\(grouped(all.unsubscribed)) unsubscribed",
+            ]
+        }
+        if let links = answer.links {
+            var top = TextTable([("RECIPIENTS", .right), ("CLICKS", .right), ("LINK", .left)])
+            for link in links.prefix(limit) { top.add([grouped(link.clicked), grouped(link.clicks), link.url]) }
+            lines += [""] + top.lines
+        }
+        return lines.joined(separator: "\n") + "\n" + ReportText.notes(answer)
+    }
+
+    static func csv(_ answer: ReportAnswer) -> String {
+        let rows = answer.rows.map {
+            [CSV.field($0.key), String($0.delivered)] + rates($0).map { $0.map { "\($0)" } ?? "" }
+        }
+        let header =
+            [answer.by, "delivered"]
+            + ["delivery", "bounce", "complaint", "open", "click", "unsubscribe"].map { $0 + "Rate" }
+        return ([header] + rows).map { $0.joined(separator: ",") + "\r\n" }.joined()
+    }
+}

@@ -1,0 +1,101 @@
+internal import History
+internal import MailHistory
+internal import Primitives
+
+/// `baton report` as a table and as CSV.
+enum ReportText {
+    private typealias Column = (head: String, cell: (ReportAnswer.Row) -> String)
+
+    private static func columns(_ answer: ReportAnswer) -> [Column] {
+        func count(_ head: String, _ value: KeyPath<ReportAnswer.Row, Int>) -> Column {
+            (head, { grouped($0[keyPath: value]) })
+        }
+        var columns = [count("DEFERRED", \.deferred), count("BOUNCED", \.bounced)]
+        // Only rejections and deferrals have a cause.
+        let isByCause = answer.by == "cause"
+        if !isByCause {
+            columns.insert(contentsOf: [count("ACCEPTED", \.accepted), count("DELIVERED", \.delivered)], at: 0)
+            columns += [
+                count("SPAM", \.complained), count("SUPPR.", \.suppressed), count("CANCELLED", \.cancelled),
+                count("WAITING", \.waiting),
+            ]
+        }
+        if answer.total.before != nil {
+            columns.append(("BEFORE", { before($0, isByCause: isByCause) }))
+        } else if !isByCause {
+            columns.append(("P50", { span($0.p50Seconds) }))
+            columns.append(("P95", { span($0.p95Seconds) }))
+        }
+        return columns
+    }
+
+    static func text(_ answer: ReportAnswer, limit: Int) -> String {
+        guard !answer.rows.isEmpty else { return nothingFound(answer) }
+        let columns = columns(answer)
+        var table = TextTable([(answer.by.uppercased(), .left)] + columns.map { ($0.head, .right) })
+        for (name, row) in namedRows(answer, limit: limit) { table.add([name] + columns.map { $0.cell(row) }) }
+        var text = ([title(answer), ""] + table.uncutLines).joined(separator: "\n") + "\n"
+        if answer.rows.count > limit { text += "and \(grouped(answer.rows.count - limit)) more: raise --limit\n" }
+        if answer.total.engagement != nil { text += "for opens, clicks and unsubscribes: add --rates\n" }
+        if !answer.causes.isEmpty { text += "\nWHY\n" }
+        for cause in answer.causes.prefix(5) {
+            let counts = "\(grouped(cause.bounced)) bounced, \(grouped(cause.deferred)) deferred"
+            text += folded("\(cause.cause): \(counts)", TextTable.width).joined(separator: "\n") + "\n"
+            if !cause.example.isEmpty { text += "  " + cut(printable(cause.example), TextTable.width - 2) + "\n" }
+        }
+        return text + notes(answer)
+    }
+
+    static func title(_ answer: ReportAnswer) -> String {
+        "\(answer.since.prefix(16))Z to \(answer.until.prefix(16))Z, recipients\(answer.provider.map { " at \($0)" } ?? "")"
+    }
+
+    /// The first rows, and the total if there are several.
+    static func namedRows(_ answer: ReportAnswer, limit: Int) -> [(name: String, row: ReportAnswer.Row)] {
+        let rows = answer.rows.prefix(limit).map { (cut($0.key.isEmpty ? "(none)" : $0.key, 30), $0) }
+        return rows + (answer.rows.count > 1 ? [("total", answer.total)] : [])
+    }
+
+    /// The text for an empty report, with notes on missing data, because an empty report does not prove that there was no mail.
+    static func nothingFound(_ answer: ReportAnswer) -> String {
+        let what = ["cause": "rejections or deferrals", "tag": "tagged mail"][answer.by] ?? "matching mail"
+        return "no \(what) in that period\n" + notes(answer)
+    }
+
+    /// Why the report may be incomplete.
+    static func notes(_ answer: ReportAnswer) -> String {
+        var notes = ""
+        if ReportQuery.Grouping(rawValue: answer.by)?.needsRows == true, let start = answer.remembered,
+            answer.since < start
+        {
+            notes = "reports by \(answer.by) go back only to \(start.prefix(10)), where the message history begins\n"
+        }
+        return notes + FindText.damage(answer.damaged) + silence(answer.silent)
+    }
+
+    /// The previous period's count and the change since: of failures if grouped by cause, and of accepted mail otherwise.
+    private static func before(_ row: ReportAnswer.Row, isByCause: Bool) -> String {
+        guard let before = row.before else { return "-" }
+        let (now, then) =
+            isByCause ? (row.deferred + row.bounced, before.deferred + before.bounced) : (row.accepted, before.accepted)
+        guard then > 0 else { return now > 0 ? "new" : "0" }
+        let change = Int((Double(now - then) / Double(then) * 100).rounded())
+        return "\(grouped(then)) (\(change > 0 ? "+" : "")\(change) %)"
+    }
+
+    /// `cancelled` comes last, so that the columns of earlier releases keep their positions.
+    static func csv(_ answer: ReportAnswer) -> String {
+        var lines = [
+            "\(answer.by),accepted,delivered,deferred,bounced,complained,suppressed,waiting,p50Seconds,p95Seconds,cancelled"
+        ]
+        for row in answer.rows {
+            let counts = [
+                row.accepted, row.delivered, row.deferred, row.bounced, row.complained, row.suppressed, row.waiting,
+            ]
+            let seconds = [row.p50Seconds, row.p95Seconds].map { $0.map { "\($0)" } ?? "" }
+            let fields: [String] = [CSV.field(row.key)] + counts.map(String.init) + seconds + ["\(row.cancelled)"]
+            lines.append(fields.joined(separator: ","))
+        }
+        return lines.map { $0 + "\r\n" }.joined()
+    }
+}

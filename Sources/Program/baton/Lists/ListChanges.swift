@@ -1,0 +1,146 @@
+internal import Campaigns
+internal import Glibc
+internal import ListFiles
+internal import Platform
+internal import Primitives
+
+/// Sends changes to one list, and adds up their results.
+private struct ListChange: Encodable {
+    struct Refused: Encodable {
+        var line: Int
+        var text: String
+    }
+
+    var dryRun: Bool
+    var key: String?
+    var created = false
+    var added = 0, updated = 0, removed = 0, unchanged = 0, unsubscribed = 0
+    var refused: [Refused] = []
+
+    init(_ arguments: Arguments) { (dryRun, key) = (arguments.has("dry-run"), arguments.text("key")) }
+
+    var additions: [(Int, String)] { [(added, "added"), (updated, "updated"), (unchanged, "unchanged")] }
+
+    /// - Parameter items: A JSON list, which becomes the request's member `field`.
+    func post(_ items: JSON, as field: String, to path: String, _ client: AdminClient) throws -> ContactsChange {
+        let members: [(name: String, value: JSON)] = [
+            ("key", key.map(JSON.text) ?? .absent), ("dryRun", .literal("\(dryRun)")), ("by", .text(invoker)),
+            (field, items),
+        ]
+        return try client.decode(client.ask("POST", path, body: JSON.members(members).bytes))
+    }
+
+    /// - Parameter lines: The line of each item in its file.
+    mutating func add(_ change: ContactsChange, lines: [Int]) {
+        (key, created) = (change.key, created || change.created)
+        added += change.added
+        updated += change.updated
+        removed += change.removed
+        unchanged += change.unchanged
+        unsubscribed += change.unsubscribed
+        refused += change.refused.map { Refused(line: lines[$0.index], text: $0.text) }
+    }
+
+    func report(_ name: String, counts: [(Int, String)], withLines: Bool, _ arguments: Arguments) throws -> Int32 {
+        var sorted = self
+        sorted.refused.sort { $0.line < $1.line }
+        if arguments.has("json") {
+            Output.write(try JSONText.bytes(sorted))
+            return refused.isEmpty ? 0 : 1
+        }
+        for entry in sorted.refused { Output.error((withLines ? "line \(entry.line): " : "") + printable(entry.text)) }
+        let parts =
+            counts + [(unsubscribed, "unsubscribed"), (refused.count, "skipped")].filter { $0.0 > 0 }
+        let text =
+            "\(name)\(created ? " (a new list of the key \(key ?? ""))" : ""): "
+            + parts.map { "\(grouped($0)) \($1)" }.joined(separator: " · ")
+        Output.line(dryRun ? "dry run, nothing was changed; the result would be\n\(text)" : text)
+        return refused.isEmpty ? 0 : 1
+    }
+}
+
+func importContacts(_ arguments: Arguments) async throws -> Int32 {
+    let words = try arguments.plain(2...2, "the list's name and a file")
+    let (path, client) = (try listPath(words[0], "/contacts"), try AdminClient(arguments))
+    let bytes = try FileContent.require(words[1])
+    // Contact ids depend on the list's key, so fetch the key with an empty dry run.
+    var probe = ListChange(arguments)
+    probe.dryRun = true
+    let key = try probe.post(.list([]), as: "contacts", to: path, client).key
+    let table: ContactTable
+    do { table = try ContactTable(bytes, addressColumn: arguments.text("email-column"), key: key) } catch {
+        throw CommandFailure("\(words[1]): line \(error.line): \(printable(error.text))")
+    }
+    guard !table.rows.isEmpty || !table.refused.isEmpty else { throw CommandFailure("\(words[1]) has no contacts") }
+    guard table.rows.count <= ContactsChange.maximumInList else {
+        throw CommandFailure(
+            "\(words[1]) has more than \(grouped(ContactsChange.maximumInList)) contacts; split it into several lists")
+    }
+    var change = ListChange(arguments)
+    (change.key, change.refused) = (key, table.refused.map { .init(line: $0.line, text: $0.text) })
+    try await upload(table, to: path, client, &change)
+    let status = try change.report(
+        words[0], counts: change.additions, withLines: true, arguments)
+    if !arguments.has("json"), !table.attributes.isEmpty {
+        Output.line("attributes: " + table.attributes.joined(separator: ", "))
+    }
+    return status
+}
+
+/// Several requests are in flight, so that the node parses one while it stores another.
+private func upload(_ table: ContactTable, to path: String, _ client: AdminClient, _ total: inout ListChange)
+    async throws
+{
+    let (threads, request) = ((0..<3).map { _ in WorkThread("import") }, total)
+    defer { for thread in threads { thread.stop() } }
+    var pending: [(rows: ArraySlice<ContactTable.Row>, result: Task<Result<ContactsChange, any Error>, Never>)] = []
+    func finishOldest() async throws {
+        let (rows, result) = pending.removeFirst()
+        do { total.add(try await result.value.get(), lines: rows.map(\.line)) } catch var failure as CommandFailure {
+            for other in pending { _ = await other.result.value }
+            failure.text +=
+                "; \(grouped(rows.startIndex)) of \(grouped(table.rows.count)) rows were imported, and the import can be repeated"
+            throw failure
+        }
+        Output.progress(rows.endIndex, of: table.rows.count)
+    }
+    for (index, rows) in table.batches(maximumCount: ContactsChange.maximumCount).enumerated() {
+        // The first request may create the list, and the rows of one contact must be merged in their order.
+        let mustWait = index == 1 || pending.last?.rows.last?.id == rows.first?.id
+        while pending.count >= (mustWait ? 1 : threads.count) { try await finishOldest() }
+        let result = Task {
+            await threads[index % threads.count].run {
+                Result { try request.post(table.json(of: rows), as: "contacts", to: path, client) }
+            }
+        }
+        pending.append((rows, result))
+    }
+    while !pending.isEmpty { try await finishOldest() }
+}
+
+func addContact(_ arguments: Arguments) async throws -> Int32 {
+    let words = try arguments.plain(2...Int.max, "the list's name, an address, and attributes such as country=DE")
+    let attributes = try words.dropFirst(2).map { word -> (ContactField, String) in
+        guard let (name, value) = word.split(atFirst: "=") else {
+            throw UsageError("expected ATTRIBUTE=VALUE, got \(word)")
+        }
+        return (ContactField(name), value)
+    }
+    var change = ListChange(arguments)
+    let contact = try ContactField.contact(words[1], attributes)
+    let (path, client) = (try listPath(words[0], "/contacts"), try AdminClient(arguments))
+    change.add(try change.post(.list([contact]), as: "contacts", to: path, client), lines: [1])
+    return try change.report(
+        words[0], counts: change.additions, withLines: false, arguments)
+}
+
+func removeContacts(_ arguments: Arguments) async throws -> Int32 {
+    let words = try arguments.plain(
+        2...ContactsChange.maximumCount, "the list's name and addresses (baton list delete removes a list)")
+    var change = ListChange(arguments)
+    let (path, client) = (try listPath(words[0], "/contacts/remove"), try AdminClient(arguments))
+    let emails = JSON.list(words.dropFirst().map(JSON.text))
+    change.add(try change.post(emails, as: "emails", to: path, client), lines: Array(1..<words.count))
+    let counts = [(change.removed, "removed"), (change.unchanged, "not on the list")]
+    return try change.report(words[0], counts: counts, withLines: false, arguments)
+}

@@ -1,0 +1,124 @@
+internal import Campaigns
+internal import Glibc
+internal import ListFiles
+internal import Primitives
+
+let listKeyOption = OptionSpec("key", "NAME", "the list's API key, if the name alone is ambiguous")
+private let newListOption = OptionSpec("key", "NAME", "the API key that sends the list's mail (default: the only one)")
+private let dryRunOption = OptionSpec("dry-run", nil, "shows the result without changing anything")
+
+let listCommands = [
+    CommandSpec(
+        ["list", "import"], "adds contacts from a CSV file to a list", arguments: "NAME FILE",
+        options: [
+            newListOption, OptionSpec("email-column", "NAME", "the column with the addresses (default: email)"),
+            dryRunOption,
+        ] + AdminClient.options,
+        examples: ["baton list import news contacts.csv --key shop"], run: importContacts),
+    CommandSpec(
+        ["list", "add"], "adds a contact, or changes its attributes",
+        arguments: "NAME ADDRESS [ATTRIBUTE=VALUE...]",
+        options: [newListOption, dryRunOption] + AdminClient.options,
+        examples: ["baton list add news ann@example.net name=Ann country=DE"], run: addContact),
+    CommandSpec(
+        ["list", "remove"], "removes contacts from a list", arguments: "NAME ADDRESS...",
+        options: [listKeyOption, dryRunOption] + AdminClient.options,
+        examples: ["baton list remove news ann@example.net"], run: removeContacts),
+    CommandSpec(
+        ["list", "show"], "shows all lists, one list, or one contact", arguments: "[NAME [ADDRESS]]",
+        options: [listKeyOption] + AdminClient.options,
+        examples: ["baton list show", "baton list show news ann@example.net"], run: show),
+    CommandSpec(
+        ["list", "export"], "prints the contacts of a list as CSV", arguments: "NAME",
+        options: [listKeyOption] + AdminClient.options.filter { $0.name != "json" },
+        examples: ["baton list export news > news.csv"], run: export),
+    CommandSpec(
+        ["list", "delete"], "deletes a list with its contacts and segments", arguments: "NAME",
+        options: [listKeyOption, OptionSpec("yes", nil, "does not ask for confirmation")] + AdminClient.options,
+        examples: ["baton list delete news"], run: delete),
+]
+
+/// - Parameter parameters: The query, besides `key`.
+func listPath(_ name: String, _ rest: String = "", _ parameters: [String: String] = [:], _ arguments: Arguments? = nil)
+    throws(UsageError) -> String
+{
+    guard !name.contains(bytes: "/"), name != ".", name != ".." else {
+        throw UsageError("\(name) cannot be the name of a list; the name comes before the other arguments")
+    }
+    let query = parameters.merging(arguments?.text("key").map { ["key": $0] } ?? [:]) { $1 }.map {
+        "\($0)=\(encoded($1))"
+    }
+    return "/api/v1/lists/\(encoded(name))\(rest)" + (query.isEmpty ? "" : "?" + query.sorted().joined(separator: "&"))
+}
+
+/// The body of a request that changes a list.
+func listRequest(_ members: [String: String] = [:], _ arguments: Arguments) -> [String: String] {
+    members.merging(["by": invoker].merging(arguments.text("key").map { ["key": $0] } ?? [:]) { $1 }) { $1 }
+}
+
+private func delete(_ arguments: Arguments) async throws -> Int32 {
+    let (name, client) = (try arguments.plain(1...1, "the list's name")[0], try AdminClient(arguments))
+    let list: ListAnswer = try client.get(listPath(name, "", [:], arguments))
+    guard try isConfirmed("delete \(name) with \(counted(list.contacts, "contact"))?", arguments) else { return 1 }
+    return try client.perform(listPath(name, "/remove"), listRequest([:], arguments), arguments)
+}
+
+/// Asks on the terminal, unless `--yes` is given.
+func isConfirmed(_ question: String, _ arguments: Arguments) throws(UsageError) -> Bool {
+    if arguments.has("yes") { return true }
+    guard isatty(STDIN_FILENO) == 1 else { throw UsageError("\(question) There is no terminal to ask on; add --yes") }
+    return Output.confirmChange(question)
+}
+
+// MARK: Reading
+
+private func show(_ arguments: Arguments) async throws -> Int32 {
+    let (words, client) = (try arguments.plain(0...2, "a list's name and an address"), try AdminClient(arguments))
+    if words.count == 1 { return try previewSegment(nil, of: words[0], limit: 10, arguments) }
+    guard words.isEmpty else {
+        let answer: ContactsAnswer = try client.get(listPath(words[0], "/contacts", ["email": words[1]], arguments))
+        guard let contact = answer.contacts.first else {
+            throw CommandFailure("\(words[1]) is not on the list \(words[0])")
+        }
+        let times = [
+            ("added", contact.added), ("opened", contact.opened), ("clicked", contact.clicked),
+            ("unsubscribed", contact.unsubscribed),
+        ]
+        var table = TextTable([("email", .left), (printable(contact.email), .left)])
+        for case (let name, let time?) in times { table.add([name, time]) }
+        for (name, value) in contact.attributes.sorted(by: <) { table.add([name, value]) }
+        try arguments.output(answer) { Output.write(table.text) }
+        return 0
+    }
+    return try client.show("/api/v1/lists" + query(arguments, [("key", "key")]), arguments) { (answer: ListsAnswer) in
+        var table = TextTable([
+            ("NAME", .left), ("KEY", .left), ("CONTACTS", .right), ("CREATED", .left), ("SEGMENTS", .left),
+        ])
+        for list in answer.lists {
+            let segments = list.segments.map(\.name).joined(separator: ", ")
+            table.add([
+                list.name, list.key, grouped(list.contacts), String(list.created.prefix(10)),
+                segments.isEmpty ? "-" : segments,
+            ])
+        }
+        Output.line(
+            table.isEmpty
+                ? "there are no lists; to create one, run: baton list import NAME FILE"
+                : table.lines.joined(separator: "\n"))
+    }
+}
+
+private func export(_ arguments: Arguments) async throws -> Int32 {
+    let (name, client) = (try arguments.plain(1...1, "the list's name")[0], try AdminClient(arguments))
+    var (export, next) = (ContactExport(), "" as String?)
+    while let after = next {
+        let page: ContactsAnswer = try client.get(
+            listPath(name, "/contacts", ["after": after, "limit": "2000"], arguments))
+        for contact in page.contacts {
+            export.add(contact.email, unsubscribed: contact.unsubscribed, attributes: contact.attributes)
+        }
+        next = page.next
+    }
+    Output.export(export.csv)
+    return 0
+}

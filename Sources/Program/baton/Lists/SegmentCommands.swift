@@ -1,0 +1,62 @@
+internal import Campaigns
+internal import Primitives
+
+let segmentCommands = [
+    CommandSpec(
+        ["segment", "preview"], "counts the contacts that match a filter, and shows some", arguments: "LIST SEGMENT",
+        options: [listKeyOption, OptionSpec("limit", "10", "the size of the sample (up to 100)")] + AdminClient.options,
+        examples: [#"baton segment preview news 'country = "DE" and clicked within 90d'"#]
+    ) { arguments in
+        let words = try arguments.plain(2...2, "the list's name, and a segment or a filter in quotes")
+        return try previewSegment(
+            words[1], of: words[0], limit: arguments.integer("limit", in: 1...100) ?? 10, arguments)
+    },
+    CommandSpec(
+        ["segment", "add"], "saves a filter under a name", arguments: "LIST NAME FILTER",
+        options: [listKeyOption] + AdminClient.options,
+        examples: [#"baton segment add news germany 'country = "DE"'"#]
+    ) { arguments in
+        let words = try arguments.plain(3...3, "the list's name, the segment's name, and a filter in quotes")
+        return try AdminClient(arguments).perform(
+            listPath(words[0], "/segments"), listRequest(["name": words[1], "filter": words[2]], arguments), arguments)
+    },
+    CommandSpec(
+        ["segment", "list"], "lists the saved segments of a list", arguments: "LIST",
+        options: [listKeyOption] + AdminClient.options, examples: ["baton segment list news"]
+    ) { arguments in
+        let path = try listPath(arguments.plain(1...1, "the list's name")[0], "", [:], arguments)
+        return try AdminClient(arguments).show(path, arguments) { (list: ListAnswer) in
+            var table = TextTable([("NAME", .left), ("FILTER", .left)])
+            for segment in list.segments { table.add([segment.name, segment.filter]) }
+            Output.line(
+                table.isEmpty
+                    ? "\(list.name) has no saved segments"
+                    : table.uncutLines.map { cut($0, .max) }.joined(separator: "\n"))
+        }
+    },
+    CommandSpec(
+        ["segment", "remove"], "removes a saved segment", arguments: "LIST NAME",
+        options: [listKeyOption] + AdminClient.options, examples: ["baton segment remove news germany"]
+    ) { arguments in
+        let words = try arguments.plain(2...2, "the list's name and the segment's name")
+        return try AdminClient(arguments).perform(
+            listPath(words[0], "/segments/remove"), listRequest(["name": words[1]], arguments), arguments)
+    },
+]
+
+/// - Parameter segment: Nil for the whole list.
+func previewSegment(_ segment: String?, of list: String, limit: Int, _ arguments: Arguments) throws -> Int32 {
+    let parameters = ["limit": "\(limit)"].merging(segment.map { ["segment": $0] } ?? [:]) { $1 }
+    return try AdminClient(arguments).show(listPath(list, "/preview", parameters, arguments), arguments) {
+        (preview: SegmentPreview) in
+        BroadcastText.warn(preview.warnings)
+        let size = counted(preview.contacts, "contact")
+        let left = preview.unsubscribed > 0 ? "; \(grouped(preview.unsubscribed)) of them unsubscribed" : ""
+        Output.line((segment == nil ? size : "\(grouped(preview.matched)) of \(size) match") + left)
+        var table = TextTable([("EMAIL", .left), ("ATTRIBUTES", .left)])
+        for contact in preview.sample {
+            table.add([contact.email, contact.attributes.sorted(by: <).map { "\($0)=\($1)" }.joined(separator: " · ")])
+        }
+        if !table.isEmpty { Output.line("\n" + table.lines.joined(separator: "\n")) }
+    }
+}

@@ -1,0 +1,94 @@
+internal import Backup
+internal import FoundationEssentials
+internal import Glibc
+internal import QueueControl
+
+/// An `ID.json` file: the keys of `queue show --json`, and `stored`.
+struct ExportedMessage: Codable {
+    private enum Key: CodingKey { case stored }
+
+    let message: MessageAnswer
+    /// Nil in the exports of 0.2.0 and earlier.
+    let stored: BackupMessage?
+
+    init(_ message: MessageAnswer, stored: BackupMessage?) { (self.message, self.stored) = (message, stored) }
+
+    init(from decoder: any Decoder) throws {
+        message = try MessageAnswer(from: decoder)
+        stored = try decoder.container(keyedBy: Key.self).decodeIfPresent(BackupMessage.self, forKey: .stored)
+    }
+
+    func encode(to encoder: any Encoder) throws {
+        try message.encode(to: encoder)
+        var keys = encoder.container(keyedBy: Key.self)
+        try keys.encodeIfPresent(stored, forKey: .stored)
+    }
+}
+
+/// Writes messages into a directory: `ID.json`, the envelope and its state, and `ID.eml`, the content.
+final class ExportWriter {
+    /// The keys of `--json`.
+    private struct Answer: Codable {
+        var directory: String
+        var remaining: Int
+        var skipped: Int
+        var written: Int
+    }
+
+    private let directory: String
+    private(set) var written = 0
+    var skipped = 0
+    private var incomplete = 0
+    private let encoder = JSONEncoder()
+
+    init(_ directory: String) throws(CommandFailure) {
+        self.directory = directory
+        encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
+        guard mkdir(directory, 0o700) == 0 || errno == EEXIST else {
+            throw CommandFailure("\(directory): \(String(cString: strerror(errno)))")
+        }
+    }
+
+    /// Fetches a queued message from the cluster, and writes its `.eml` and `.json` files.
+    func write(_ message: MessageAnswer, from client: AdminClient) throws {
+        // Older nodes lack this route. `finish` reports the messages for which it failed.
+        let stored: BackupMessage? = try? client.get("/api/v1/queue/\(message.id)/stored")
+        try write(message, stored: stored, content: client.ask("GET", "/api/v1/queue/\(message.id)/raw"))
+    }
+
+    func write(_ message: MessageAnswer, stored: BackupMessage?, content: [UInt8]) throws {
+        if stored == nil { incomplete += 1 }
+        // Write the content first, so that an envelope file implies a complete message.
+        try put("\(message.id).eml", content)
+        try put("\(message.id).json", Array(try encoder.encode(ExportedMessage(message, stored: stored))) + [0x0a])
+        written += 1
+    }
+
+    func put(_ name: String, _ bytes: [UInt8]) throws(CommandFailure) {
+        let path = "\(directory)/\(name)"
+        guard FileContent.write(bytes, to: path) else {
+            throw CommandFailure("\(path): \(String(cString: strerror(errno)))")
+        }
+    }
+
+    func progress(_ done: Int, of all: Int) {
+        if done % 100 == 0 || done == all { Output.progress(done, of: all) }
+    }
+
+    func finish(json: Bool, remaining: Int = 0) {
+        if incomplete > 0 {
+            Output.error(
+                "warning: the list, tags and options of \(counted(incomplete, "message")) could not be read, as from a node "
+                    + "before 0.3.0; after an import, unsubscribes will not apply to that mail")
+        }
+        if json {
+            let answer = Answer(directory: directory, remaining: remaining, skipped: skipped, written: written)
+            if let data = try? encoder.encode(answer) { Output.write(Array(data) + [0x0a]) }
+            return
+        }
+        var text = "\(counted(written, "message")) written to \(directory)"
+        if skipped > 0 { text += ", \(grouped(skipped)) left the queue during the export" }
+        if remaining > 0 { text += "; \(grouped(remaining)) more match: export them with filters such as --older-than" }
+        Output.line(text)
+    }
+}

@@ -1,0 +1,232 @@
+internal import FoundationEssentials
+internal import Glibc
+internal import QueueControl
+
+private let filters = [
+    OptionSpec("to", "TEXT", "by recipient: an exact address, an exact @domain, or a substring"),
+    OptionSpec("from", "TEXT", "by sender, matched like --to; '<>' selects bounces"),
+    OptionSpec("user", "NAME", "submitted by this user"),
+    OptionSpec("client", "ADDRESS", "submitted from this IP address without a login"),
+    OptionSpec("at", "PROVIDER", "with a recipient at this mailbox provider (such as google) or domain"),
+    OptionSpec("message-id", "TEXT", "with this text in the Message-ID header"),
+    OptionSpec("upstream", "NAME", "last attempted through this upstream"),
+    OptionSpec("state", "STATE", "due, sending, retrying, waiting, held, scheduled or cancelled"),
+    OptionSpec("older-than", "2h", "accepted more than this long ago"),
+    OptionSpec("uncertain", nil, "only messages that may have been delivered already"),
+]
+
+let queueCommands =
+    [
+        CommandSpec(
+            ["queue", "list"], "lists queued messages, oldest first", arguments: "[ID…]",
+            options: filters + [
+                OptionSpec("limit", "100", "the maximum number of messages to list (up to 10000)"),
+                OptionSpec("after", "ID", "starts after this message"),
+            ]
+                + AdminClient.options,
+            examples: ["baton queue list --to @example.net --older-than 1h", "baton queue list --uncertain --json"],
+            run: list),
+        CommandSpec(
+            ["queue", "show"], "shows a message's recipients, delivery attempts and replies", arguments: "ID",
+            options: [OptionSpec("raw", nil, "prints the message itself, as its recipients get it")]
+                + AdminClient.options,
+            examples: ["baton queue show 01JD9Q4X7M2T", "baton queue show 01JD9Q4X7M2T --raw > message.eml"], run: show),
+        CommandSpec(
+            ["queue", "summary"], "counts mail by destination, sender, upstream, state or reply",
+            options: [
+                OptionSpec("by", "to", "group by: to, destination (domain and state), from, upstream, state or reply"),
+                OptionSpec("limit", "20", "the maximum number of rows"),
+            ] + filters + AdminClient.options,
+            examples: ["baton queue summary --by reply --to @gmail.com"], run: summary),
+        CommandSpec(
+            ["queue", "export"], "writes queued messages to a directory, as JSON and .eml",
+            arguments: "DIR [ID…]",
+            options: filters + [OptionSpec("all", nil, "selects every message")] + AdminClient.options,
+            examples: ["baton queue export /tmp/out --to @example.net"], run: export),
+    ] + actions + ruleCommands
+
+private let actions = [
+    action("retry", "attempts delivery now; held messages stay held"),
+    action("hold", "keeps messages from being sent until they are released"),
+    action("release", "releases held messages for immediate delivery"),
+    action("cancel", "removes messages without notifying the sender"),
+    action("restore", "restores messages cancelled in the last 24 hours"),
+    action("bounce", "fails messages and sends the sender a bounce"),
+    action(
+        "redirect", "reroutes messages until their next delivery result",
+        example: "baton queue redirect --to-domain example.net --upstream ses --until 2d"),
+]
+
+private func action(_ verb: String, _ summary: String, example: String? = nil) -> CommandSpec {
+    let isRedirect = verb == "redirect"
+    var own: [OptionSpec] = []
+    if ["hold", "release", "redirect"].contains(verb) { own += ruleOptions.prefix(verb == "release" ? 1 : 2) }
+    if verb == "cancel" {
+        own.append(OptionSpec("now", nil, "removes the messages permanently; they cannot be restored"))
+    }
+    if isRedirect { own.append(OptionSpec("off", nil, "with --to-domain: removes the redirect rule")) }
+    // For `redirect`, `--upstream` names the target and is not a filter.
+    let chosen = filters.map { option in
+        guard isRedirect, option.name == "upstream" else { return option }
+        return OptionSpec("upstream", "NAME", "the upstream to send the messages through")
+    }
+    return CommandSpec(
+        ["queue", verb], summary, arguments: "[ID…]",
+        options: own + chosen + [
+            OptionSpec("all", nil, "selects every message"),
+            OptionSpec("dry-run", nil, "shows what would be done, and changes nothing"),
+            OptionSpec("yes", nil, "skips the confirmation"),
+            OptionSpec("reason", "TEXT", "a reason to record in the message's history"),
+        ] + AdminClient.options,
+        examples: [
+            "baton queue \(verb) 01JD9Q4X7M2T\(isRedirect ? " --upstream ses" : "")",
+            example ?? "baton queue \(verb) --to @example.net --dry-run",
+        ],
+        run: { try await act(verb, $0) })
+}
+
+private func query(_ arguments: Arguments) throws -> [(String, String)] {
+    _ = try arguments.duration("older-than")
+    let query = arguments.parameters([
+        ("to", "to"), ("from", "from"), ("user", "user"), ("client", "client"), ("at", "provider"),
+        ("message-id", "messageId"), ("upstream", "upstream"), ("state", "state"), ("older-than", "olderThan"),
+    ])
+    return query + (arguments.has("uncertain") ? [("uncertain", "1")] : [])
+}
+
+private func list(_ arguments: Arguments) async throws -> Int32 {
+    let limit = try arguments.integer("limit", in: 1...10_000) ?? 100
+    var items = try query(arguments) + arguments.plain.map { ("id", $0) } + [("limit", String(limit))]
+    if let after = arguments.text("after") { items.append(("after", after)) }
+    return try AdminClient(arguments).show(url("/api/v1/queue", items), arguments) { Output.write(QueueText.list($0)) }
+}
+
+private func show(_ arguments: Arguments) async throws -> Int32 {
+    let id = try arguments.plain(1...1, "one message id")[0]
+    let client = try AdminClient(arguments)
+    guard !arguments.has("raw") else {
+        Output.write(try client.ask("GET", "/api/v1/queue/\(encoded(id))/raw"))
+        return 0
+    }
+    return try client.show("/api/v1/queue/\(encoded(id))", arguments) { (message: MessageAnswer) in
+        Output.write(QueueText.message(message))
+        client.noteQuarantine(of: message.id)
+    }
+}
+
+private func summary(_ arguments: Arguments) async throws -> Int32 {
+    _ = try arguments.plain(0...0, "no arguments")
+    let limit = try arguments.integer("limit", in: 1...10_000) ?? 20
+    let client = try AdminClient(arguments)
+    let items = [("by", arguments.text("by") ?? "to")] + (try query(arguments))
+    return try client.show(url("/api/v1/queue/summary", items), arguments) {
+        Output.write(QueueText.summary($0, limit: limit))
+    }
+}
+
+private func act(_ verb: String, _ arguments: Arguments) async throws -> Int32 {
+    if let result = try actOnDestination(verb, arguments) { return result }
+    if verb == "release", let result = try releaseSender(arguments) { return result }
+    var request = try selection(verb, arguments)
+    let client = try AdminClient(arguments)
+    let isBulk = request.ids == nil
+    let mustAsk = isBulk && !arguments.has("yes")
+    if mustAsk, !arguments.has("dry-run") { try requireTerminal() }
+    if arguments.has("dry-run") || mustAsk {
+        request.dryRun = true
+        let answer = try client.perform(request)
+        if arguments.has("dry-run") { return try report(answer, arguments, QueueText.selection(answer)) }
+        Output.error(QueueText.selection(answer) + "")
+        guard answer.matched > 0 else { return 1 }
+        guard Output.confirmChange("\(verb) \(counted(answer.matched, "message"))?") else { return 1 }
+        request.dryRun = false
+    }
+    let answer = try client.perform(request)
+    return try report(answer, arguments, QueueText.outcomes(answer))
+}
+
+extension AdminClient {
+    func perform(_ action: ActionRequest) throws -> ActionAnswer {
+        // Version 0.1.0 also acts on recipients that the filter does not select, which is harmless only for a retry.
+        guard action.filter?.needsExactMatching == true, action.verb != "retry" else {
+            return try post("/api/v1/queue/actions", action)
+        }
+        do {
+            return try post(ActionRequest.exactPath, action)
+        } catch let failure as CommandFailure where failure.text.contains(ActionRequest.exactPath) {
+            throw CommandFailure(
+                "no message was changed: this node runs version 0.1.0, which would also \(action.verb) mail that the "
+                    + "filter does not select. Use an upgraded node, or give message IDs without filters")
+        }
+    }
+}
+
+private func report(_ answer: ActionAnswer, _ arguments: Arguments, _ text: String) throws -> Int32 {
+    try arguments.output(answer) { Output.write(text) }
+    return answer.matched > 0 && answer.outcomes.keys.allSatisfy { $0 == "done" } ? 0 : 1
+}
+
+private func selection(_ verb: String, _ arguments: Arguments) throws -> ActionRequest {
+    var request = ActionRequest(verb: verb)
+    var filter = ActionRequest.Filter()
+    filter.to = arguments.text("to")
+    filter.from = arguments.text("from")
+    filter.messageId = arguments.text("message-id")
+    filter.user = arguments.text("user")
+    filter.client = arguments.text("client")
+    filter.provider = arguments.text("at")
+    if verb == "redirect" {
+        guard let upstream = arguments.text("upstream") else { throw UsageError("expected --upstream NAME") }
+        request.upstream = upstream
+    } else {
+        filter.upstream = arguments.text("upstream")
+    }
+    filter.state = arguments.text("state")
+    filter.olderThan = arguments.text("older-than")
+    if arguments.has("uncertain") { filter.uncertain = true }
+    _ = try arguments.duration("older-than")
+    if !filter.isEmpty { request.filter = filter }
+    if !arguments.plain.isEmpty { request.ids = arguments.plain }
+    if arguments.has("all") { request.all = true }
+    guard request.ids != nil || request.filter != nil || request.all == true else {
+        throw UsageError("expected message ids, filters such as --to @example.net, or --all")
+    }
+    if request.all == true, request.ids != nil { throw UsageError("--all cannot be combined with message IDs") }
+    if arguments.has("now") { request.now = true }
+    request.reason = arguments.text("reason")
+    request.by = invoker
+    return request
+}
+
+private func export(_ arguments: Arguments) async throws -> Int32 {
+    guard let directory = arguments.plain.first else { throw UsageError("expected an output directory") }
+    let ids = arguments.plain.dropFirst()
+    let items = try query(arguments) + ids.map { ("id", $0) }
+    guard !items.isEmpty || arguments.has("all") else { throw UsageError("expected ids, filters, or --all") }
+    let client = try AdminClient(arguments)
+    var page: QueueListAnswer = try client.get(url("/api/v1/queue", items + [("limit", "10000")]))
+    let (writer, total) = (try ExportWriter(directory), page.matched)
+    while true {
+        for message in page.messages {
+            do {
+                try writer.write(message, from: client)
+            } catch let failure as CommandFailure where failure.code == 1 {
+                // It was delivered in the meantime.
+                writer.skipped += 1
+            }
+            writer.progress(writer.written + writer.skipped, of: total)
+        }
+        // Stop at the initial total, so that newly arriving mail cannot keep the export running.
+        guard let next = page.next, writer.written + writer.skipped < total else { break }
+        let following: QueueListAnswer = try client.get(
+            url("/api/v1/queue", items + [("limit", "10000"), ("after", next)]))
+        // Stop if a node no longer responds: older nodes reject `after`, so their messages would be missing.
+        guard following.silent == page.silent else { break }
+        page = following
+    }
+    if !page.silent.isEmpty {
+        Output.error("warning: mail that is only on \(listed(page.silent)) is missing: no response")
+    }
+    writer.finish(json: arguments.has("json"), remaining: page.matched - page.messages.count)
+    return 0
+}

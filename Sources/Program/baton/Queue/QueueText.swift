@@ -1,0 +1,129 @@
+internal import Primitives
+internal import QueueControl
+
+/// Formats the queue as text.
+enum QueueText {
+    static func list(_ answer: QueueListAnswer) -> String {
+        guard answer.matched > 0 else { return "no message matches\n" + silence(answer.silent) }
+        // Ids are never shortened: those of one burst differ only at the end, and operators copy them.
+        var table = TextTable([
+            ("ID", .left), ("AGE", .right), ("SIZE", .right), ("TRIES", .right), ("STATE", .left), ("TO", .left),
+        ])
+        for message in answer.messages {
+            let open = message.recipients.filter {
+                !["delivered", "failed", "cancelled", "expired"].contains($0.state)
+            }
+            let first = open.first ?? message.recipients.first
+            let more = open.count > 1 ? " +\(open.count - 1)" : ""
+            let reply = first.map { $0.lastReply.isEmpty ? "" : ": \($0.lastReply)" } ?? ""
+            let mark = message.uncertain ? "uncertain" : ""
+            table.add([
+                message.id, span(message.ageSeconds), ByteCount(bytes: message.bytes).description,
+                grouped(first?.tries ?? 0),
+                [state(message), mark].filter { !$0.isEmpty }.joined(separator: ", "),
+                (first?.address ?? "") + more + reply,
+            ])
+        }
+        let rest = answer.matched - answer.messages.count
+        let remedy =
+            answer.next.map { "add a filter, or continue with --after \($0)" } ?? "raise --limit, or add a filter"
+        let tail = rest > 0 ? "and \(grouped(rest)) more: \(remedy)\n" : ""
+        return table.text + tail + silence(answer.silent)
+    }
+
+    static func message(_ message: MessageAnswer) -> String {
+        var lines = [
+            "\(message.id)  \(sender(message)) to \(counted(message.recipients.count, "recipient")) · "
+                + "\(ByteCount(bytes: message.bytes))\(message.messageId.isEmpty ? "" : " · \(printable(message.messageId))")",
+            "accepted \(message.accepted) (\(span(message.ageSeconds)) ago) · journal \(message.journal.suffix(4)) "
+                + "owned by \(message.owner ?? "no node") · \(counted(message.attempts, "attempt"))",
+        ]
+        if message.uncertain {
+            lines.append(
+                "uncertain: a delivery attempt has no recorded result, so the message may have been delivered")
+        }
+        lines.append("")
+        var table = TextTable([
+            ("RECIPIENT", .left), ("STATE", .left), ("TRIES", .right), ("UPSTREAM", .left), ("NEXT TRY", .left),
+        ])
+        for recipient in message.recipients {
+            let due = recipient.due.map { recipient.state == "scheduled" ? date($0) : "\($0.dropFirst(11).prefix(8))Z" }
+            table.add([
+                recipient.address, recipient.state, grouped(recipient.tries),
+                recipient.upstream.isEmpty ? "-" : recipient.upstream, due ?? "-",
+            ])
+        }
+        lines += table.lines
+        let replies = message.recipients.filter { !$0.lastReply.isEmpty }
+        if !replies.isEmpty { lines.append("") }
+        for recipient in replies {
+            lines += folded("\(recipient.address): \(recipient.lastReply)", TextTable.width)
+        }
+        return lines.map { cut($0, TextTable.width) }.joined(separator: "\n") + "\n"
+    }
+
+    static func summary(_ answer: QueueSummaryAnswer, limit: Int) -> String {
+        guard !answer.rows.isEmpty else { return "no message matches\n" + silence(answer.silent) }
+        var table = TextTable([
+            ("MESSAGES", .right), ("RECIPIENTS", .right), ("SIZE", .right), ("OLDEST", .right),
+            (answer.by.uppercased(), .left),
+        ])
+        for row in answer.rows.prefix(limit) {
+            table.add([
+                grouped(row.messages), grouped(row.recipients), ByteCount(bytes: row.bytes).description,
+                span(row.oldestSeconds), row.state.map { "\(row.key)  \($0)" } ?? row.key,
+            ])
+        }
+        var text = table.lines.map { cut($0, TextTable.width) }.joined(separator: "\n") + "\n"
+        if answer.rows.count > limit { text += "and \(grouped(answer.rows.count - limit)) more: raise --limit\n" }
+        if answer.counted < answer.matched {
+            text += "counted only the oldest \(grouped(answer.counted)) of \(grouped(answer.matched)) messages\n"
+        }
+        return text + silence(answer.silent)
+    }
+
+    /// Previews a bulk action with the number of matches and three samples.
+    static func selection(_ answer: ActionAnswer) -> String {
+        var text = "\(answer.verb): \(counted(answer.matched, "message"))\(answer.matched > 0 ? ", such as" : "")\n"
+        for sample in answer.samples {
+            let recipients = sample.matchedRecipients ?? sample.recipients.map(\.address)
+            let to = recipients.first ?? "nobody"
+            let more = recipients.count > 1 ? " +\(recipients.count - 1)" : ""
+            let line =
+                "  \(sample.id)  \(span(sample.ageSeconds)) old, \(short(sample.state)), \(sender(sample)) to \(to)\(more)"
+            text += cut(printable(line), TextTable.width) + "\n"
+        }
+        return text + silence(answer.silent)
+    }
+
+    static func outcomes(_ answer: ActionAnswer) -> String {
+        let words = [
+            "done": "done", "sent": "too late, already sent",
+            "unanswered": "done, but may have arrived: the upstream did not reply",
+            "notFound": "no longer in the queue", "nothingToDo": "nothing to do",
+            "tryAgain": "unchanged: the journal has no owner at present, try again",
+            "scheduled": "unchanged: scheduled mail can only be sent early to all of its recipients",
+            "quarantined": "unchanged: quarantined after a crash, see baton quarantine list",
+            "olderOwner": "unchanged: the owner runs 0.1.0 and cannot act on single recipients; upgrade or drain it",
+            "undecided": "unconfirmed, because the journal changed owner: check with baton trace ID",
+            "noAnswer": "unconfirmed, because a node did not respond: check with baton trace ID",
+        ]
+        let parts = answer.outcomes.sorted { $0.key < $1.key }.map { "\(grouped($0.value)) \(words[$0.key] ?? $0.key)" }
+        var text = "\(answer.verb): \(parts.isEmpty ? "no message matches" : parts.joined(separator: " · "))\n"
+        if answer.remaining > 0 { text += "\(grouped(answer.remaining)) more match: run the command again\n" }
+        return text + silence(answer.silent)
+    }
+
+    static func sender(_ message: MessageAnswer) -> String { message.sender.isEmpty ? "<>" : message.sender }
+
+    /// The state for a table cell. For a scheduled message, it is the time at which it is due.
+    private static func state(_ message: MessageAnswer) -> String {
+        guard message.state == "scheduled", let due = message.due else { return short(message.state) }
+        return "until \(date(due))"
+    }
+
+    /// `2026-12-24 18:00Z`
+    private static func date(_ time: String) -> String { "\(time.prefix(10)) \(time.dropFirst(11).prefix(5))Z" }
+
+    private static func short(_ state: String) -> String { state == "waiting for upstream" ? "waiting" : state }
+}

@@ -1,0 +1,110 @@
+internal import Primitives
+internal import QueueControl
+
+let traceCommands = [
+    CommandSpec(
+        ["trace"], "shows a message's history: acceptance, attempts and replies", arguments: "ID",
+        options: AdminClient.options + [
+            OptionSpec("dialogue", nil, "shows the SMTP transcripts of the delivery attempts")
+        ], examples: ["baton trace 01JD9Q4X7M2TB3W1YFZK5S0ACD"], run: trace)
+]
+
+private func trace(_ arguments: Arguments) async throws -> Int32 {
+    let id = try arguments.plain(1...1, "one message id")[0]
+    let client = try AdminClient(arguments)
+    let path = "/api/v1/trace/\(encoded(id))"
+    guard arguments.has("dialogue") else {
+        return try client.show(path, arguments) { (trace: TraceAnswer) in Output.write(TraceText.text(trace)) }
+    }
+    return try client.show(path + "/dialogue", arguments) { (dialogue: DialogueAnswer) in
+        Output.write(TraceText.text(dialogue))
+    }
+}
+
+enum TraceText {
+    static func text(_ trace: TraceAnswer) -> String {
+        var lines = folded(headline(trace), TextTable.width)
+        lines += wrapped(verdict(trace), lead: "", indent: "")
+        lines += ["", "TIME (UTC)    NODE  WHAT"]
+        var day = trace.accepted.prefix(10)
+        for event in trace.events {
+            if event.time.prefix(10) != day {
+                day = event.time.prefix(10)
+                lines.append(String(day))
+            }
+            let node = event.node + String(repeating: " ", count: max(0, 4 - event.node.count))
+            let mark = event.mark.map { "[\($0)]" } ?? ""
+            let left = "\(event.time.dropFirst(11).dropLast())  \(node)  "
+            let room = TextTable.width - left.count - (mark.isEmpty ? 0 : mark.count + 2)
+            let what = folded(event.text, room)
+            for (index, part) in what.enumerated() {
+                let lead = index == 0 ? left : String(repeating: " ", count: left.count)
+                let isLast = index == what.count - 1
+                let gap = String(repeating: " ", count: max(0, room - part.count) + 2)
+                lines.append(lead + part + (isLast && !mark.isEmpty ? gap + mark : ""))
+            }
+        }
+        lines.append("")
+        if trace.knownBy.count > 1 { lines.append("on the disks of \(listed(trace.knownBy))") }
+        if !trace.silent.isEmpty { lines.append("no response from: \(trace.silent.joined(separator: ", "))") }
+        lines.append("SMTP dialogue: baton trace \(trace.id) --dialogue  ·  as JSON: --json")
+        return lines.joined(separator: "\n") + "\n"
+    }
+
+    static func text(_ dialogue: DialogueAnswer) -> String {
+        var lines: [String] = []
+        for transaction in dialogue.transactions {
+            let day = transaction.lines.last.map { String($0.time.prefix(10)) } ?? ""
+            lines.append(
+                "\(transaction.node) to \(transaction.upstream), attempt \(transaction.attempt), \(transaction.remote), \(day)"
+            )
+            for line in transaction.lines {
+                let mark = ["baton": "> ", "upstream": "< "][line.from]
+                lines.append(
+                    "\(line.time.dropFirst(11).dropLast())  " + (mark.map { $0 + line.text } ?? "  [\(line.text)]"))
+            }
+            lines.append("")
+        }
+        if dialogue.transactions.isEmpty {
+            lines.append(
+                "no node has an SMTP transcript of \(dialogue.id): each keeps only its latest 8 MiB, and none from before a restart"
+            )
+        }
+        if !dialogue.silent.isEmpty { lines.append("no response from: \(dialogue.silent.joined(separator: ", "))") }
+        return lines.joined(separator: "\n") + "\n"
+    }
+
+    private static func headline(_ trace: TraceAnswer) -> String {
+        var text = "\(trace.id)  \(trace.sender.isEmpty ? "<>" : trace.sender) to "
+        let shown = trace.recipients.prefix(3)
+        text += shown.joined(separator: ", ")
+        if trace.recipients.count > shown.count { text += " and \(trace.recipients.count - shown.count) more" }
+        text += " · \(ByteCount(bytes: trace.bytes))"
+        if !trace.messageId.isEmpty { text += " · \(trace.messageId)" }
+        return text
+    }
+
+    private static func verdict(_ trace: TraceAnswer) -> [String] {
+        var parts = ["delivered \(trace.delivered) of \(trace.recipients.count)"]
+        // The state is omitted if every recipient is delivered.
+        if trace.delivered < trace.recipients.count || !trace.finished {
+            parts.append(trace.finished ? "finished" : trace.message?.state ?? "unfinished")
+        }
+        if let last = lastDelivery(trace) { parts.append("last delivery \(last) after acceptance") }
+        if trace.takeovers > 0 { parts.append("survived \(counted(trace.takeovers, "takeover"))") }
+        if let feedback = trace.feedback {
+            if feedback.delivered > 0 { parts.append("\(feedback.delivered) confirmed") }
+            if feedback.bounced > 0 { parts.append("\(feedback.bounced) bounced after 250") }
+            if feedback.complained > 0 { parts.append("\(feedback.complained) complained") }
+        }
+        parts.append(trace.uncertain ? "may have been delivered twice" : "no duplicate possible")
+        return parts
+    }
+
+    private static func lastDelivery(_ trace: TraceAnswer) -> String? {
+        guard let time = trace.events.last(where: { $0.mark == "delivered" }).flatMap({ WallTime(rfc3339: $0.time) }),
+            let accepted = WallTime(rfc3339: trace.accepted)
+        else { return nil }
+        return (time - accepted).short
+    }
+}

@@ -1,0 +1,346 @@
+internal import FoundationEssentials
+internal import Glibc
+internal import HTTP
+internal import ListFiles
+internal import QueueControl
+
+private let filters = [
+    OptionSpec("match", "TEXT", "an exact address, an exact @domain, or a substring"),
+    OptionSpec("cause", "CAUSE", "hand (added by an operator), bounce or complaint"),
+    OptionSpec("older-than", "60d", "only entries older than this"),
+]
+
+let suppressionCommands = [
+    CommandSpec(
+        ["suppressions", "list"], "lists suppressed addresses with their reason and expiry", arguments: "[ADDRESS]",
+        options: filters + [
+            OptionSpec("limit", "100", "the maximum number of entries to list (up to 10000)"),
+            OptionSpec("count", nil, "prints only the number of entries"),
+        ] + AdminClient.options,
+        examples: ["baton suppressions list --match @example.net", "baton suppressions list ann@example.net"], run: list
+    ),
+    CommandSpec(
+        ["suppressions", "add"], "adds addresses to the suppression list", arguments: "ADDRESS…",
+        options: [
+            OptionSpec("reason", "TEXT", "a reason, which clients and senders see in rejections and bounces"),
+            OptionSpec("until", "90d", "when the entry expires: a duration, a date, or 2026-12-01T12:00Z"),
+        ] + AdminClient.options,
+        examples: [
+            "baton suppressions add ann@example.net --reason unsubscribed", "baton suppressions add @example.org",
+        ], run: add),
+    CommandSpec(
+        ["suppressions", "remove"], "removes addresses from the suppression list", arguments: "[ADDRESS…]",
+        options: filters + [
+            OptionSpec("dry-run", nil, "shows what would be done, and changes nothing"),
+            OptionSpec("yes", nil, "skips the confirmation"),
+        ] + AdminClient.options,
+        examples: [
+            "baton suppressions remove ann@example.net", "baton suppressions remove --cause bounce --older-than 60d",
+        ], run: remove),
+    CommandSpec(
+        ["suppressions", "import"], "imports CSV with a header row, or one address per line", arguments: "FILE",
+        options: [
+            OptionSpec("reason", "TEXT", "the reason for lines that have none"),
+            OptionSpec("until", "90d", "the expiry for lines that have none (default: never)"),
+            OptionSpec("dry-run", nil, "shows what would be done, and changes nothing"),
+            OptionSpec("yes", nil, "skips the confirmation"),
+        ] + AdminClient.options,
+        examples: [
+            "baton suppressions import list.csv --reason 'old system'", "baton suppressions import - --yes < list",
+        ], run: importList),
+    CommandSpec(
+        ["suppressions", "export"], "exports the suppression list as CSV", arguments: "[FILE]",
+        options: filters + AdminClient.options,
+        examples: ["baton suppressions export list.csv"], run: export),
+]
+
+// MARK: Reading
+
+private func query(_ arguments: Arguments) throws -> [(String, String)] {
+    _ = try arguments.duration("older-than")
+    return arguments.parameters([("match", "match"), ("cause", "cause"), ("older-than", "olderThan")])
+}
+
+private func list(_ arguments: Arguments) async throws -> Int32 {
+    let client = try AdminClient(arguments)
+    let limit = try arguments.integer("limit", in: 1...10_000) ?? 100
+    guard let address = try arguments.plain(0...1, "one address at most").first else {
+        let shown = arguments.has("count") ? 1 : limit
+        let path = url("/api/v1/suppressions", try query(arguments) + [("limit", String(shown))])
+        try client.report(path, arguments) { (answer: SuppressionsAnswer) in
+            Output.write(arguments.has("count") ? "\(answer.matched)\n" : SuppressionText.list(answer))
+        }
+        return 0
+    }
+    return try client.show("/api/v1/suppressions/\(encoded(address))", arguments) { (entry: SuppressionAnswer) in
+        Output.write(SuppressionText.list(SuppressionsAnswer(matched: 1, suppressions: [entry], next: nil)))
+    }
+}
+
+/// Visits every entry that matches the query, page by page.
+private func forEachPage(
+    _ client: AdminClient, _ query: [(String, String)], _ visit: ([SuppressionAnswer]) throws -> Void
+) throws {
+    var options = [("count", "false")]
+    var after: String? = ""
+    while let start = after {
+        let page: SuppressionsAnswer
+        do {
+            page = try client.get(
+                url("/api/v1/suppressions", query + options + [("limit", "10000"), ("after", start)]))
+        } catch let failure as CommandFailure where !options.isEmpty && failure.text.contains("unknown parameter count")
+        {
+            // Older nodes do not know `count` and always count, which is cheap because their lists are short.
+            options = []
+            continue
+        }
+        try visit(page.suppressions)
+        after = page.next
+    }
+}
+
+private func export(_ arguments: Arguments) async throws -> Int32 {
+    let file = try arguments.plain(0...1, "one file at most").first.flatMap { $0 == "-" ? nil : $0 }
+    let (client, isJSON) = (try AdminClient(arguments), arguments.has("json"))
+    var descriptor: Int32?
+    defer { if let descriptor { close(descriptor) } }
+    func emit(_ bytes: [UInt8]) throws {
+        guard let file else { return isJSON ? Output.write(bytes) : Output.export(bytes) }
+        // Opened after the first response, so that an earlier export survives if the node is unreachable.
+        if descriptor == nil { descriptor = open(file, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600) }
+        guard let descriptor, descriptor >= 0, FileContent.write(bytes, to: descriptor) else {
+            throw CommandFailure("\(file): \(String(cString: strerror(errno)))")
+        }
+    }
+    var bytes = Array((isJSON ? "[" : "address,cause,reason,by,upstream,at,until\n").utf8)
+    var count = 0
+    do {
+        try forEachPage(client, try query(arguments)) { page in
+            if !isJSON {
+                for entry in page { bytes += Array((SuppressionText.csv(entry) + "\n").utf8) }
+            } else if !page.isEmpty {
+                if count > 0 { bytes.append(UInt8(ascii: ",")) }
+                // Drop the array's brackets and the line end.
+                bytes += try JSONText.bytes(page).dropFirst().dropLast(2)
+            }
+            try emit(bytes)
+            bytes = []
+            count += page.count
+        }
+    } catch let failure as CommandFailure where count > 0 {
+        throw CommandFailure("\(failure.text); the export is incomplete", code: failure.code)
+    }
+    if isJSON { try emit(Array("]\n".utf8)) }
+    if let file { Output.error("\(counted(count, "address", "addresses")) written to \(file)") }
+    return 0
+}
+
+// MARK: Changing
+
+private func add(_ arguments: Arguments) async throws -> Int32 {
+    let addresses = try arguments.plain(1...SuppressionText.batch, "addresses")
+    var request = SuppressionsRequest(addresses.map { .init(address: $0) })
+    request.reason = arguments.text("reason")
+    request.until = arguments.text("until")
+    request.by = invoker
+    let change: SuppressionsChange = try AdminClient(arguments).post("/api/v1/suppressions", request)
+    try arguments.output(change) {
+        for refused in change.refused { Output.error(refused.text) }
+        Output.line(SuppressionText.words(change.added, change.changed, change.removed, change.refused.count))
+    }
+    return change.refused.isEmpty ? 0 : 1
+}
+
+private func remove(_ arguments: Arguments) async throws -> Int32 {
+    let client = try AdminClient(arguments)
+    let query = try query(arguments)
+    var addresses = arguments.plain
+    guard addresses.isEmpty != query.isEmpty else {
+        throw UsageError("expected addresses, or filters such as --match @example.net")
+    }
+    if !query.isEmpty { try forEachPage(client, query) { addresses += $0.map(\.address) } }
+    if !query.isEmpty || arguments.has("dry-run") {
+        guard try confirmChange("remove", addresses.count, addresses, arguments) else { return 1 }
+    }
+    var batches = Batches("/api/v1/suppressions/remove", client, arguments, total: addresses.count)
+    try batches.send(addresses.lazy.map { .init(address: $0) })
+    return try batches.report(withLines: false)
+}
+
+private func importList(_ arguments: Arguments) async throws -> Int32 {
+    let file = try arguments.plain(1...1, "one file, or - for standard input")[0]
+    let bytes = try FileContent.require(file)
+    func forEachBatch(_ visit: (SuppressionList) throws -> Void) throws {
+        do {
+            var list = try SuppressionList(bytes, batch: SuppressionText.batch)
+            repeat { try visit(list) } while try list.readNext()
+        } catch let error as SuppressionList.Malformed {
+            throw CommandFailure("\(file): \(error.text)")
+        }
+    }
+    // The first pass finds a malformed file before anything is changed.
+    var (total, samples) = (0, [String]())
+    try forEachBatch { list in
+        total += list.entries.count
+        samples += list.entries.prefix(3 - samples.count).map(\.entry.address)
+    }
+    let client = try AdminClient(arguments)
+    guard try confirmChange("import", total, samples, arguments) else { return 1 }
+    var batches = Batches("/api/v1/suppressions", client, arguments, total: total)
+    var run: [(line: Int, entry: SuppressionList.Entry)] = []
+    func sendRun() throws {
+        run = SuppressionList.sorted(run)
+        try batches.send(run.lazy.map { .init($0.entry) }, lines: run.map(\.line))
+        run = []
+    }
+    try forEachBatch { list in
+        batches.result.refused += list.bad.map {
+            ChangeTotals.Refused(line: $0.line, address: $0.address, text: $0.text)
+        }
+        run += list.entries
+        if run.count >= SuppressionText.sortedAtOnce { try sendRun() }
+    }
+    try sendRun()
+    return try batches.report(withLines: true)
+}
+
+extension SuppressionsRequest.Entry {
+    fileprivate init(_ entry: SuppressionList.Entry) {
+        self.init(address: entry.address)
+        (reason, cause, until, upstream, at) = (entry.reason, entry.cause, entry.until, entry.upstream, entry.at)
+    }
+}
+
+/// Prints the count and three samples, and asks for confirmation unless this is a dry run.
+private func confirmChange(_ verb: String, _ count: Int, _ samples: [String], _ arguments: Arguments) throws -> Bool {
+    let text =
+        "\(verb): \(counted(count, "address", "addresses"))\(count == 0 ? "" : ", such as")\n"
+        + samples.prefix(3).map { "  \($0)\n" }.joined()
+    if arguments.has("dry-run") {
+        if !arguments.has("json") { Output.write(text) }
+        return true
+    }
+    guard count > 0, !arguments.has("yes") else { return true }
+    try requireTerminal()
+    Output.error(text)
+    return Output.confirmChange("\(verb) \(counted(count, "address", "addresses"))?")
+}
+
+private struct ChangeTotals: Codable {
+    struct Refused: Codable {
+        var line: Int
+        var address: String
+        var text: String
+    }
+
+    var dryRun = false
+    var added = 0
+    var changed = 0
+    var removed = 0
+    var refused: [Refused] = []
+}
+
+/// Sends a long list in several requests, each committed by a majority of nodes. If one fails, the earlier ones stay in effect.
+private struct Batches {
+    private let path: String
+    private let client: AdminClient
+    private let arguments: Arguments
+    private let total: Int
+    private var done = 0
+    var result: ChangeTotals
+
+    init(_ path: String, _ client: AdminClient, _ arguments: Arguments, total: Int) {
+        self.path = path
+        self.client = client
+        self.arguments = arguments
+        self.total = total
+        result = ChangeTotals(dryRun: arguments.has("dry-run"))
+    }
+
+    mutating func send(_ entries: some RandomAccessCollection<SuppressionsRequest.Entry>, lines: [Int]? = nil) throws {
+        var begin = 0
+        while begin < entries.count {
+            var request = SuppressionsRequest(Array(entries.dropFirst(begin).prefix(SuppressionText.batch)))
+            request.reason = arguments.text("reason")
+            request.until = arguments.text("until")
+            request.by = invoker
+            request.dryRun = result.dryRun
+            // Halve the batch until it fits a request, because providers' exports can have long reasons.
+            var body = try JSONEncoder().encode(request)
+            while body.count > HTTPServer.Options().maximumBody, request.suppressions.count > 1 {
+                request.suppressions.removeLast(request.suppressions.count / 2)
+                body = try JSONEncoder().encode(request)
+            }
+            do {
+                let change: SuppressionsChange = try client.decode(client.ask("POST", path, body: Array(body)))
+                result.added += change.added
+                result.changed += change.changed
+                result.removed += change.removed
+                for refused in change.refused {
+                    let line = lines.map { $0[begin + refused.index] } ?? done + refused.index + 1
+                    result.refused.append(.init(line: line, address: refused.address, text: refused.text))
+                }
+            } catch let failure as CommandFailure where done > 0 && !result.dryRun {
+                let next = lines?[begin...].min().map { "from line \($0)" } ?? "after the first \(grouped(done))"
+                throw CommandFailure(
+                    "\(failure.text); the earlier entries were applied, so continue \(next)", code: failure.code)
+            }
+            begin += request.suppressions.count
+            done += request.suppressions.count
+            if total > SuppressionText.batch { Output.progress(done, of: total) }
+        }
+    }
+
+    mutating func report(withLines: Bool) throws -> Int32 {
+        result.refused.sort { $0.line < $1.line }
+        try arguments.output(result) {
+            for refused in result.refused {
+                let place = withLines ? "line \(refused.line): " : ""
+                let name = refused.text.contains(refused.address) ? "" : "\(refused.address): "
+                Output.error("\(place)\(name)\(refused.text)")
+            }
+            let totals = SuppressionText.words(result.added, result.changed, result.removed, result.refused.count)
+            Output.line(result.dryRun ? "dry run, nothing was changed; the result would be: \(totals)" : totals)
+        }
+        return result.refused.isEmpty ? 0 : 1
+    }
+}
+
+enum SuppressionText {
+    /// Addresses in one request.
+    static let batch = 5000
+    /// An import sorts this many entries at a time in memory.
+    static let sortedAtOnce = 500_000
+
+    static func list(_ answer: SuppressionsAnswer) -> String {
+        guard !answer.suppressions.isEmpty else { return "no address matches\n" }
+        var table = TextTable([
+            ("ADDRESS", .left), ("CAUSE", .left), ("SINCE", .left), ("UNTIL", .left), ("BY", .left), ("REASON", .left),
+        ])
+        for entry in answer.suppressions {
+            table.add([
+                printable(entry.address), entry.cause, String(entry.at.prefix(10)),
+                entry.until.map { String($0.prefix(10)) } ?? "-", entry.upstream ?? entry.by,
+                entry.reason.isEmpty ? "-" : printable(entry.reason),
+            ])
+        }
+        let rest = answer.matched - answer.suppressions.count
+        return table.text
+            + (rest > 0
+                ? "and \(grouped(rest)) more: raise --limit, add a filter, or run baton suppressions export\n" : "")
+    }
+
+    static func csv(_ entry: SuppressionAnswer) -> String {
+        [
+            entry.address, entry.cause, entry.reason, entry.by, entry.upstream ?? "", entry.at, entry.until ?? "",
+        ].map(CSV.field).joined(separator: ",")
+    }
+
+    static func words(_ added: Int, _ changed: Int, _ removed: Int, _ refused: Int) -> String {
+        let parts = [
+            (added, "added"), (changed, "replaced"), (removed, "removed"), (refused, "skipped"),
+        ]
+        let said = parts.filter { $0.0 > 0 }.map { "\(grouped($0.0)) \($0.1)" }
+        return said.isEmpty ? "nothing to do" : said.joined(separator: " · ")
+    }
+}

@@ -1,0 +1,111 @@
+internal import Node
+
+enum UpstreamText {
+    static func table(_ upstreams: [UpstreamStatus]) -> [String] {
+        let isPriced = upstreams.contains { $0.spentToday != nil }
+        var columns: [(String, TextTable.Side)] = [
+            ("UPSTREAM", .left), ("STATE", .left), ("SHARE", .right), ("WANTED", .right), ("OUT/s", .right),
+            ("LIMIT", .right), ("CONNS", .right), ("4xx", .right), ("5xx", .right), ("p50", .right), ("TRUST", .right),
+            ("LOWEST AT", .left),
+        ]
+        if isPriced { columns.append(("SPENT", .right)) }
+        var table = TextTable(columns)
+        for upstream in upstreams {
+            let hasResults = upstream.share != nil
+            var row = [
+                upstream.name, word(for: upstream), percentage(upstream.share), percentage(upstream.wantedShare),
+                rate(upstream.sentPerSecond), limit(upstream),
+                "\(upstream.connections)/\(upstream.maximumConnections)",
+                percentage(hasResults ? upstream.transientShare : nil),
+                percentage(hasResults ? upstream.permanentShare : nil), span(upstream.medianSeconds),
+                upstream.blind && upstream.trust == 100 ? "blind" : "\(upstream.trust)",
+                upstream.lowestAt.map { "\($0.provider) \($0.trust)" } ?? "-",
+            ]
+            if isPriced { row.append(upstream.spentToday.map(money) ?? "-") }
+            table.add(row)
+        }
+        return table.lines
+    }
+
+    /// Formats the rate limit, in messages or recipients, that is closest to being used up.
+    private static func limit(_ upstream: UpstreamStatus) -> String {
+        let rates = upstream.limits.filter { $0.name.contains("/") && !$0.name.contains("@") && $0.limit > 0 }
+        guard let tightest = rates.max(by: { $0.used / $0.limit < $1.used / $1.limit }) else { return "-" }
+        let unit = tightest.name.split(separator: "/").last.map(String.init) ?? ""
+        return "\(amount(tightest.limit))/\(unit)"
+    }
+
+    private static func amount(_ value: Double) -> String {
+        value == value.rounded() ? grouped(whole(value)) : String(Double(Int(value * 100)) / 100)
+    }
+
+    private static func money(_ value: Double) -> String {
+        let hundredths = whole(value * 100)
+        return "\(hundredths / 100).\(hundredths % 100 < 10 ? "0" : "")\(hundredths % 100)"
+    }
+
+    private static func word(for upstream: UpstreamStatus) -> String {
+        upstream.downAt.isEmpty || upstream.state != .partial
+            ? upstream.state.rawValue : "down at \(upstream.downAt.joined(separator: " "))"
+    }
+
+    static func details(_ upstream: UpstreamStatus) -> String {
+        var lines = table([upstream])
+        lines.append("")
+        lines.append(
+            "since start  \(grouped(upstream.sent)) sent · \(grouped(upstream.deferred)) deferred · \(grouped(upstream.failed)) failed"
+        )
+        lines.append("ready        \(grouped(upstream.ready)) messages waiting for this upstream")
+        if let today = upstream.spentToday {
+            let month = upstream.spentThisMonth.map { " · \(money($0)) this month" } ?? ""
+            lines.append("spent        \(money(today)) today\(month)")
+        }
+        if let connect = upstream.connectSeconds, let greeting = upstream.greetingSeconds {
+            let failed = percentage(upstream.failedConnections)
+            lines.append(
+                "connections  \(span(connect)) to connect, \(span(greeting)) to greet; \(failed) of them failed")
+        }
+        if let tls = upstream.tls { lines.append("encryption   \(tls)") }
+        if let expiry = upstream.certificateExpiry { lines.append("certificate  valid until \(expiry)") }
+        if upstream.blind {
+            lines.append("trust        blind: this upstream sends no feedback about mail after accepting it")
+        }
+        if let down = upstream.downSeconds {
+            let next = upstream.nextProbeSeconds.map { ", next probe in \(span($0))" } ?? ""
+            lines.append("down         for \(span(down))\(next)")
+        }
+        if let failure = upstream.failure { lines += folded("failure      \(printable(failure))", TextTable.width) }
+        if let trouble = upstream.trouble { lines += troubleLines(trouble) }
+        if let reply = upstream.bounceStorm {
+            lines += folded(printable("bounce storm rejected mail is held; it says \(reply)"), TextTable.width)
+        }
+        if let failovers = upstream.failovers {
+            let counts = failovers.sorted { $0.key < $1.key }.map { "\(grouped($0.value)) to \($0.key)" }
+            lines += folded("failovers    \(counts.joined(separator: " · ")) since start", TextTable.width)
+        }
+        if upstream.state == .disabled {
+            lines.append("disabled     by an operator; to undo, run: baton upstreams enable \(upstream.name)")
+        }
+        return lines.joined(separator: "\n") + "\n"
+    }
+
+    private static func troubleLines(_ trouble: UpstreamStatus.Trouble) -> [String] {
+        var lines: [String] = []
+        if trouble.failureShare > 0 {
+            lines.append("failing      \(percentage(trouble.failureShare)) of recent transactions")
+        }
+        if let reply = trouble.reply { lines.append("last reply   \(reply)") }
+        if let delay = trouble.delaySeconds {
+            let usual = trouble.usualSeconds.map { ", usually \(span($0))" } ?? ""
+            lines.append("slow         \(span(delay)) or more to reply\(usual)")
+        }
+        if lines.isEmpty { lines.append("slow         accepts less mail than is waiting") }
+        if !trouble.ejectedFor.isEmpty {
+            let left = trouble.ejectedSeconds ?? 0
+            let next = left > 0 ? "next try in \(span(left))" : "its share is being restored"
+            lines.append("ejected      for \(trouble.ejectedFor.joined(separator: ", ")); \(next)")
+        }
+        if !trouble.movedTo.isEmpty { lines.append("mail went to \(trouble.movedTo.joined(separator: ", "))") }
+        return lines.flatMap { folded(printable($0), TextTable.width) }
+    }
+}

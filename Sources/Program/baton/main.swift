@@ -1,0 +1,23 @@
+internal import CJemalloc
+internal import EventLoop
+internal import Glibc
+internal import Platform
+internal import Relay
+
+// Block signals before any thread starts, because a thread without the mask would receive them. Only `serve` reads
+// signals.
+if CommandLine.arguments.dropFirst().first == "serve" {
+    Signals.block()
+    // If jemalloc cannot start its background thread, it only returns unused memory later.
+    _ = baton_purge_in_background()
+}
+// Writing to a closed pipe or connection must fail with an error, not kill the process.
+signal(SIGPIPE, SIG_IGN)
+
+OpenFiles.raiseLimit()
+
+let words = Array(CommandLine.arguments.dropFirst())
+// The task is detached because an `await` here would put the main thread into `dispatch_main`. That waits with all
+// signals unblocked (`sigsuspend` with an empty set), so SIGTERM would kill the node without a drain.
+Task.detached { exit(await Baton.run(words)) }
+while true { pause() }

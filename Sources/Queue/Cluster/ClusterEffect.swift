@@ -1,0 +1,75 @@
+package import Primitives
+
+/// An output of `ClusterNode`. The caller must carry out the effects in order.
+package enum ClusterEffect: Sendable {
+    /// I/O for the shell to perform.
+    case request(ClusterRequest)
+
+    // Notifications for `Node`.
+    /// This node now owns the journal at this epoch. It must append `open` if the journal is empty, or else `takeover`.
+    indirect case won(JournalID, epoch: UInt64, isEmpty: Bool, from: Predecessor)
+    /// Everything below this offset is committed.
+    case committed(JournalID, epoch: UInt64, upTo: UInt64)
+    /// This node is no longer the journal's owner or claimant.
+    case lost(JournalID, epoch: UInt64, LossReason)
+    /// Frames from another node were added to the local copy. `Node` updates its message index from them.
+    case replicated(JournalID, offset: UInt64, [UInt8], [FrameSummary])
+    /// The local copy was truncated at this offset.
+    case unwound(JournalID, to: UInt64)
+    /// The journal is retired, and a tombstone has replaced the local copy.
+    case retired(JournalID)
+    indirect case lateOutcome(LateOutcome)
+    /// The last known process of this peer, and every earlier one, is proved dead.
+    case died(ReplicaID)
+    indirect case asked(ReplicaID, Ask)
+    indirect case answered(ReplicaID, Answer)
+}
+
+/// Network and disk I/O that the state machine requests. The shell performs the requests in order.
+package enum ClusterRequest: Sendable {
+    /// Sends a message to a peer. Without a connection, the message is lost.
+    indirect case send(ReplicaID, Message)
+
+    case disk(DiskRequest)
+
+    /// Makes a test connection to the peer's listener, to see whether its process is dead. Answered by `.knocked`.
+    case knock(ReplicaID)
+    /// A peer's disk was seen for the first time. The shell persists its id, so that journals can be opened with it.
+    case met(ReplicaID)
+
+    /// Continuing would violate an invariant. The process must exit with this message.
+    case stop(String)
+}
+
+/// How the previous owner's epoch ended, as far as the new owner knows.
+package enum Predecessor: Hashable, Sendable {
+    /// The previous owner sent `Release`. Its process may still learn outcomes, and sends them as `LateOutcome`.
+    case released(ReplicaID)
+    /// The previous owner died or let its lease expire, or there was none.
+    case gone
+}
+
+/// Why an owner or claimant stopped.
+package enum LossReason: Hashable, Sendable {
+    case leaseLapsed
+    /// A replica has promised this higher epoch.
+    case fenced(by: UInt64)
+    case grantedToOther
+    case released
+    case buried
+    case claimFailed
+}
+
+/// The context in which one event is handled: its time, the settings, and the effects produced so far.
+package struct ClusterTurn: Sendable {
+    /// The clock, read after the event occurred.
+    package let now: Instant
+    package let settings: ClusterSettings
+    package var effects: [ClusterEffect] = []
+
+    mutating func send(_ message: Message, to peer: ReplicaID) { ask(.send(peer, message)) }
+
+    mutating func ask(_ request: ClusterRequest) { effects.append(.request(request)) }
+
+    mutating func ask(disk request: DiskRequest) { ask(.disk(request)) }
+}

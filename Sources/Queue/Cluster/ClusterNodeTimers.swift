@@ -1,0 +1,197 @@
+package import Primitives
+
+/// Timers: heartbeats (`Pulse`), lease renewals and expiry, and the scheduling of claims (`protocol.md`, 'Lease', 'Who
+/// claims', 'Gossip').
+extension ClusterNode {
+    mutating func tick(_ turn: inout ClusterTurn) {
+        for peer in watches.keys.sorted() {
+            let verdict = watches[peer]?.tick(at: turn.now) ?? .nothing
+            act(on: verdict, about: peer, &turn)
+        }
+        if let sweepInterval, turn.now < min(sweptAt + sweepInterval, nextPulse) { return }
+        sweptAt = turn.now
+        var waiting: [(due: Instant, journal: JournalID)] = []
+        // Check the leases before the heartbeat is sent, so that an owner whose lease has expired does not renew it.
+        for journal in journals.keys {
+            journals[journal]?.ownerTick(&turn)
+            journals[journal]?.claimTick(&turn)
+            guard let due = claimDue(journal, turn.now), due <= turn.now else { continue }
+            if hasManyJournals { waiting.append((due, journal)) } else { startClaim(journal, &turn) }
+        }
+        if !waiting.isEmpty {
+            // Limit concurrent claims: too many at once would all time out, again and again. The earliest due start first, so that
+            // each surviving node begins with the journals for which it is the first-ranked candidate.
+            let room = ClusterNode.maximumClaims - journals.keys.count { journals[$0]?.isClaiming == true }
+            for (_, journal) in waiting.sorted(by: <).prefix(max(0, room)) { startClaim(journal, &turn) }
+        }
+        if turn.now >= nextPulse { pulse(&turn) }
+    }
+
+    private static let maximumClaims = 512
+
+    private mutating func startClaim(_ journal: JournalID, _ turn: inout ClusterTurn) {
+        let present = otherNodes
+        journals[journal]?.presentNodes = present
+        journals[journal]?.startClaim(&turn)
+    }
+
+    /// With many journals, their timers are checked at this interval instead of in every turn. That can delay a claim or a resend,
+    /// but is safe for leases: a delivery checks the lease again before it sends the final dot of DATA.
+    private var sweepInterval: Duration? { hasManyJournals ? settings.pulseInterval / 2 : nil }
+
+    package var hasManyJournals: Bool { journals.keys.count > 128 }
+
+    /// When `tick` must next be called. It runs in every turn; `mutating` avoids copying the replicas.
+    package mutating func deadline(at now: Instant) -> Instant {
+        var next = nextPulse
+        let settings = settings
+        for watch in watches.values { if let deadline = watch.deadline { next = min(next, deadline) } }
+        if let sweepInterval { return min(next, sweptAt + sweepInterval) }
+        for journal in journals.keys {
+            if let deadline = journals[journal]?.deadline(settings, now) { next = min(next, deadline) }
+            if let due = claimDue(journal, now) { next = min(next, due) }
+        }
+        return next
+    }
+
+    // MARK: Heartbeats
+
+    private mutating func pulse(_ turn: inout ClusterTurn) {
+        nextPulse = turn.now + settings.pulseInterval
+        gossip.beat(at: turn.now)
+        let digest = gossip.digest()
+        var renewals: [ReplicaID: [JournalEpoch]] = [:]
+        let (peers, isWithdrawn) = (acquainted, settings.disks.isWithdrawn)
+        for journal in journals.keys {
+            journals[journal]?.addRenewals(to: &renewals, acquainted: peers, isWithdrawn: isWithdrawn, at: turn.now)
+        }
+        for peer in acquainted.sorted() {
+            let pulse = Pulse(sentAt: turn.now, digest: digest, renewals: renewals[peer] ?? [])
+            turn.send(.pulse(pulse), to: peer)
+        }
+        askAboutTombstones(&turn)
+    }
+
+    mutating func handlePulse(_ pulse: Pulse, from sender: ReplicaID, incarnation: UInt64, _ turn: inout ClusterTurn) {
+        var reply = PulseReply(
+            sentAt: pulse.sentAt, digest: gossip.digest(), deltas: gossip.deltas(for: pulse.digest), renewed: [],
+            lost: [])
+        for item in pulse.renewals {
+            if item.epoch == 0, journals[item.journal]?.declaresUnwanted(sender, turn) == true {
+                reply.unwanted.append(item.journal)
+                continue
+            }
+            switch journals[item.journal]?.renew(item.epoch, from: sender, incarnation: incarnation, &turn) {
+            case .renewed: reply.renewed.append(item)
+            case .lost(let promised):
+                reply.lost.append(PulseReply.Lost(journal: item.journal, epoch: item.epoch, promised: promised))
+            case .nothing, nil:
+                if isBuried(item.journal) { turn.send(.buried(item.journal), to: sender) }
+            }
+        }
+        turn.send(.pulseReply(reply), to: sender)
+    }
+
+    mutating func handlePulseReply(_ reply: PulseReply, from sender: ReplicaID, _ turn: inout ClusterTurn) {
+        gossip.merge(reply.deltas, at: turn.now)
+        for item in reply.renewed {
+            journals[item.journal]?.renewed(item.epoch, by: sender, sentAt: reply.sentAt, turn)
+            journals[item.journal]?.completeIfRenewed(&turn)
+        }
+        for lost in reply.lost { journals[lost.journal]?.fenced(lost.epoch, by: lost.promised, &turn) }
+        for journal in reply.unwanted {
+            if settings.has(.removedBuries) { heardBuried(journal, from: sender, &turn) }
+            journals[journal]?.deleteUnwantedCopy(askedAt: reply.sentAt, &turn)
+        }
+    }
+
+    // MARK: Scheduling claims
+
+    /// When this node should start claiming the journal. Nil while its promise to the current owner is still in force, or if it
+    /// may not claim the journal.
+    mutating func claimDue(_ journal: JournalID, _ now: Instant) -> Instant? {
+        // Most journals have an owner, and `ownerlessSince` detects that without copying the replica.
+        guard mayClaim, let ended = journals[journal]?.ownerlessSince(now), var replica = journals[journal],
+            !replica.copy.isEmpty || replica.opening != nil, !replica.copy.hasUnknownKinds,
+            replica.replicas.contains(me)
+        else { return nil }
+        replica.presentNodes = otherNodes
+        // Do not claim without a quorum: the claim would fail, and only delay the next candidate.
+        guard isQuorumConnected(replica) else { return nil }
+        // Wait for a claimant that this node supported, longer if disks are slow. Otherwise the two claims abort each other.
+        let courtesy = ClusterSettings.courtesyDelay + settings.disks.ownWait * 4
+        let polite = replica.supportedOtherClaimAt.map { $0 + courtesy } ?? ended
+        return max(max(ended + rankDelay(replica, now), polite), replica.notBefore)
+    }
+
+    /// Whether a majority of the voting members is connected. If half of the set is lost, all nodes must be connected.
+    private func isQuorumConnected(_ replica: Replica) -> Bool {
+        guard replica.lostHalf.isEmpty else { return replica.copy.isWhole && otherNodes.allSatisfy(isConnected) }
+        let members = replica.members
+        return members.count { $0 == me || isConnected($0) } > members.count / 2
+    }
+
+    package func isConnected(_ peer: ReplicaID) -> Bool {
+        if case .connected = watches[peer]?.state { true } else { false }
+    }
+
+    private func rankDelay(_ replica: Replica, _ now: Instant) -> Duration {
+        let owner = replica.promise?.owner
+        // After a restart, the node reclaims its former journals without delay.
+        if owner == me, case .ended(replica.upSince) = replica.promiseState { return .zero }
+        let candidates = replica.replicas.filter { candidate in
+            candidate == me || (candidate != owner && gossip.isAlive(candidate, within: settings.lease, at: now))
+        }
+        let delay = WhoClaims.delay(of: me, among: candidates, for: replica.journal)
+        guard let (epoch, successor) = replica.nominee, epoch == replica.promisedEpoch,
+            owner == me || replica.lastRelease?.epoch == epoch, candidates.contains(successor)
+        else { return delay }
+        // The successor gets a head start of one lease, in case it needs replicas that were not told of the release.
+        return successor == me ? .zero : settings.lease + delay
+    }
+}
+
+extension Replica {
+    /// Adds this journal's lease renewal to each peer's heartbeat. `mutating` avoids copying the replica.
+    fileprivate mutating func addRenewals(
+        to renewals: inout [ReplicaID: [JournalEpoch]], acquainted: Set<ReplicaID>, isWithdrawn: Bool, at now: Instant
+    ) {
+        if isOutsideReplicaSet || isLongOwnerless(at: now) {
+            // Epoch 0 is a query, not a renewal: it asks whether the journal was retired, or no longer needs this copy.
+            for peer in acquainted { renewals[peer, default: []].append(JournalEpoch(journal, 0)) }
+        }
+        guard let epoch = renewable, !isWithdrawn else { return }
+        let renewal = JournalEpoch(journal, epoch)
+        for peer in replicas where peer != me { renewals[peer, default: []].append(renewal) }
+        if let joining = owner?.joining { renewals[joining.replica, default: []].append(renewal) }
+    }
+
+    /// When the last promise stopped binding; nil while it binds, or while this node is owner or claimant.
+    fileprivate mutating func ownerlessSince(_ now: Instant) -> Instant? {
+        guard case .follower = role else { return nil }
+        return endedAt(now)
+    }
+
+    /// This replica's next timer, not counting the time to claim an ownerless journal (`claimDue`).
+    fileprivate mutating func deadline(_ settings: ClusterSettings, _ now: Instant) -> Instant? {
+        switch role {
+        case .claiming(let claim): return claim.deadline
+        case .owning(let ownership):
+            var next = ownership.owner.leaseEnd ?? .distantFuture
+            if let moved = ownership.peers.values.lazy.map(\.movedAt).min() {
+                next = min(next, moved + settings.resendInterval)
+            }
+            if let joining = ownership.owner.joining, let progress = ownership.peers[joining.replica],
+                !progress.isReading, progress.next < ownership.unsentOffset, ownership.pausedUntil > now
+            {
+                next = min(next, ownership.pausedUntil)
+            }
+            return next
+        case .follower:
+            guard case .binding(let until) = promiseState, let promise else { return nil }
+            // Once the promise has expired, `claimDue` supplies the next deadline, if there is one.
+            let end = max(until, upSince + promise.lease)
+            return end > now ? end : nil
+        }
+    }
+}

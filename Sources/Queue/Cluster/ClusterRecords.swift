@@ -1,0 +1,405 @@
+package import Primitives
+
+/// Replicated key-value state that belongs to no journal, such as drained nodes, disabled upstreams, suppressions and
+/// bans (`queue.md`, 'Cluster records').
+///
+/// Every node stores every record and may write any; of two writes to one key, the higher version wins. A version is a
+/// wall time and the writer's disk. Whatever the clock does, it is higher than the version it replaces and than every
+/// earlier version from that disk. A version vector with one time per disk therefore says which writes a node has.
+/// Peers send the missing ones in bounded parts; repeated, late or reordered parts are harmless.
+///
+/// A node announces and forwards only what is synced on its disk. The shell writes what `fileToStore` returns and calls
+/// `stored` when it is durable. A command completes when a majority has its version on disk (`isHeld`).
+///
+/// A removed record is a marker without a value. An expired record is hidden at once and deleted after `retention`,
+/// unless it is of one of the `permanentKinds`.
+package struct ClusterRecords: Sendable {
+    /// Each budget has its own size limits, so that a long suppression list leaves room for the operator's commands.
+    package enum Budget: Hashable, Sendable, CaseIterable {
+        case control, suppressions
+
+        init(of key: String) { self = key.hasPrefix(bytes: "suppression/") ? .suppressions : .control }
+
+        package var name: String { self == .control ? "records" : "suppression records" }
+    }
+
+    /// The most records per budget, including removal markers. Earlier releases have a single budget for all records, but accept
+    /// twice this many from their peers.
+    package static let maximumRecords = 100_000
+    /// The limit per budget for keys and values together. It bounds the cost of rewriting the file.
+    package static let maximumBytes = 32 << 20
+    package static let maximumKey = 255
+    package static let maximumValue = 4096
+    /// How long an expired record is kept, so that it still overrides older values on nodes that were down.
+    package static let retention = Duration.days(7)
+    /// The kinds whose removals are never deleted, so that a node cannot revive a record however long it was away.
+    static let permanentKinds: Set = ["key", "user", "dkim", "dkim-active", "rule", "webhook", "upstream", "drain"]
+    /// The latest valid time, 31 December 9999. A clock beyond it is wrong, and the limit keeps versions from
+    /// overflowing.
+    package static let latestWall = WallTime(milliseconds: 253_402_300_799_999)
+    /// The most peers that are tracked; further ones are ignored. No real cluster has that many.
+    static let maximumPeers = 1024
+
+    package let me: ReplicaID
+    /// All records, including unsynced ones. Local queries read this table.
+    private(set) var current = RecordsTable()
+    /// The records that are synced to disk. Only these are announced and sent to peers.
+    private(set) var durable = RecordsTable()
+    /// The write in flight: the changes that are added to `durable` when it completes.
+    private var writing: (mark: DiskMark, records: [ClusterRecord], heads: [ReplicaID: WallTime])?
+    private var lastMark = DiskMark(0)
+    private var isChanged = false
+    /// The keys of the records that changed since the last write began.
+    private var unwritten: Set<String> = []
+    /// The length of the file. It is 0 until this process has written it, which makes the first write a full rewrite.
+    private var fileEnd: UInt64 = 0
+    /// The length of the file's first part, which is a full snapshot.
+    private var snapshotEnd: UInt64 = 0
+    /// At least this many bytes of changes are appended before the file is rewritten, however small the snapshot is.
+    static let appended: UInt64 = 256 << 10
+    /// What each peer has reported to have on its disk.
+    private var seen: [ReplicaID: RecordsDigest] = [:]
+    /// The progress of each peer's multi-part delta: the version vector of its first part, and the key hash at which its latest
+    /// part ended.
+    private var partial: [ReplicaID: (claims: [RecordsDigest.Head], upTo: UInt32)] = [:]
+    /// The highest version of this disk's own writes that a peer has reported; new versions must exceed it. It is ahead of the
+    /// local file only after the disk was rolled back.
+    private var ownFloor = WallTime(milliseconds: 0)
+
+    package init(me: ReplicaID) { self.me = me }
+
+    /// Loads the records file. The file must be synced first, because a killed process may have left data in the page
+    /// cache.
+    package init(me: ReplicaID, file bytes: [UInt8]) throws(RecordsError) {
+        self.me = me
+        current = try RecordsTable(file: bytes)
+        durable = current
+    }
+
+    // MARK: Queries
+
+    /// The value, unless the record was removed or has expired.
+    package func value(_ key: String, at now: WallTime) -> [UInt8]? {
+        current.records[key].flatMap { $0.isVisible(at: now) ? $0.value : nil }
+    }
+
+    /// The stored record, even if it is a removal marker or has expired.
+    package func record(_ key: String) -> ClusterRecord? { current.records[key] }
+
+    package func records(prefix: String, at now: WallTime) -> [ClusterRecord] {
+        unsorted(prefix: prefix, at: now).sorted { $0.key < $1.key }
+    }
+
+    /// Like `records(prefix:at:)`, but unsorted. If the prefix contains a slash, only records of that kind are scanned.
+    package func unsorted(prefix: String, at now: WallTime) -> [ClusterRecord] {
+        guard prefix.unicodeScalars.contains("/") else {
+            return current.records.values.filter { $0.key.hasPrefix(bytes: prefix) && $0.isVisible(at: now) }
+        }
+        let keys = current.kinds[RecordsTable.kind(of: prefix)]?.keys ?? []
+        return keys.lazy.filter { $0.hasPrefix(bytes: prefix) }.compactMap { key in
+            current.records[key].flatMap { $0.isVisible(at: now) ? $0 : nil }
+        }
+    }
+
+    /// All records of a kind, including removal markers and expired ones, in no order.
+    package func all(ofKind kind: String) -> [ClusterRecord] {
+        current.kinds[kind]?.keys.compactMap { current.records[$0] } ?? []
+    }
+
+    /// Counts the visible records of a kind, such as `suppression`. It visits each record of that kind.
+    package func count(ofKind kind: String, at now: WallTime) -> Int {
+        current.kinds[kind]?.keys.count { current.records[$0]?.isVisible(at: now) ?? false } ?? 0
+    }
+
+    /// A counter that increases whenever a record of this kind changes. Reaching an expiry time does not increase it.
+    package func changes(ofKind kind: String) -> UInt64 { current.kinds[kind]?.changes ?? 0 }
+
+    /// Whether any record of this kind exists, including removed and expired ones.
+    package func has(kind: String) -> Bool { !(current.kinds[kind]?.keys.isEmpty ?? true) }
+
+    /// How full a budget is, 0 to 1: by number or by bytes, whichever is nearer to its limit.
+    package func fullness(of budget: Budget) -> Double {
+        let usage = current.usage(of: budget)
+        return max(
+            Double(usage.count) / Double(ClusterRecords.maximumRecords),
+            Double(usage.bytes) / Double(ClusterRecords.maximumBytes))
+    }
+
+    /// The number of records, including removal markers.
+    package var count: Int { current.records.count }
+
+    // MARK: Writing
+
+    /// Writes a record; nil or an empty value removes it. Pass the returned version to `isHeld` to await replication.
+    ///
+    /// - Parameter expiry: When the value expires; nil for never. A removal marker never expires before its version's
+    ///   time.
+    package mutating func set(
+        _ key: String, to value: [UInt8]?, expiry: WallTime?, at now: WallTime
+    ) throws(RecordsError) -> RecordVersion {
+        try set([RecordWrite(key: key, value: value, expiry: expiry)], at: now)
+    }
+
+    /// Writes several records atomically. They share one version, so that thousands of writes do not push the version
+    /// ahead of the clock. Of two writes to one key, the later wins.
+    package mutating func set(_ writes: [RecordWrite], at now: WallTime) throws(RecordsError) -> RecordVersion {
+        var above = max(current.through(me), ownFloor)
+        var growth: [Budget: RecordsTable.Usage] = [:]
+        for write in writes {
+            guard (1...ClusterRecords.maximumKey).contains(write.key.utf8.count) else {
+                throw .keyLength(write.key.utf8.count)
+            }
+            guard write.value.count <= ClusterRecords.maximumValue else { throw .valueLength(write.value.count) }
+            let old = current.records[write.key]
+            growth[Budget(of: write.key), default: .init()].add(
+                count: old == nil ? 1 : 0, bytes: max(0, ClusterRecord.size(write.key, write.value) - (old?.size ?? 0)))
+            if let old { above = max(above, old.version.wall) }
+        }
+        let wall = max(now, above + .milliseconds(1))
+        guard wall <= ClusterRecords.latestWall else { throw .clock }
+        for (budget, more) in growth where !current.usage(of: budget).hasRoom(for: more) { throw .full(budget) }
+        guard current.know(me, through: wall) else { throw .full(.control) }
+        let version = RecordVersion(wall: wall, node: me)
+        for write in writes {
+            let end = write.value.isEmpty ? max(write.expiry ?? wall, wall) : write.expiry
+            let record = ClusterRecord(
+                key: write.key, value: write.value, version: version,
+                // Times are stored unsigned, and 0 stands for no expiry.
+                expiry: end.map { min(max($0, WallTime(milliseconds: 1)), ClusterRecords.latestWall) })
+            current.put(record)
+            unwritten.insert(record.key)
+        }
+        isChanged = true
+        return version
+    }
+
+    /// Deletes records that expired more than `retention` ago. Peers do not resend them, because the version vector
+    /// still covers them.
+    package mutating func expire(at now: WallTime) {
+        let before = now + (.zero - ClusterRecords.retention)
+        _ = durable.forget(expiredBefore: before)
+        if current.forget(expiredBefore: before) { isChanged = true }
+    }
+
+    /// Deletes records that have moved to the suppression store, unless they have been replaced since.
+    package mutating func drop(_ records: [ClusterRecord]) {
+        for record in records {
+            current.remove(record)
+            durable.remove(record)
+        }
+        // An append cannot delete records from the file, so force a full rewrite once no record of this kind is left.
+        guard let last = records.last, !has(kind: RecordsTable.kind(of: last.key)) else { return }
+        (fileEnd, isChanged) = (0, true)
+    }
+
+    // MARK: Persistence
+
+    package struct Writing: Sendable {
+        package var mark: DiskMark
+        /// The file offset to write at. At 0 the bytes replace the file atomically (write a temporary file, sync,
+        /// rename, sync the directory). Otherwise they are appended and synced.
+        package var offset: UInt64
+        package var bytes: [UInt8]
+    }
+
+    /// Returns the next write, or nil if nothing changed or a write is in flight. Call `stored(through:)` when it is
+    /// synced.
+    package mutating func fileToStore() -> Writing? {
+        guard isChanged, writing == nil else { return nil }
+        lastMark.number += 1
+        let changed = unwritten.compactMap { current.records[$0] }
+        writing = (lastMark, changed, current.heads)
+        unwritten = []
+        isChanged = false
+        // Append until the changes are as large as the snapshot. Then rewrite the file, which makes it shorter and
+        // faster to load.
+        if fileEnd > 0, fileEnd - snapshotEnd < max(snapshotEnd, ClusterRecords.appended) {
+            let part = RecordsTable.part(current.digest.heads, changed)
+            defer { fileEnd += UInt64(part.count) }
+            return Writing(mark: lastMark, offset: fileEnd, bytes: part)
+        }
+        let whole = current.encoded()
+        fileEnd = UInt64(whole.count)
+        snapshotEnd = fileEnd
+        return Writing(mark: lastMark, offset: 0, bytes: whole)
+    }
+
+    /// Completes the write in flight. Its records may now be announced and sent to peers.
+    package mutating func stored(through mark: DiskMark) {
+        guard let written = writing, written.mark <= mark else { return }
+        for record in written.records { durable.put(record) }
+        durable.know(written.heads)
+        writing = nil
+    }
+
+    // MARK: Replication
+
+    /// The version vector of this node's disk. It is sent to every peer with each heartbeat, and after each completed
+    /// write.
+    package func digest(for peer: ReplicaID) -> RecordsDigest {
+        var digest = durable.digest
+        digest.after = partial[peer]?.upTo
+        return digest
+    }
+
+    /// The synced records that the digest's sender lacks, up to `RecordsDelta.maximumBytes`; nil if it lacks none.
+    package func delta(for digest: RecordsDigest) -> RecordsDelta? { durable.delta(for: digest) }
+
+    /// Like `delta(for:)`, using the peer's last digest. A peer that has sent none is assumed to have nothing.
+    package func delta(forPeer peer: ReplicaID) -> RecordsDelta? {
+        durable.delta(for: seen[peer] ?? RecordsDigest(heads: []))
+    }
+
+    package enum Taken: Hashable, Sendable {
+        case nothing
+        /// The caller must store the file, and then send this node's digest to all peers.
+        case changed
+        /// The delta has more parts. The caller must send this node's digest to the peer at once, to request the next.
+        case wantsMore
+    }
+
+    package mutating func merge(_ delta: RecordsDelta, from peer: ReplicaID) -> Taken {
+        var results: Set<RecordsTable.Taken> = []
+        for record in delta.records where record.version.wall <= ClusterRecords.latestWall {
+            let taken = current.merge(record)
+            if taken == .new { unwritten.insert(record.key) }
+            results.insert(taken)
+        }
+        let wasChanged = isChanged
+        if results.contains(.new) { isChanged = true }
+        let taken: Taken = results.contains(.new) ? .changed : .nothing
+        // If a record did not fit, leave the version vector unchanged, so that the record is requested again later.
+        guard !results.contains(.refused) else { return taken }
+
+        let claims: [RecordsDigest.Head]
+        switch (partial[peer], delta.after) {
+        case (nil, nil): claims = delta.claims
+        case (let earlier?, let after?) where earlier.upTo == after:
+            claims = earlier.claims
+            // The parts must not predate the first one. If this part does, it is from an older delta: start over.
+            guard RecordsDigest(heads: delta.claims).covers(RecordsDigest(heads: claims)) else {
+                partial[peer] = nil
+                return taken
+            }
+        default: return taken  // A duplicate or late part.
+        }
+        if let upTo = delta.upTo {
+            guard partial[peer] != nil || partial.count < ClusterRecords.maximumPeers else { return taken }
+            partial[peer] = (claims, upTo)
+            // The version vector advances only with the last part, so the file is not worth writing yet.
+            isChanged = wasChanged
+            return .wantsMore
+        }
+        partial[peer] = nil
+        let isMore = claims.map { current.know($0.node, through: $0.through) }.contains(true)
+        guard isMore else { return taken }
+        isChanged = true
+        return .changed
+    }
+
+    /// Records a peer's digest, which reports what is on its disk.
+    package mutating func acknowledged(by peer: ReplicaID, _ digest: RecordsDigest) {
+        guard peer != me, seen[peer] != nil || seen.count < ClusterRecords.maximumPeers else { return }
+        // Digests can arrive out of order, and a disk's version vector only grows, so keep the maximum.
+        seen[peer] = seen[peer].map { $0.merged(with: digest) } ?? digest
+        ownFloor = max(ownFloor, digest.through(me))
+    }
+
+    /// Whether some peer has announced no write that this node lacks.
+    package var isCaughtUp: Bool {
+        seen.values.contains { $0.heads.allSatisfy { $0.node == me || current.through($0.node) >= $0.through } }
+    }
+
+    /// Whether a majority of the known nodes, counting this one, has this version or its replacement on disk. A node
+    /// with several known disks counts once, if any of them has it.
+    package func isHeld(_ version: RecordVersion, byMajorityOf known: some Sequence<ReplicaID>) -> Bool {
+        var holders: [String: Bool] = [me.node: durable.through(version.node) >= version.wall]
+        for peer in known where peer.node != me.node {
+            let holds = (seen[peer]?.through(version.node) ?? WallTime(milliseconds: 0)) >= version.wall
+            holders[peer.node] = holders[peer.node] ?? false || holds
+        }
+        return holders.values.count(where: \.self) > holders.count / 2
+    }
+
+    /// Stops tracking a peer after `baton node forget`. The records that it wrote remain.
+    package mutating func forget(_ peer: ReplicaID) {
+        seen[peer] = nil
+        partial[peer] = nil
+    }
+}
+
+/// One write of an atomic batch. An empty value removes the record.
+package struct RecordWrite: Hashable, Sendable {
+    package var key: String
+    package var value: [UInt8]
+    package var expiry: WallTime?
+
+    package init(key: String, value: [UInt8]?, expiry: WallTime? = nil) {
+        self.key = key
+        self.value = value ?? []
+        self.expiry = expiry
+    }
+}
+
+/// The version of a record: the writer's wall time, raised above the replaced version if necessary. The writer's id
+/// breaks ties.
+package struct RecordVersion: Hashable, Comparable, Sendable {
+    package var wall: WallTime
+    /// The writer. A node whose disk was wiped counts as a new writer.
+    package var node: ReplicaID
+
+    package init(wall: WallTime, node: ReplicaID) {
+        self.wall = wall
+        self.node = node
+    }
+
+    package static func < (a: RecordVersion, b: RecordVersion) -> Bool {
+        a.wall == b.wall ? a.node < b.node : a.wall < b.wall
+    }
+}
+
+package struct ClusterRecord: Hashable, Sendable {
+    package var key: String
+    /// Empty in a removal marker.
+    package var value: [UInt8]
+    package var version: RecordVersion
+    package var expiry: WallTime?
+
+    package init(key: String, value: [UInt8], version: RecordVersion, expiry: WallTime?) {
+        self.key = key
+        self.value = value
+        self.version = version
+        self.expiry = expiry
+    }
+
+    package func isVisible(at now: WallTime) -> Bool { !value.isEmpty && expiry.map { now < $0 } ?? true }
+
+    var isPermanent: Bool { ClusterRecords.permanentKinds.contains(RecordsTable.kind(of: key)) }
+
+    /// The size charged against the budget: key, value, and an estimate for the other fields.
+    var size: Int { ClusterRecord.size(key, value) }
+
+    static func size(_ key: String, _ value: [UInt8]) -> Int { key.utf8.count + value.count + 32 }
+}
+
+/// Why a record could not be written, or the records file not read, worded for the operator. The caller adds the file
+/// name.
+package enum RecordsError: Error, Hashable, Sendable, CustomStringConvertible {
+    case keyLength(Int)
+    case valueLength(Int)
+    case full(ClusterRecords.Budget)
+    case clock
+    case unreadable(String)
+
+    package var description: String {
+        switch self {
+        case .keyLength(let count): "a record's name must have 1 to \(ClusterRecords.maximumKey) bytes, got \(count)"
+        case .valueLength(let count): "a record can hold at most \(ClusterRecords.maximumValue) bytes, got \(count)"
+        case .full(let budget):
+            "the cluster's \(budget.name) are full (the limit is \(ClusterRecords.maximumRecords) "
+                + "records or \(ClusterRecords.maximumBytes >> 20) MiB)"
+        case .clock: "the system clock is beyond the year 9999"
+        case .unreadable(let reason): "the cluster's records cannot be read: \(reason)"
+        }
+    }
+}

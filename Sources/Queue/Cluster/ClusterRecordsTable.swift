@@ -1,0 +1,191 @@
+internal import Primitives
+
+/// Cluster records by key, with a version vector (`heads`). Every write of a disk up to its head is in the table,
+/// unless it was superseded or expired long ago.
+struct RecordsTable: Sendable {
+    /// The most writers in the version vector. When it is full, the least recent writer that has no records is evicted.
+    static let maximumOrigins = 1024
+    /// Records from peers may exceed a budget by this factor, because each side of a partition can fill the whole budget.
+    static let slack = 2
+
+    /// The records of one kind. The kind is the part of a key before the first slash, such as `suppression` or `drain`.
+    struct Kind: Sendable {
+        var keys: Set<String> = []
+        /// How often a record of this kind was changed or deleted.
+        var changes: UInt64 = 0
+
+        mutating func changed(_ key: String, isNew: Bool) {
+            if isNew { keys.insert(key) }
+            changes += 1
+        }
+    }
+
+    /// The space that the records of one budget use, including removal markers.
+    struct Usage: Sendable {
+        var count = 0
+        var bytes = 0
+
+        /// Whether `more` fits. A change that adds nothing always fits, so a full table still accepts removals.
+        func hasRoom(for more: Usage, slack: Int = 1) -> Bool {
+            (more.count <= 0 || count + more.count <= ClusterRecords.maximumRecords * slack)
+                && (more.bytes <= 0 || bytes + more.bytes <= ClusterRecords.maximumBytes * slack)
+        }
+
+        mutating func add(count: Int, bytes: Int) {
+            self.count += count
+            self.bytes += bytes
+        }
+    }
+
+    private(set) var records: [String: ClusterRecord] = [:]
+    private(set) var kinds: [String: Kind] = [:]
+    private(set) var heads: [ReplicaID: WallTime] = [:]
+    private var budgets: [ClusterRecords.Budget: Usage] = [:]
+    /// The most recent changes, in order of arrival. A delta can nearly always be built from these, without scanning all records.
+    private var recent: [(version: RecordVersion, key: String)] = []
+    private static let recentLimit = 1024
+    /// For each writer, the newest version that has been dropped from `recent`.
+    private var before: [ReplicaID: WallTime] = [:]
+    /// No record expires before this.
+    private var firstExpiry = ClusterRecords.latestWall
+
+    func through(_ node: ReplicaID) -> WallTime { heads[node] ?? WallTime(milliseconds: 0) }
+
+    func usage(of budget: ClusterRecords.Budget) -> Usage { budgets[budget] ?? Usage() }
+
+    var bytes: Int { budgets.values.reduce(0) { $0 + $1.bytes } }
+
+    // MARK: Changing
+
+    enum Taken { case new, old, refused }
+
+    /// Stores a record if it is newer than the existing one and fits the budget.
+    @discardableResult
+    mutating func merge(_ record: ClusterRecord) -> Taken {
+        let old = records[record.key]
+        if let old, old.version >= record.version { return .old }
+        let growth = Usage(count: old == nil ? 1 : 0, bytes: record.size - (old?.size ?? 0))
+        guard usage(of: .init(of: record.key)).hasRoom(for: growth, slack: RecordsTable.slack) else { return .refused }
+        put(record)
+        return .new
+    }
+
+    /// Stores a record unconditionally, ignoring versions and budgets.
+    mutating func put(_ record: ClusterRecord) {
+        let old = records.updateValue(record, forKey: record.key)
+        budgets[.init(of: record.key), default: Usage()]
+            .add(count: old == nil ? 1 : 0, bytes: record.size - (old?.size ?? 0))
+        recent.append((record.version, record.key))
+        if recent.count >= 2 * RecordsTable.recentLimit { forgetRecent() }
+        if let expiry = record.expiry, !record.isPermanent { firstExpiry = min(firstExpiry, expiry) }
+        kinds[RecordsTable.kind(of: record.key), default: Kind()].changed(record.key, isNew: old == nil)
+    }
+
+    private mutating func forgetRecent() {
+        for (version, _) in recent.prefix(RecordsTable.recentLimit) {
+            before[version.node] = max(version.wall, before[version.node] ?? version.wall)
+        }
+        recent.removeFirst(RecordsTable.recentLimit)
+    }
+
+    static func kind(of key: String) -> String { String(key.unicodeScalars.prefix { $0 != "/" }) }
+
+    /// Replaces the version vector with the one that was written to the file.
+    mutating func know(_ heads: [ReplicaID: WallTime]) { self.heads = heads }
+
+    /// Advances a writer's head to `wall`. Returns false if the head is already there, or the vector has no room for
+    /// the writer.
+    mutating func know(_ node: ReplicaID, through wall: WallTime) -> Bool {
+        guard wall > through(node) else { return false }
+        if heads[node] == nil, heads.count >= RecordsTable.maximumOrigins {
+            let writers = Set(records.values.lazy.map(\.version.node))
+            let silent = heads.filter { !writers.contains($0.key) }.min { $0.value < $1.value }
+            // No entry can be evicted, so this writer gets none. Peers keep resending its records: slow, but nothing is lost.
+            guard let silent else { return false }
+            heads[silent.key] = nil
+        }
+        heads[node] = wall
+        return true
+    }
+
+    /// Deletes the records that expired before `limit`. Returns true if there were any.
+    mutating func forget(expiredBefore limit: WallTime) -> Bool {
+        guard firstExpiry < limit else { return false }
+        var expired: [ClusterRecord] = []
+        firstExpiry = ClusterRecords.latestWall
+        for record in records.values {
+            guard let expiry = record.expiry, !record.isPermanent else { continue }
+            if expiry < limit { expired.append(record) } else { firstExpiry = min(firstExpiry, expiry) }
+        }
+        for record in expired { remove(record) }
+        return !expired.isEmpty
+    }
+
+    /// Deletes a record without leaving a removal marker. Does nothing if the record has been replaced.
+    mutating func remove(_ record: ClusterRecord) {
+        guard records[record.key]?.version == record.version else { return }
+        records[record.key] = nil
+        budgets[.init(of: record.key)]?.add(count: -1, bytes: -record.size)
+        let kind = RecordsTable.kind(of: record.key)
+        kinds[kind]?.keys.remove(record.key)
+        kinds[kind]?.changes += 1
+    }
+
+    // MARK: Replication
+
+    var digest: RecordsDigest {
+        RecordsDigest(heads: heads.map { RecordsDigest.Head(node: $0.key, through: $0.value) })
+    }
+
+    /// The next part of the records that the digest's sender lacks, ordered by key hash and starting after
+    /// `digest.after`.
+    func delta(for digest: RecordsDigest) -> RecordsDelta? {
+        let mine = self.digest
+        guard !digest.covers(mine) || digest.after != nil else { return nil }
+        var known: [ReplicaID: WallTime] = [:]
+        for head in digest.heads { known[head.node] = head.through }
+        var lacking: [(place: UInt32, key: String)] = []
+        func look(at record: ClusterRecord) {
+            guard record.version.wall > known[record.version.node] ?? RecordsDigest.nothing else { return }
+            let place = RecordsDelta.place(of: record.key)
+            if digest.after.map({ place > $0 }) ?? true { lacking.append((place, record.key)) }
+        }
+        if before.allSatisfy({ known[$0.key] ?? RecordsDigest.nothing >= $0.value }) {
+            for key in Set(recent.map(\.key)) { if let record = records[key] { look(at: record) } }
+        } else {
+            for record in records.values { look(at: record) }
+        }
+        var delta = RecordsDelta(claims: mine.heads, after: digest.after, upTo: nil, records: [])
+        var room = RecordsDelta.maximumBytes - mine.size
+        let end = nearest(&lacking, after: digest.after, filling: room)
+        lacking.sort { $0.place == $1.place ? $0.key < $1.key : $0.place < $1.place }
+        for (place, key) in lacking {
+            guard let record = records[key] else { continue }
+            room -= record.size
+            // Records with the same hash must stay in one part, and a part always has at least one record.
+            if room < 0, let last = delta.records.last.map({ RecordsDelta.place(of: $0.key) }), last < place {
+                delta.upTo = last
+                break
+            }
+            delta.records.append(record)
+        }
+        if delta.upTo == nil { delta.upTo = end }
+        return delta
+    }
+
+    /// Avoids sorting a very long list: keeps only the entries with the lowest hashes, provided that they fill a part.
+    /// Returns the hash up to which the list is complete, or nil if nothing was dropped.
+    private func nearest(
+        _ lacking: inout [(place: UInt32, key: String)], after: UInt32?, filling room: Int
+    ) -> UInt32? {
+        // Twice as many as the smallest records that fit in one part. Hashes are uniform, so a hash range selects about that many.
+        let enough = 4096
+        guard lacking.count > 2 * enough else { return nil }
+        let start = after.map { UInt64($0) + 1 } ?? 0
+        let end = UInt32(start + (UInt64(UInt32.max) - start) / UInt64(lacking.count / enough))
+        let near = lacking.filter { $0.place <= end }
+        guard near.reduce(0, { $0 + (records[$1.key]?.size ?? 0) }) > room else { return nil }
+        lacking = near
+        return end
+    }
+}

@@ -1,0 +1,39 @@
+package import Primitives
+
+/// What a node knows about slow and stalled disks (`protocol.md`, 'Slow and stalled disks'). It affects timing only,
+/// never safety.
+package struct DiskConditions: Hashable, Sendable {
+    /// Disks that complete no writes, possibly including this node's.
+    package var stalled: Set<ReplicaID> = []
+    /// How long a write takes on this node's disk, and on the slowest disk that still works. Zero for disks that are
+    /// not slow.
+    package var ownWait = Duration.zero
+    package var longestWait = Duration.zero
+    /// If true, this node stops renewing its leases, so that other nodes take over its journals.
+    package var isWithdrawn = false
+
+    package init() {}
+
+    /// The extra time that a slow replica needs to answer a claim. Storing a promise takes two syncs, and may queue behind the five
+    /// syncs that create a journal.
+    package var allowance: Duration { longestWait * 8 }
+}
+
+extension ClusterNode {
+    /// Whether the disk has not yet confirmed a journal's frames, promise or tombstone. `mutating` avoids copying the
+    /// replicas.
+    package mutating func isWaitingForDisk() -> Bool {
+        for journal in journals.keys where journals[journal]?.isWaitingForDisk() == true { return true }
+        return !burials.isEmpty
+    }
+}
+
+extension Message {
+    /// Whether handling this message queues disk work or, for a probe, invites a claim that would.
+    var needsDisk: Bool {
+        switch self {
+        case .append, .probe, .claim, .fetch: true
+        default: false
+        }
+    }
+}

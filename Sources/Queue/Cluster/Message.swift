@@ -1,0 +1,221 @@
+package import Journal
+package import Primitives
+
+/// The messages between nodes (`protocol.md`, 'Messages').
+///
+/// A `sentAt` instant is read from the requester's clock and echoed in the reply. It has no meaning on any other node.
+package enum Message: Hashable, Sendable {
+    case pulse(Pulse)
+    case pulseReply(PulseReply)
+    case append(Append)
+    case durable(Durable)
+    case mismatch(Mismatch)
+    case fenced(Fenced)
+    case buried(JournalID)
+    case probe(ClaimRequest)
+    case claim(ClaimRequest)
+    case claimAnswers(ClaimAnswers)
+    case fetch(Fetch)
+    case fetched(Fetched)
+    case release([JournalEpoch])
+    case bury(JournalID, [ReplicaID])
+    case lateOutcome(LateOutcome)
+    /// Fingerprints of the last mail that the disconnected node `by` may have accepted. Its clients may resubmit it to any node.
+    case maybeTaken([Fingerprint], by: ReplicaID)
+    /// Mail messages whose `accept` frames in this journal are committed.
+    case taken(JournalID, [TakenMessage])
+    /// Looks up an idempotency key at one of its home nodes, which store it. The answer is `taken` or `unknownKey`.
+    case findKey(Fingerprint)
+    case unknownKey(Fingerprint)
+    case ask(Ask)
+    case answer(Answer)
+    /// The version vector of the cluster records on the sender's disk. It accompanies each heartbeat.
+    case recordsDigest(RecordsDigest)
+    /// Cluster records that the receiver lacks.
+    case recordsDelta(RecordsDelta)
+    /// An encoded `StoreMessage`; from cluster version 2 on.
+    case store([UInt8])
+    /// The reply to a message that was addressed to another node or disk.
+    case notHere
+}
+
+package struct JournalEpoch: Hashable, Sendable {
+    package var journal: JournalID
+    package var epoch: UInt64
+    package init(_ journal: JournalID, _ epoch: UInt64) {
+        self.journal = journal
+        self.epoch = epoch
+    }
+}
+
+/// The heartbeat, sent eight times per lease. It carries the sender's gossip digest and the promises that it wants renewed.
+package struct Pulse: Hashable, Sendable {
+    package var sentAt: Instant
+    package var digest: [GossipDigest]
+    package var renewals: [JournalEpoch]
+}
+
+package struct PulseReply: Hashable, Sendable {
+    package struct Lost: Hashable, Sendable {
+        package var journal: JournalID
+        package var epoch: UInt64
+        package var promised: UInt64
+    }
+
+    package var sentAt: Instant
+    package var digest: [GossipDigest]
+    package var deltas: [GossipDelta]
+    package var renewed: [JournalEpoch]
+    package var lost: [Lost]
+    /// Answers renewals with epoch 0, which ask whether a copy is still needed: the receiver should delete its copies of these
+    /// journals, which the sender owns.
+    package var unwanted: [JournalID] = []
+}
+
+/// Complete frames of the owner's journal, starting at `previousOffset`. Without frames, it only announces the commit
+/// offset.
+package struct Append: Hashable, Sendable {
+    package static let maximumBytes = 4 << 20
+
+    package var journal: JournalID
+    package var epoch: UInt64
+    package var lease: Duration
+    package var previousOffset: UInt64
+    package var previousEpoch: UInt64
+    package var committed: UInt64
+    /// Where the owner's journal ended when this was sent.
+    package var ownerEnd: UInt64
+    package var bytes: [UInt8]
+}
+
+/// Everything up to `end` is on the replica's disk and equal to the owner's.
+package struct Durable: Hashable, Sendable {
+    package var journal: JournalID
+    package var epoch: UInt64
+    package var end: UInt64
+}
+
+/// The replica lacks the frame that precedes the sent ones. The sender should retry from `hint`, where a frame of
+/// `hintEpoch` ends in the replica's copy. That is a frame boundary in the sender's copy only if the epochs match.
+package struct Mismatch: Hashable, Sendable {
+    package var journal: JournalID
+    package var epoch: UInt64
+    package var end: UInt64
+    package var hint: UInt64
+    package var hintEpoch: UInt64
+}
+
+/// Rejects a request of `epoch`, because the replica has promised the epoch `promised`.
+package struct Fenced: Hashable, Sendable {
+    package var journal: JournalID
+    package var epoch: UInt64
+    package var promised: UInt64
+}
+
+/// The body of a `Probe` or a `Claim`. It lists all journals that a claimant asks this replica about.
+package struct ClaimRequest: Hashable, Sendable {
+    package struct Item: Hashable, Sendable {
+        package var journal: JournalID
+        package var epoch: UInt64
+        package var lease: Duration
+    }
+
+    package var sentAt: Instant
+    package var items: [Item]
+}
+
+/// A replica's answers to a `Probe` or a `Claim`, in the order of the request's items.
+package struct ClaimAnswers: Hashable, Sendable {
+    /// The state of the replica's copy of a journal that it grants, or would grant.
+    package struct Offer: Hashable, Sendable {
+        package var journal: JournalID
+        package var epoch: UInt64
+        package var lastEpoch: UInt64
+        package var end: UInt64
+        package var isWhole: Bool
+    }
+
+    package enum Item: Hashable, Sendable {
+        case would(Offer)
+        case granted(Offer)
+        case refused(JournalID, epoch: UInt64, promised: UInt64, expiresIn: Duration)
+        case buried(JournalID)
+    }
+
+    package var sentAt: Instant
+    package var items: [Item]
+}
+
+package struct Fetch: Hashable, Sendable {
+    package var journal: JournalID
+    package var epoch: UInt64
+    package var previousOffset: UInt64
+    package var previousEpoch: UInt64
+}
+
+/// The reply to `Fetch`: complete frames from `offset` on, and the current state of the sender's copy.
+package struct Fetched: Hashable, Sendable {
+    package var journal: JournalID
+    package var epoch: UInt64
+    package var offset: UInt64
+    package var lastEpoch: UInt64
+    package var end: UInt64
+    package var isWhole: Bool
+    package var bytes: [UInt8]
+}
+
+/// A final delivery outcome that a node learned after it had lost ownership of the journal.
+package struct LateOutcome: Hashable, Sendable {
+    package var journal: JournalID
+    /// The epoch in which the delivery sent the final dot of DATA.
+    package var epoch: UInt64
+    package var message: MessageID
+    package var recipient: UInt32
+    /// The outcome, encoded as the body of an `outcome` frame.
+    package var outcome: [UInt8]
+    package init(journal: JournalID, epoch: UInt64, message: MessageID, recipient: UInt32, outcome: [UInt8]) {
+        self.journal = journal
+        self.epoch = epoch
+        self.message = message
+        self.recipient = recipient
+        self.outcome = outcome
+    }
+}
+
+/// An accepted message: the fingerprint that identifies resubmissions of it, its id, and the time since it was accepted.
+package struct TakenMessage: Hashable, Sendable {
+    package var fingerprint: Fingerprint
+    package var id: MessageID
+    package var age: Duration
+    package init(fingerprint: Fingerprint, id: MessageID, age: Duration) {
+        self.fingerprint = fingerprint
+        self.id = id
+        self.age = age
+    }
+}
+
+/// A query or command that one node forwards to another (`queue.md`, 'Commands').
+package struct Ask: Hashable, Sendable {
+    package var id: ULID
+    /// How long the sender waits for the answer.
+    package var timeout: Duration
+    package var what: [UInt8]
+    package init(id: ULID, timeout: Duration, what: [UInt8]) {
+        self.id = id
+        self.timeout = timeout
+        self.what = what
+    }
+}
+
+package struct Answer: Hashable, Sendable {
+    package var id: ULID
+    package var part: UInt32
+    package var hasMore: Bool
+    package var what: [UInt8]
+    package init(id: ULID, part: UInt32, hasMore: Bool, what: [UInt8]) {
+        self.id = id
+        self.part = part
+        self.hasMore = hasMore
+        self.what = what
+    }
+}

@@ -1,0 +1,257 @@
+package import Primitives
+
+/// The state machine for one journal on one node: its promise, its copy and its role (`protocol.md`, 'What a replica
+/// keeps' and 'Rules').
+///
+/// It does no I/O: the caller supplies the time and carries out the effects in order. An answer that depends on the
+/// disk is deferred until all earlier disk requests are durable.
+///
+/// The rules are in `ReplicaGranting` (probe, claim, release, death), `ReplicaAppending` (append, fetch),
+/// `ReplicaClaiming` (from probe to takeover) and `ReplicaOwning` (append, commit, lease).
+package struct Replica: Sendable {
+    /// Whether the promise still binds this replica, that is, keeps it from granting another node's claim.
+    enum PromiseState: Hashable, Sendable {
+        /// Nothing was ever promised.
+        case free
+        case binding(until: Instant)
+        /// The promise stopped binding at this time.
+        case ended(at: Instant)
+    }
+
+    enum Role: Sendable {
+        case follower
+        case claiming(Claim)
+        case owning(Ownership)
+    }
+
+    /// An action that is deferred until the disk has synced.
+    enum DeferredAction: Sendable {
+        indirect case send(ReplicaID, Message)
+        case ownPromise(epoch: UInt64)
+        case ownBytes(epoch: UInt64, end: UInt64)
+        case caughtUp(generation: UInt64)
+        case copyComplete(epoch: UInt64)
+    }
+
+    package let journal: JournalID
+    let me: ReplicaID
+    /// When this replica was loaded or created. Expiry times do not survive a restart, so a stored promise binds for a
+    /// full lease from then.
+    let upSince: Instant
+    package internal(set) var copy: JournalCopy
+    package internal(set) var promise: Promise?
+    var promiseState: PromiseState
+    /// The incarnation of the peer process that last used the promised epoch; 0 if none has since this process started.
+    var ownerIncarnation: UInt64 = 0
+    var role = Role.follower
+    /// The known commit offset. It never exceeds the end of this copy.
+    package internal(set) var committed: UInt64 = 0
+    /// The commit offset as of the last time that this copy had caught up with the owner's end. If the owner had by then cancelled
+    /// a message accepted below this offset, the cancelling frame is in this copy too.
+    package internal(set) var settled: UInt64 = 0
+    var abandonedDisks: Set<ReplicaID> = []
+    /// The most recently seen disk of each other node, as of the start of the last claim.
+    var presentNodes: [ReplicaID]?
+    /// When the last `Append` arrived from an owner.
+    var appendedAt = Instant(nanoseconds: .min)
+    /// The replica set of a journal that is being opened and has no `open` frame yet.
+    var opening: [ReplicaID]?
+
+    // The timing of this node's next claim.
+    var backOff = BackOff()
+    var notBefore = Instant(nanoseconds: .min)
+    var supportedOtherClaimAt: Instant?
+    /// The highest epoch that any replica is known to have promised.
+    var highestSeen: UInt64 = 0
+    /// The last release that this process received. It is cleared when the releasing owner is proved dead.
+    var lastRelease: (epoch: UInt64, owner: ReplicaID)?
+    /// The replica that should claim first when this epoch is released.
+    var nominee: (epoch: UInt64, successor: ReplicaID)?
+
+    private var asked = DiskMark(0)
+    private var durable = DiskMark(0)
+    private var promiseMark = DiskMark(0)
+    private var deferred = Deque<(mark: DiskMark, what: DeferredAction)>()
+
+    /// Creates a replica from its stored state. A promise to this node no longer binds; a promise to another node binds
+    /// for a full lease again.
+    package init(
+        journal: JournalID, me: ReplicaID, copy: JournalCopy, promise: Promise?, settings: ClusterSettings,
+        at now: Instant
+    ) {
+        self.journal = journal
+        self.me = me
+        self.copy = copy
+        self.promise = promise
+        upSince = now
+        promiseState =
+            switch promise {
+            case nil: .free
+            case let promise? where promise.owner == me || settings.has(.noBootWait): .ended(at: now)
+            case let promise?: .binding(until: now + promise.lease)
+            }
+    }
+
+    package var promisedEpoch: UInt64 { promise?.epoch ?? 0 }
+    mutating func promisedEpochInPlace() -> UInt64 { promisedEpoch }
+
+    /// The replica set `R(J)`: the one that the copy names, or else the one that the journal is being opened with.
+    package var replicas: [ReplicaID] { copy.replicas ?? opening ?? [] }
+
+    /// The replicas that vote on claims: all except those that the operator has abandoned (`protocol.md`, 'Lost majority') and
+    /// those in `lostHalf`.
+    var members: [ReplicaID] {
+        let lost = abandonedDisks.union(lostHalf)
+        return lost.isEmpty ? replicas : replicas.filter { !lost.contains($0) }
+    }
+
+    /// The members whose disks have since been replaced, if they are exactly half of the set (`protocol.md`, 'Lost half').
+    var lostHalf: [ReplicaID] {
+        guard abandonedDisks.isEmpty, let presentNodes, replicas.count.isMultiple(of: 2) else { return [] }
+        let lost = replicas.filter { replica in
+            presentNodes.contains { $0.node == replica.node && $0 != replica }
+        }
+        return lost.count == replicas.count / 2 ? lost : []
+    }
+
+    /// The owner's view, while this node is the owner.
+    package var owner: JournalOwner? {
+        if case .owning(let ownership) = role { ownership.owner } else { nil }
+    }
+
+    /// The time left on this node's lease, or on its promise to another node; nil if there is none or it never expires.
+    package func leaseLeft(at now: Instant) -> Duration? {
+        if let owner { return owner.leaseEnd.map { max(.zero, $0 - now) } }
+        guard case .binding(let until) = promiseState else { return nil }
+        return max(.zero, until - now)
+    }
+
+    /// Whether the owner that wrote the copy's last frame still has this replica's promise, and was heard from since start-up.
+    package var hasSameOwner: Bool { ownerIncarnation != 0 && promisedEpoch == copy.lastEpoch }
+
+    /// Whether this disk is outside the replica set: it was removed, or never finished joining.
+    var isOutsideReplicaSet: Bool { opening == nil && !replicas.contains(me) }
+
+    /// Whether the promise expired at least a lease ago without a new owner. The copy may have been removed from the
+    /// set while this node was down.
+    func isLongOwnerless(at now: Instant) -> Bool {
+        guard case .follower = role, !copy.isEmpty, let promise, let ended = endedAt(now) else { return false }
+        return now - ended >= promise.lease
+    }
+
+    package var isClaiming: Bool {
+        if case .claiming = role { true } else { false }
+    }
+
+    // MARK: Disk requests
+
+    private mutating func nextMark() -> DiskMark {
+        asked.number += 1
+        return asked
+    }
+
+    mutating func store(_ promise: Promise, _ turn: inout ClusterTurn) {
+        promiseMark = nextMark()
+        turn.ask(disk: .storePromise(journal, promise, promiseMark))
+    }
+
+    mutating func isWaitingForDisk() -> Bool { durable < asked }
+
+    var isPromiseDurable: Bool { durable >= promiseMark }
+
+    mutating func write(_ bytes: [UInt8], at offset: UInt64, _ turn: inout ClusterTurn) {
+        turn.ask(disk: .write(journal, offset: offset, bytes, nextMark()))
+    }
+
+    mutating func writeWithGaps(_ bytes: [UInt8], at offset: UInt64, _ turn: inout ClusterTurn) {
+        // Write the `open` frame separately, because only a plain `write` creates the file.
+        let first = offset == 0 ? frameLength(bytes, of: journal, at: 0) ?? 0 : 0
+        if first > 0 { write(Array(bytes[..<first]), at: 0, &turn) }
+        turn.ask(disk: .writeWithGaps(journal, offset: offset + UInt64(first), Array(bytes[first...]), nextMark()))
+    }
+
+    mutating func cut(to offset: UInt64, _ turn: inout ClusterTurn) {
+        // Treat gaps as committed: frames that were rewritten inside a gap could never be read.
+        let committed = offset == 0 ? committed : max(committed, copy.lastGapEnd)
+        guard offset >= committed else {
+            return turn.ask(
+                .stop("journal \(journal): asked to truncate at \(offset), below the committed offset (\(committed))"))
+        }
+        guard offset < copy.end else { return }
+        copy.cut(to: offset)
+        if !turn.settings.has(.noCut) { turn.ask(disk: .cut(journal, to: offset, nextMark())) }
+        turn.effects.append(.unwound(journal, to: offset))
+    }
+
+    mutating func entomb(_ tombstone: Tombstone, _ turn: inout ClusterTurn) -> DiskMark {
+        let mark = nextMark()
+        turn.ask(disk: .entomb(tombstone, mark))
+        return mark
+    }
+
+    /// Performs the action once all disk requests made so far are durable.
+    mutating func afterSync(_ what: DeferredAction, _ turn: inout ClusterTurn) {
+        if durable == asked { return perform(what, &turn) }
+        deferred.append((asked, what))
+    }
+
+    /// Handles the disk's report that all requests up to `mark` are durable, and performs the actions that waited for
+    /// them.
+    package mutating func stored(through mark: DiskMark, _ turn: inout ClusterTurn) {
+        durable = max(durable, min(mark, asked))
+        while let first = deferred.first, first.mark <= durable {
+            _ = deferred.popFirst()
+            perform(first.what, &turn)
+        }
+    }
+
+    private mutating func perform(_ what: DeferredAction, _ turn: inout ClusterTurn) {
+        switch what {
+        case .send(let peer, let message): turn.send(message, to: peer)
+        case .ownPromise(let epoch): ownPromiseStored(epoch, &turn)
+        case .ownBytes(let epoch, let end): ownBytesDurable(epoch, upTo: end, &turn)
+        case .caughtUp(let generation):
+            if generation == copy.generation { becomeWhole(&turn) }
+        case .copyComplete(let epoch): copyCompleted(epoch, &turn)
+        }
+    }
+
+    mutating func becomeWhole(_ turn: inout ClusterTurn) {
+        guard !copy.isWhole else { return }
+        copy.isWhole = true
+        turn.ask(disk: .whole(journal))
+    }
+
+    // MARK: Time
+
+    /// When the promise stopped binding; nil while it binds. After a restart, a promise to another node binds for its
+    /// full lease.
+    func endedAt(_ now: Instant) -> Instant? {
+        switch promiseState {
+        case .free: return upSince
+        case .ended(let at): return at
+        case .binding(let until):
+            guard let promise else { return upSince }
+            let end = max(until, upSince + promise.lease)
+            return end <= now ? end : nil
+        }
+    }
+
+    /// Makes this replica a follower. Its promise remains, but a promise to itself stops binding.
+    mutating func stepDown(_ reason: LossReason, _ turn: inout ClusterTurn) {
+        let former = role
+        role = .follower
+        if let promise, promise.owner == me { promiseState = .ended(at: turn.now) }
+        switch former {
+        case .follower: break
+        case .claiming(let claim):
+            // Send `Release` only after stepping down, because it frees the replicas to grant another node's claim.
+            for replica in claim.askedAt.keys.sorted() {
+                turn.send(.release([JournalEpoch(journal, claim.epoch)]), to: replica)
+            }
+            turn.effects.append(.lost(journal, epoch: claim.epoch, reason))
+        case .owning(let ownership):
+            turn.effects.append(.lost(journal, epoch: ownership.owner.epoch, reason))
+        }
+    }
+}

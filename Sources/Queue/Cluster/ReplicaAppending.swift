@@ -1,0 +1,160 @@
+internal import Journal
+internal import Primitives
+
+/// How a follower handles an owner's `Append` and a claimant's `Fetch` (`protocol.md`, 'Append', 'Takeover', 'Damaged
+/// copy').
+///
+/// Log matching (Raft §5.3): the replica must already hold the frame that precedes the sent ones. It truncates its copy
+/// at the first frame whose epoch differs, and never truncates matching frames. It acknowledges the end of *this
+/// message's* frames, not the end of its copy.
+extension Replica {
+    mutating func appended(_ append: Append, from sender: ReplicaID, incarnation: UInt64, _ turn: inout ClusterTurn) {
+        guard append.epoch >= promisedEpoch || turn.settings.has(.appendNoEpoch) else {
+            return afterSync(
+                .send(sender, .fenced(Fenced(journal: journal, epoch: append.epoch, promised: promisedEpoch))), &turn)
+        }
+        let frames = walkFrames(append.bytes, of: journal, at: append.previousOffset)
+        guard areValid(frames, of: append.bytes, after: append.previousEpoch, upTo: append.epoch) else { return }
+        if append.epoch > promisedEpoch || promise?.owner != sender { follow(append, sender, &turn) }
+        ownerIncarnation = incarnation
+        appendedAt = turn.now
+        // If this node is still the owner here, the epoch has two owners.
+        if case .owning = role {
+            return turn.ask(.stop("journal \(journal): epoch \(append.epoch) has two owners"))
+        }
+
+        let previous = copy.runs.epoch(endingAt: append.previousOffset)
+        guard let previous, previous == append.previousEpoch || turn.settings.has(.previousOffsetOnly) else {
+            return afterSync(.send(sender, mismatch(at: append.previousOffset, append.epoch)), &turn)
+        }
+        store(frames, of: append.bytes, &turn)
+        let reached = frames.last?.end ?? append.previousOffset
+        if turn.settings.has(.cutAlways) { cut(to: reached, &turn) }
+        committed = max(committed, min(append.committed, reached))
+        if reached >= append.ownerEnd { settled = committed }
+        if !copy.isWhole {
+            let goal = turn.settings.has(.repairToCommitted) ? append.committed : append.ownerEnd
+            if reached >= goal { afterSync(.caughtUp(generation: copy.generation), &turn) }
+        }
+        let end = turn.settings.has(.durableFileEnd) ? copy.end : reached
+        let answer = Message.durable(Durable(journal: journal, epoch: append.epoch, end: end))
+        if turn.settings.has(.acknowledgeUnsynced) { return turn.send(answer, to: sender) }
+        afterSync(.send(sender, answer), &turn)
+    }
+
+    /// Whether `bytes` consist entirely of complete frames whose epochs never decrease and lie between `previous` and
+    /// `newest`.
+    func areValid(_ frames: [FrameSummary], of bytes: [UInt8], after previous: UInt64, upTo newest: UInt64) -> Bool {
+        var epoch = previous
+        for frame in frames {
+            guard frame.epoch >= epoch, frame.epoch <= newest else { return false }
+            epoch = frame.epoch
+        }
+        return frames.storedLength == bytes.count
+    }
+
+    /// Promises the append's epoch to its sender. The promise does not block other claims yet, because the sender counts this
+    /// replica towards its lease only after a renewal.
+    private mutating func follow(_ append: Append, _ sender: ReplicaID, _ turn: inout ClusterTurn) {
+        stepDown(.fenced(by: append.epoch), &turn)
+        let followed = Promise(epoch: append.epoch, owner: sender, lease: append.lease)
+        promise = followed
+        promiseState = .ended(at: turn.now)
+        highestSeen = max(highestSeen, append.epoch)
+        if !turn.settings.has(.appendPromiseUnsynced) { store(followed, &turn) }
+    }
+
+    /// Adds these frames to the copy: truncates it where it conflicts, and writes the missing ones.
+    mutating func store(_ frames: [FrameSummary], of bytes: [UInt8], _ turn: inout ClusterTurn) {
+        let (present, difference) = copy.compare(frames)
+        guard present < frames.count else { return }
+        var missing = present == 0 ? frames : Array(frames[present...])
+        var tail = present == 0 ? bytes : Array(bytes[frames[..<present].storedLength...])
+        if missing[0].isGap {
+            // This copy may already have the first frames that the gap replaces. Keep them, and shorten the gap to the rest.
+            let start = copy.runs.end(of: missing[0].epoch, from: missing[0].offset)
+            guard start + UInt64(FrameHeader.size) <= missing[0].end else {
+                return turn.ask(.stop("journal \(journal): a peer's gap ends within a frame, at \(missing[0].end)"))
+            }
+            let gap = Gap(start..<missing[0].end, epoch: missing[0].epoch)
+            (missing[0].offset, missing[0].length) = (start, gap.range.count)
+            tail.replaceSubrange(..<FrameHeader.size, with: gap.frame(of: journal))
+        }
+        let start = missing[0].offset
+        if difference != nil { cut(to: start, &turn) }
+        guard start == copy.end else { return }
+        copy.append(missing, in: tail, at: start)
+        if copy.lastGapEnd > start { writeWithGaps(tail, at: start, &turn) } else { write(tail, at: start, &turn) }
+        turn.effects.append(.replicated(journal, offset: start, tail, missing))
+    }
+
+    /// Deletes the copy after this disk's removal from the replica set is committed. The promise remains. No tombstone
+    /// is written, because that would make all other disks delete their copies.
+    mutating func deleteUnwantedCopy(askedAt: Instant, _ turn: inout ClusterTurn) {
+        // If frames arrived after this node asked whether its copy is needed, an owner may already be sending it a new copy.
+        guard case .follower = role, !copy.isEmpty, appendedAt < askedAt else { return }
+        // Mark the empty copy as damaged, or its vote could elect a claimant with an outdated replica set and outdated frames.
+        if !turn.settings.has(.removedVotes) {
+            copy.isWhole = false
+            turn.ask(disk: .damaged(journal))
+        }
+        committed = 0
+        settled = 0
+        cut(to: 0, &turn)
+    }
+
+    private func mismatch(at offset: UInt64, _ epoch: UInt64) -> Message {
+        let hint = copy.runs.runStart(endingAt: offset)
+        return .mismatch(
+            Mismatch(
+                journal: journal, epoch: epoch, end: copy.end, hint: hint,
+                hintEpoch: copy.runs.epoch(endingAt: hint) ?? 0))
+    }
+
+    // MARK: Fetch
+
+    /// Answers `Fetch` only while the promise is to this claimant, which guarantees that the copy has not changed since
+    /// the grant.
+    mutating func fetching(_ fetch: Fetch, by claimant: ReplicaID, _ turn: inout ClusterTurn) {
+        guard mayFetch(fetch.epoch, claimant, turn) else {
+            let fenced = Fenced(journal: journal, epoch: fetch.epoch, promised: promisedEpoch)
+            return afterSync(.send(claimant, .fenced(fenced)), &turn)
+        }
+        guard copy.runs.epoch(endingAt: fetch.previousOffset) == fetch.previousEpoch else {
+            return turn.send(mismatch(at: fetch.previousOffset, fetch.epoch), to: claimant)
+        }
+        turn.ask(
+            disk: .read(
+                ReadRequest(
+                    journal: journal, epoch: fetch.epoch, generation: copy.generation, offset: fetch.previousOffset,
+                    count: Int(min(copy.end - fetch.previousOffset, turn.settings.chunk)),
+                    purpose: .fetch(by: claimant))))
+    }
+
+    mutating func fetchRead(_ request: ReadRequest, _ bytes: [UInt8], by claimant: ReplicaID, _ turn: inout ClusterTurn)
+    {
+        guard mayFetch(request.epoch, claimant, turn), request.generation == copy.generation else { return }
+        let frames = walkFrames(bytes, of: journal, at: request.offset)
+        if frames.isEmpty, request.offset < copy.end { return readWholeFrame(request, bytes, &turn) }
+        let whole = frames.storedLength
+        let fetched = Fetched(
+            journal: journal, epoch: request.epoch, offset: request.offset, lastEpoch: copy.lastEpoch, end: copy.end,
+            isWhole: copy.isWhole, bytes: whole == bytes.count ? bytes : Array(bytes[..<whole]))
+        turn.send(.fetched(fetched), to: claimant)
+    }
+
+    private func mayFetch(_ epoch: UInt64, _ claimant: ReplicaID, _ turn: ClusterTurn) -> Bool {
+        turn.settings.has(.fetchUnfenced) || (promise?.epoch == epoch && promise?.owner == claimant)
+    }
+
+    /// Repeats a read that ended inside its first frame, now with that frame's full length.
+    func readWholeFrame(_ request: ReadRequest, _ bytes: [UInt8], _ turn: inout ClusterTurn) {
+        guard let length = frameLength(bytes, of: journal, at: request.offset), length > request.count else {
+            // A valid frame must start here: either the scan at start-up found it, or this process wrote it.
+            return turn.ask(.stop("journal \(journal): the bytes at \(request.offset) differ from those written"))
+        }
+        var longer = request
+        longer.count = length
+        turn.ask(disk: .read(longer))
+    }
+}

@@ -1,0 +1,319 @@
+internal import Primitives
+
+/// How a replica becomes the journal's owner (`protocol.md`, 'Claim', 'Takeover', 'Who claims').
+///
+/// The claimant sends `Probe`. If a majority would grant, it stores a promise to itself, sends `Claim`, and completes
+/// its copy from the best one that was granted. Any failure releases the claim, and the next one starts after a delay.
+extension Replica {
+    /// Starts a claim. `probesFirst` is false for a new journal: no other node knows it, so it needs no probe.
+    mutating func startClaim(probesFirst: Bool = true, _ turn: inout ClusterTurn) {
+        guard case .follower = role, replicas.contains(me) else { return }
+        let members = members
+        // The excluded disks may have promised higher epochs to each other, so choose an epoch far above any of those.
+        let epoch = max(promisedEpoch, highestSeen) + (members.count < replicas.count ? 1 << 20 : 1)
+        guard case .grant = verdict(on: epoch, for: me, turn) else { return }
+        if turn.settings.has(.resumeEpoch), promise?.owner == me, promiseState == .ended(at: upSince) {
+            return resume(&turn)
+        }
+        let claim = Claim(
+            epoch: epoch, lease: turn.settings.lease, replicas: members, stage: .probing(would: [me]),
+            deadline: turn.now + turn.settings.claimTimeout, probedAt: turn.now)
+        role = .claiming(claim)
+        guard probesFirst, members.count > 1 else { return promiseSelf(claim, &turn) }
+        for replica in members where replica != me {
+            turn.send(.probe(ClaimRequest(sentAt: turn.now, items: [claim.item(journal)])), to: replica)
+        }
+    }
+
+    /// For the mutant `resume-epoch`: a restarted owner continues in its old epoch.
+    private mutating func resume(_ turn: inout ClusterTurn) {
+        var claim = Claim(
+            epoch: promisedEpoch, lease: turn.settings.lease, replicas: replicas, stage: .completing,
+            deadline: .distantFuture, probedAt: turn.now)
+        for replica in replicas where replica != me {
+            claim.bound[replica] = turn.now + ClusterSettings.counted(claim.lease)
+        }
+        becomeOwner(claim, replicas, &turn)
+    }
+
+    private mutating func promiseSelf(_ claim: Claim, _ turn: inout ClusterTurn) {
+        // Recheck the grant rule: the previous owner may have renewed this replica's promise since the probe.
+        guard verdict(on: claim.epoch, for: me, turn) == .grant || turn.settings.has(.selfGrantUnchecked) else {
+            return giveUp(&turn)
+        }
+        var claim = claim
+        claim.stage = .promising
+        claim.deadline = .distantFuture
+        role = .claiming(claim)
+        let own = Promise(epoch: claim.epoch, owner: me, lease: claim.lease)
+        promise = own
+        promiseState = .ended(at: turn.now)
+        highestSeen = max(highestSeen, claim.epoch)
+        if turn.settings.has(.ownPromiseUnsynced) { return ownPromiseStored(claim.epoch, &turn) }
+        store(own, &turn)
+        afterSync(.ownPromise(epoch: claim.epoch), &turn)
+    }
+
+    /// Sends `Claim` to the other replicas, now that this node's own promise is synced.
+    mutating func ownPromiseStored(_ epoch: UInt64, _ turn: inout ClusterTurn) {
+        guard case .claiming(var claim) = role, claim.epoch == epoch, case .promising = claim.stage else { return }
+        claim.stage = .asking
+        claim.deadline = turn.now + turn.settings.grantTimeout
+        claim.grants[me] = offer(epoch, turn)
+        role = .claiming(claim)
+        ask(claim.replicas, &turn)
+        evaluateGrants(&turn)
+    }
+
+    /// Sends `Claim` to the members of `set` that have not been asked yet.
+    private mutating func ask(_ set: [ReplicaID], _ turn: inout ClusterTurn) {
+        guard case .claiming(var claim) = role else { return }
+        for replica in set where replica != me && claim.askedAt[replica] == nil {
+            claim.askedAt[replica] = turn.now
+            turn.send(.claim(ClaimRequest(sentAt: turn.now, items: [claim.item(journal)])), to: replica)
+        }
+        role = .claiming(claim)
+    }
+
+    // MARK: Answers
+
+    mutating func answered(
+        _ item: ClaimAnswers.Item, sentAt: Instant, by replica: ReplicaID, _ turn: inout ClusterTurn
+    ) {
+        guard case .claiming(var claim) = role, replica != me else { return }
+        if case .would(let offer) = item, offer.epoch == claim.epoch, sentAt == claim.witnessesAskedAt {
+            claim.witnessed[replica] = offer
+            role = .claiming(claim)
+            return evaluateGrants(&turn)
+        }
+        guard claim.replicas.contains(replica) || claim.askedAt[replica] != nil else { return }
+        switch (item, claim.stage) {
+        case (.would(let offer), .probing(var would)):
+            guard offer.epoch == claim.epoch, sentAt == claim.probedAt else { return }
+            would.insert(replica)
+            claim.stage = .probing(would: would)
+            if turn.settings.has(.probeAsGrant) {
+                claim.record(offer, from: replica, sentAt: sentAt, turn.settings, turn.now)
+            }
+            role = .claiming(claim)
+            if would.count > claim.replicas.count / 2 { promiseSelf(claim, &turn) }
+        case (.granted(let offer), .asking), (.granted(let offer), .fetching), (.granted(let offer), .completing):
+            guard offer.epoch == claim.epoch, claim.askedAt[replica] == sentAt else { return }
+            claim.record(offer, from: replica, sentAt: sentAt, turn.settings, turn.now)
+            role = .claiming(claim)
+            if case .asking = claim.stage { evaluateGrants(&turn) }
+        case (.refused(_, claim.epoch, let promised, let expiresIn), .probing),
+            (.refused(_, claim.epoch, let promised, let expiresIn), .asking):
+            // Ignore a refusal from a replica that has already granted: it only answers a duplicate of the same claim.
+            guard claim.grants[replica] == nil, claim.replicas.contains(replica) else { return }
+            highestSeen = max(highestSeen, promised)
+            claim.refusals[replica] = promised < claim.epoch ? expiresIn : .zero
+            // The refusing replica may soon learn that the owner is gone, so retry the probe early instead of waiting for the other
+            // answers.
+            if case .probing = claim.stage {
+                claim.deadline = min(claim.deadline, turn.now + ClusterSettings.firstRetry)
+            }
+            role = .claiming(claim)
+            if claim.isMajorityImpossible { giveUp(&turn) }
+        default: return
+        }
+    }
+
+    /// Once the grants suffice, selects the best copy and starts fetching from it, unless it is this node's own.
+    private mutating func evaluateGrants(_ turn: inout ClusterTurn) {
+        guard case .claiming(var claim) = role, case .asking = claim.stage else { return }
+        guard isGranted(claim, by: claim.replicas, turn) else { return askWitnesses(&turn) }
+        if let better = claim.betterWitness(me, turn.settings) { return ask([better], &turn) }
+        let best = claim.best(me, turn.settings)
+        guard best != me, let offer = claim.grants[best] else {
+            claim.stage = .completing
+            role = .claiming(claim)
+            return afterSync(.copyComplete(epoch: claim.epoch), &turn)
+        }
+        claim.stage = .fetching(from: best, offer: offer)
+        claim.deadline = turn.now + turn.settings.grantTimeout
+        role = .claiming(claim)
+        fetch(from: best, at: min(copy.end, offer.end), claim.epoch, &turn)
+    }
+
+    private func isGranted(_ claim: Claim, by set: [ReplicaID], _ turn: ClusterTurn) -> Bool {
+        guard !lostHalf.isEmpty else { return claim.isGranted(by: set, witnesses: witnesses, turn.settings) }
+        if let removed = memberToRestore(claim, turn), claim.grants[removed] == nil { return false }
+        return claim.isGranted(byHalf: set, witnesses: witnesses)
+    }
+
+    /// The most recently removed member, if it still has a whole copy. It must then grant the claim too, because it and the lost
+    /// half would be a majority of the previous replica set (`protocol.md`, 'Lost half').
+    private func memberToRestore(_ claim: Claim, _ turn: ClusterTurn) -> ReplicaID? {
+        guard !lostHalf.isEmpty, !turn.settings.has(.halfWithoutRemoved), let removed = copy.lastRemoved,
+            (claim.grants[removed] ?? claim.witnessed[removed])?.isWhole == true
+        else { return nil }
+        return removed
+    }
+
+    /// The other nodes outside the replica set. They may have been added to it by frames that damaged copies have lost. A journal
+    /// that was opened with one replica has no witnesses, because its set never changes.
+    private var witnesses: [ReplicaID]? {
+        guard abandonedDisks.isEmpty, replicas.count > 1 || copy.isSetShrunk else { return [] }
+        return presentNodes?.filter { !members.contains($0) }
+    }
+
+    /// Probes the witnesses when all members have granted, but are only half of the set or have too few whole copies. The witnesses
+    /// must confirm that they know of no other replica set.
+    private mutating func askWitnesses(_ turn: inout ClusterTurn) {
+        if case .claiming(let claim) = role, let removed = memberToRestore(claim, turn) { ask([removed], &turn) }
+        guard case .claiming(var claim) = role, claim.witnessesAskedAt == nil, claim.isGranted(byAll: members),
+            let witnesses
+        else { return }
+        claim.witnessesAskedAt = turn.now
+        role = .claiming(claim)
+        for replica in witnesses {
+            turn.send(.probe(ClaimRequest(sentAt: turn.now, items: [claim.item(journal)])), to: replica)
+        }
+    }
+
+    // MARK: Completing the copy
+
+    private func fetch(from source: ReplicaID, at offset: UInt64, _ epoch: UInt64, _ turn: inout ClusterTurn) {
+        let previous = copy.runs.epoch(endingAt: offset) ?? 0
+        turn.send(
+            .fetch(Fetch(journal: journal, epoch: epoch, previousOffset: offset, previousEpoch: previous)), to: source)
+    }
+
+    mutating func fetchMismatch(_ mismatch: Mismatch, from source: ReplicaID, _ turn: inout ClusterTurn) {
+        guard case .claiming(let claim) = role, claim.epoch == mismatch.epoch,
+            case .fetching(source, _) = claim.stage
+        else { return }
+        fetch(from: source, at: copy.runs.boundary(for: mismatch), claim.epoch, &turn)
+    }
+
+    mutating func fetched(_ fetched: Fetched, from source: ReplicaID, _ turn: inout ClusterTurn) {
+        guard case .claiming(var claim) = role, claim.epoch == fetched.epoch,
+            case .fetching(source, let offer) = claim.stage
+        else { return }
+        // The source's copy must be exactly what its grant reported; it may have been damaged since.
+        guard isAsGranted(fetched, offer, turn) else { return giveUp(&turn) }
+        let frames = walkFrames(fetched.bytes, of: journal, at: fetched.offset)
+        let newest = turn.settings.has(.fetchUnfenced) ? .max : offer.lastEpoch
+        guard let previous = copy.runs.epoch(endingAt: fetched.offset),
+            areValid(frames, of: fetched.bytes, after: previous, upTo: newest)
+        else { return }
+        store(frames, of: fetched.bytes, &turn)
+        let reached = frames.last?.end ?? fetched.offset
+        let takesLess = turn.settings.has(.fetchUnchecked) || turn.settings.has(.fetchUnfenced)
+        if reached < offer.end, !(takesLess && fetched.bytes.isEmpty) {
+            guard !fetched.bytes.isEmpty else { return giveUp(&turn) }
+            claim.deadline = turn.now + turn.settings.grantTimeout
+            role = .claiming(claim)
+            return fetch(from: source, at: reached, claim.epoch, &turn)
+        }
+        claim.stage = .completing
+        claim.deadline = .distantFuture
+        role = .claiming(claim)
+        afterSync(.copyComplete(epoch: claim.epoch), &turn)
+    }
+
+    private func isAsGranted(_ fetched: Fetched, _ offer: ClaimAnswers.Offer, _ turn: ClusterTurn) -> Bool {
+        if turn.settings.has(.fetchUnchecked) || turn.settings.has(.fetchUnfenced) { return true }
+        return fetched.lastEpoch == offer.lastEpoch && fetched.end == offer.end && (fetched.isWhole || !offer.isWhole)
+    }
+
+    /// Finishes the claim once the completed copy is synced. If that copy names another replica set, that set must
+    /// grant too.
+    mutating func copyCompleted(_ epoch: UInt64, _ turn: inout ClusterTurn) {
+        guard case .claiming(var claim) = role, claim.epoch == epoch, case .completing = claim.stage else { return }
+        let set = members
+        guard set.contains(me) else { return giveUp(&turn) }
+        guard isGranted(claim, by: set, turn) else {
+            claim.replicas = set
+            claim.stage = .asking
+            claim.deadline = turn.now + turn.settings.grantTimeout
+            claim.grants[me] = offer(epoch, turn)
+            role = .claiming(claim)
+            ask(set, &turn)
+            return askWitnesses(&turn)
+        }
+        becomeOwner(claim, memberToRestore(claim, turn).map { replicas + [$0] } ?? set, &turn)
+    }
+
+    private mutating func becomeOwner(_ claim: Claim, _ set: [ReplicaID], _ turn: inout ClusterTurn) {
+        let owner = JournalOwner(
+            granted: journal, replicas: set, me: me, epoch: claim.epoch, lease: claim.lease, end: copy.end,
+            bound: claim.bound)
+        guard owner.holdsLease(for: .zero, at: turn.now) || turn.settings.has(.minorityClaim) else {
+            return awaitRenewals(claim, &turn)
+        }
+        becomeWhole(&turn)
+        backOff.reset()
+        role = .owning(Ownership(owner: owner, lastEpoch: copy.lastEpoch, at: turn.now))
+        turn.effects.append(.won(journal, epoch: claim.epoch, isEmpty: copy.isEmpty, from: predecessor))
+    }
+
+    /// The grants' lease has expired. With slow disks a new claim would be just as late, so keep this one and await renewals.
+    private mutating func awaitRenewals(_ claim: Claim, _ turn: inout ClusterTurn) {
+        guard turn.settings.disks.longestWait > .zero else { return giveUp(&turn) }
+        var claim = claim
+        claim.stage = .renewing
+        claim.deadline = turn.now + claim.lease
+        role = .claiming(claim)
+    }
+
+    mutating func completeIfRenewed(_ turn: inout ClusterTurn) {
+        guard case .claiming(var claim) = role, case .renewing = claim.stage else { return }
+        let (set, now) = (members, turn.now)
+        guard set.count(where: { $0 == me || claim.bound[$0] ?? now > now }) > set.count / 2 else { return }
+        claim.stage = .completing
+        role = .claiming(claim)
+        copyCompleted(claim.epoch, &turn)
+    }
+
+    /// How the epoch of the copy's last frame ended. The release of any other epoch is ignored: it came from a claimant
+    /// that wrote nothing.
+    private var predecessor: Predecessor {
+        guard let lastRelease, lastRelease.epoch == copy.lastEpoch else { return .gone }
+        return .released(lastRelease.owner)
+    }
+
+    // MARK: Failure
+
+    /// Abandons the claim, releases its grants, and sets the delay before the next claim.
+    mutating func giveUp(_ turn: inout ClusterTurn) {
+        guard case .claiming(let claim) = role else { return }
+        stepDown(.claimFailed, &turn)
+        var isProbe = false
+        if case .probing = claim.stage { isProbe = true }
+        let delay =
+            if let last = claim.refusals.values.max(), last > .zero, isProbe || claim.isMajorityImpossible {
+                backOff.promiseEndsSoon(in: last)
+            } else {
+                backOff.failed(chance: jitter(claim.epoch))
+            }
+        notBefore = turn.now + delay
+    }
+
+    /// A fraction from 0 to 1 that differs by node, journal and epoch, so that competing claimants retry at different
+    /// times.
+    private func jitter(_ epoch: UInt64) -> Double {
+        var random = SeededRandom(seed: WhoClaims.weight(of: me, for: journal) &+ epoch)
+        return random.fraction()
+    }
+
+    mutating func claimTick(_ turn: inout ClusterTurn) {
+        if case .claiming(let claim) = role, turn.now >= claim.deadline { giveUp(&turn) }
+    }
+}
+
+extension Claim {
+    fileprivate func item(_ journal: JournalID) -> ClaimRequest.Item {
+        ClaimRequest.Item(journal: journal, epoch: epoch, lease: lease)
+    }
+
+    fileprivate mutating func record(
+        _ offer: ClaimAnswers.Offer, from replica: ReplicaID, sentAt: Instant, _ settings: ClusterSettings,
+        _ now: Instant
+    ) {
+        grants[replica] = offer
+        let from = settings.has(.countFromReceipt) ? now : sentAt
+        bound[replica] = max(bound[replica] ?? Instant(nanoseconds: .min), from + ClusterSettings.counted(lease))
+    }
+}

@@ -1,0 +1,302 @@
+internal import Journal
+internal import Primitives
+
+/// How an owner appends, replicates and commits frames (`protocol.md`, 'Append', 'Commit', 'Lease', 'Drain and stop').
+///
+/// The owner steps down as soon as it learns that its epoch has ended.
+extension Replica {
+    // MARK: Appending
+
+    /// Appends complete frames of this node's epoch to the journal. `flush` sends them at the end of the turn.
+    mutating func append(_ bytes: [UInt8], hasClusterFrames: Bool, _ turn: inout ClusterTurn) {
+        guard case .owning(var ownership) = role else { preconditionFailure("only an owner appends") }
+        assert(isOwn(bytes, ownership.owner), "not whole frames of this epoch")
+        if ownership.unsent.count + bytes.count > Append.maximumBytes {
+            role = .owning(ownership)
+            flush(&turn)
+            guard case .owning(let flushed) = role else { return }
+            ownership = flushed
+        }
+        role = .follower  // Avoids a copy-on-write of `ownership`.
+        let start = copy.end
+        if hasClusterFrames {
+            let frames = walkFrames(bytes, of: journal, at: start)
+            for frame in frames { _ = ownership.owner.append(count: frame.length) }
+            copy.append(frames, in: bytes, at: start)
+            if frames.contains(where: { $0.kind == FrameKind.replicas.rawValue }), let set = copy.replicas {
+                ownership.change(to: set)
+            }
+        } else {
+            _ = ownership.owner.append(count: bytes.count)
+            copy.append(count: bytes.count, epoch: ownership.owner.epoch)
+        }
+        let offset = ownership.owner.end
+        precondition(offset == ownership.unsentOffset + UInt64(ownership.unsent.count + bytes.count))
+        if ownership.peers.isEmpty {
+            // Without other replicas, nothing needs to be buffered for sending.
+            ownership.unsentOffset = offset
+        } else if ownership.unsent.isEmpty {
+            ownership.unsent = bytes
+        } else {
+            ownership.unsent.append(contentsOf: bytes)
+        }
+        if copy.retiredEnd == copy.end, ownership.owner.phase == .active { ownership.owner.retire() }
+        let epoch = ownership.owner.epoch
+        role = .owning(ownership)
+        write(bytes, at: start, &turn)
+        if turn.settings.has(.ownSyncAssumed) { return ownBytesDurable(epoch, upTo: copy.end, &turn) }
+        afterSync(.ownBytes(epoch: epoch, end: copy.end), &turn)
+    }
+
+    private func isOwn(_ bytes: [UInt8], _ owner: JournalOwner) -> Bool {
+        let frames = walkFrames(bytes, of: journal, at: owner.end)
+        return frames.last?.end == owner.end + UInt64(bytes.count) && frames.allSatisfy { $0.epoch == owner.epoch }
+    }
+
+    /// Sends the frames appended in this turn, in one message to each replica that is up to date.
+    mutating func flush(_ turn: inout ClusterTurn) {
+        guard case .owning(var ownership) = role, !ownership.unsent.isEmpty else { return }
+        role = .follower
+        let end = ownership.owner.end
+        var behind: [ReplicaID] = []
+        for (replica, var progress) in ownership.peers.sorted(by: { $0.key < $1.key }) {
+            // Send directly only to an up-to-date replica, and only what fits one message. Otherwise send the file in chunks.
+            guard progress.next == ownership.unsentOffset, !progress.isReading,
+                end - progress.base <= Ownership.window, ownership.unsent.count <= Append.maximumBytes
+            else {
+                behind.append(replica)
+                continue
+            }
+            let append = Append(
+                journal: journal, epoch: ownership.owner.epoch, lease: ownership.owner.lease,
+                previousOffset: ownership.unsentOffset, previousEpoch: ownership.unsentPreviousEpoch,
+                committed: ownership.owner.committed, ownerEnd: end, bytes: ownership.unsent)
+            turn.send(.append(append), to: replica)
+            progress.next = end
+            progress.told = append.committed
+            ownership.peers[replica] = progress
+        }
+        ownership.unsent = []
+        ownership.unsentOffset = end
+        ownership.unsentPreviousEpoch = copy.lastEpoch
+        role = .owning(ownership)
+        for replica in behind { pump(replica, &turn) }
+    }
+
+    /// Starts reading the next chunk of the file for a lagging replica, if its window and the heal rate allow it.
+    private mutating func pump(_ replica: ReplicaID, _ turn: inout ClusterTurn) {
+        guard case .owning(var ownership) = role, let progress = ownership.peers[replica], !progress.isReading,
+            progress.next < ownership.unsentOffset, progress.next - progress.base < Ownership.window,
+            !ownership.isPaused(replica, at: turn.now)
+        else { return }
+        ownership.peers[replica]?.isReading = true
+        role = .owning(ownership)
+        turn.ask(
+            disk: .read(
+                ReadRequest(
+                    journal: journal, epoch: ownership.owner.epoch, generation: copy.generation, offset: progress.next,
+                    count: Int(min(ownership.unsentOffset - progress.next, turn.settings.chunk)),
+                    purpose: .append(to: replica))))
+    }
+
+    mutating func appendRead(_ request: ReadRequest, _ bytes: [UInt8], to replica: ReplicaID, _ turn: inout ClusterTurn)
+    {
+        guard case .owning(var ownership) = role, ownership.owner.epoch == request.epoch,
+            request.generation == copy.generation, ownership.peers[replica]?.isReading == true
+        else { return }
+        let frames = walkFrames(bytes, of: journal, at: request.offset)
+        guard let last = frames.last else { return readWholeFrame(request, bytes, &turn) }
+        ownership.peers[replica]?.isReading = false
+        let isWanted = ownership.peers[replica]?.next == request.offset
+        if isWanted {
+            send(bytes, frames, at: request.offset, to: replica, ownership.owner, &turn)
+            ownership.peers[replica]?.next = last.end
+            if replica == ownership.owner.joining?.replica {
+                let pause = Duration.seconds(Double(frames.storedLength) / Double(turn.settings.healRate))
+                ownership.pausedUntil = max(ownership.pausedUntil, turn.now) + pause
+            }
+        }
+        role = .owning(ownership)
+        pump(replica, &turn)
+    }
+
+    private func send(
+        _ bytes: [UInt8], _ frames: [FrameSummary], at offset: UInt64, to replica: ReplicaID,
+        _ owner: JournalOwner, _ turn: inout ClusterTurn
+    ) {
+        let count = frames.storedLength
+        let append = Append(
+            journal: journal, epoch: owner.epoch, lease: owner.lease, previousOffset: offset,
+            previousEpoch: copy.runs.epoch(endingAt: offset) ?? 0, committed: owner.committed, ownerEnd: owner.end,
+            bytes: count == bytes.count ? bytes : Array(bytes[..<count]))
+        turn.send(.append(append), to: replica)
+    }
+
+    // MARK: Answers
+
+    mutating func durable(_ durable: Durable, from replica: ReplicaID, _ turn: inout ClusterTurn) {
+        guard case .owning(var ownership) = role, replica != me, durable.end <= ownership.owner.end,
+            durable.epoch == ownership.owner.epoch || turn.settings.has(.oldAcknowledgements)
+        else { return }
+        role = .follower  // Avoids a copy-on-write of `ownership`.
+        var isBehind = false
+        if var progress = ownership.peers[replica] {
+            progress.base = max(progress.base, durable.end)
+            progress.next = max(progress.next, durable.end)
+            progress.movedAt = turn.now
+            progress.isUnsure = false
+            ownership.peers[replica] = progress
+            isBehind = progress.next < ownership.unsentOffset
+        }
+        role = .owning(ownership)
+        count(replica, upTo: durable.end, &turn)
+        if isBehind { pump(replica, &turn) }
+    }
+
+    mutating func ownBytesDurable(_ epoch: UInt64, upTo end: UInt64, _ turn: inout ClusterTurn) {
+        guard let owner, owner.epoch == epoch else { return }
+        count(me, upTo: end, &turn)
+    }
+
+    private mutating func count(_ replica: ReplicaID, upTo end: UInt64, _ turn: inout ClusterTurn) {
+        guard case .owning(var ownership) = role else { return }
+        role = .follower  // Avoids a copy-on-write of `ownership`.
+        var isNew = ownership.owner.durable(at: replica, upTo: end)
+        if turn.settings.has(.commitAnyEpoch), ownership.owner.commitAnyEpoch() { isNew = true }
+        role = .owning(ownership)
+        guard isNew else { return }
+        committed = max(committed, ownership.owner.committed)
+        turn.effects.append(.committed(journal, epoch: ownership.owner.epoch, upTo: committed))
+    }
+
+    /// Whether this node owns the journal, and both its takeover and a `retire` frame of this or an earlier epoch are committed.
+    var isRetired: Bool {
+        guard let retired = copy.retiredEnd, let owner, owner.phase == .active || owner.phase == .retiring else {
+            return false
+        }
+        return retired <= owner.committed
+    }
+
+    mutating func appendMismatch(_ mismatch: Mismatch, from replica: ReplicaID, _ turn: inout ClusterTurn) {
+        guard case .owning(var ownership) = role, mismatch.epoch == ownership.owner.epoch,
+            var progress = ownership.peers[replica]
+        else { return }
+        let hint = copy.runs.boundary(for: mismatch)
+        progress.isUnsure = false
+        guard hint < progress.next else { return }
+        progress.base = hint
+        progress.next = hint
+        progress.movedAt = turn.now
+        ownership.peers[replica] = progress
+        role = .owning(ownership)
+        pump(replica, &turn)
+    }
+
+    mutating func declaresUnwanted(_ replica: ReplicaID, _ turn: ClusterTurn) -> Bool {
+        guard case .owning(var ownership) = role else { return false }
+        defer { role = .owning(ownership) }
+        return ownership.owner.declaresUnwanted(replica, at: turn.now)
+    }
+
+    /// Starts copying the journal to `replica`, in place of any node that was joining. Nil only cancels the join.
+    mutating func join(_ replica: ReplicaID?, _ turn: inout ClusterTurn) {
+        guard case .owning(var ownership) = role else { return }
+        if let former = ownership.owner.joining?.replica { ownership.peers[former] = nil }
+        ownership.owner.join(replica)
+        if let replica { ownership.peers[replica] = Ownership.Progress(base: 0, next: 0, movedAt: turn.now) }
+        role = .owning(ownership)
+        if let replica { restarted(replica, &turn) }
+    }
+
+    /// Sends an empty `Append` to a restarted replica. It may hold less than it had acknowledged, or need the owner's
+    /// end offset to become whole again.
+    mutating func restarted(_ replica: ReplicaID, _ turn: inout ClusterTurn) {
+        guard case .owning(var ownership) = role, ownership.peers[replica] != nil else { return }
+        let end = ownership.unsentOffset
+        if replica == ownership.owner.joining?.replica { ownership.owner.join(replica) }
+        ownership.peers[replica] = Ownership.Progress(base: end, next: end, movedAt: turn.now, isUnsure: true)
+        send([], [], at: end, to: replica, ownership.owner, &turn)
+        role = .owning(ownership)
+    }
+
+    /// Handles the news that a replica has promised a higher epoch. An owner steps down and claims again at once; a
+    /// claimant gives up.
+    mutating func fenced(_ epoch: UInt64, by promised: UInt64, _ turn: inout ClusterTurn) {
+        highestSeen = max(highestSeen, promised)
+        guard promised > epoch else { return }
+        switch role {
+        case .owning(let ownership) where ownership.owner.epoch == epoch:
+            stepDown(.fenced(by: promised), &turn)
+            notBefore = turn.now
+            startClaim(&turn)
+        case .claiming(let claim) where claim.epoch == epoch: giveUp(&turn)
+        default: break
+        }
+    }
+
+    // MARK: The lease
+
+    /// The epoch to renew in heartbeats: the one that this node owns, or that of a claim which has been sent.
+    var renewable: UInt64? {
+        switch role {
+        case .follower: return nil
+        case .owning(let ownership): return ownership.owner.epoch
+        case .claiming(let claim):
+            switch claim.stage {
+            case .probing, .promising: return nil
+            case .asking, .fetching, .completing, .renewing: return claim.epoch
+            }
+        }
+    }
+
+    mutating func renewed(_ epoch: UInt64, by replica: ReplicaID, sentAt: Instant, _ turn: ClusterTurn) {
+        let from = turn.settings.has(.countFromReceipt) ? turn.now : sentAt
+        switch role {
+        case .owning(var ownership) where ownership.owner.epoch == epoch:
+            role = .follower  // Avoids a copy-on-write of `ownership`.
+            ownership.owner.bound(replica, sentAt: from)
+            role = .owning(ownership)
+        case .claiming(var claim) where claim.epoch == epoch:
+            // A renewal counts only from a replica that has granted the claim.
+            guard let known = claim.bound[replica] else { return }
+            claim.bound[replica] = max(known, from + ClusterSettings.counted(claim.lease))
+            role = .claiming(claim)
+        default: break
+        }
+    }
+
+    /// Steps down if the lease has expired. Otherwise resends to the replicas that have not answered in time.
+    mutating func ownerTick(_ turn: inout ClusterTurn) {
+        guard case .owning(var ownership) = role else { return }
+        guard ownership.owner.holdsLease(for: .zero, at: turn.now) else { return stepDown(.leaseLapsed, &turn) }
+        let (due, end) = (turn.now + (Duration.zero - turn.settings.resendInterval), ownership.unsentOffset)
+        guard ownership.peers.values.contains(where: { $0.movedAt <= due || $0.next < end }) else { return }
+        for (replica, progress) in ownership.peers.sorted(by: { $0.key < $1.key }) {
+            guard progress.movedAt <= due else { continue }
+            ownership.peers[replica]?.movedAt = turn.now
+            // Do not resend while this disk or the replica's is stalled: the reads or the messages would only pile up.
+            guard turn.settings.disks.stalled.isDisjoint(with: [me, replica]) else { continue }
+            if progress.base < ownership.unsentOffset {
+                ownership.peers[replica]?.next = progress.base
+                ownership.peers[replica]?.isReading = false
+            } else if ownership.owner.acknowledged(by: replica) < ownership.unsentOffset
+                || progress.told < ownership.owner.committed || progress.isUnsure
+            {
+                // An empty `Append` asks for an acknowledgement and announces the commit offset.
+                ownership.peers[replica]?.told = ownership.owner.committed
+                send([], [], at: progress.base, to: replica, ownership.owner, &turn)
+            }
+        }
+        role = .owning(ownership)
+        for replica in ownership.peers.keys.sorted() { pump(replica, &turn) }
+    }
+
+    /// Steps down, and then sends `Release` to the other replicas except `untold`.
+    mutating func release(withoutTelling untold: [ReplicaID] = [], _ turn: inout ClusterTurn) {
+        guard case .owning(let ownership) = role else { return }
+        if !turn.settings.has(.releaseStillCounts) { stepDown(.released, &turn) }
+        for replica in ownership.owner.replicas where replica != me && !untold.contains(replica) {
+            turn.send(.release([JournalEpoch(journal, ownership.owner.epoch)]), to: replica)
+        }
+    }
+}

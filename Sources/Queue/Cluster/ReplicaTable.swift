@@ -1,0 +1,71 @@
+package import Primitives
+
+/// The replicas on one disk, by journal. A `Replica` is large, so the table reads and mutates it in place.
+package struct ReplicaTable: Sendable {
+    package private(set) var keys: [JournalID] = []
+    /// The storage of each replica, in the order of `keys`.
+    private var places: [Place] = []
+    private let absent = Place(nil)
+
+    /// Copies of all replicas.
+    package var values: [Replica] { places.compactMap { $0.address.pointee } }
+
+    package subscript(journal: JournalID) -> Replica? {
+        unsafeAddress { UnsafePointer((index(of: journal).map { places[$0] } ?? absent).address) }
+        // Keep a single `yield`: an accessor with two is never inlined, and allocates its coroutine frame on each call.
+        @inline(__always) _modify {
+            let index = ownPlace(for: journal)
+            defer { removeIfEmpty(index) }
+            yield &places[index].address.pointee
+        }
+    }
+
+    private mutating func ownPlace(for journal: JournalID) -> Int {
+        let index = firstIndex(from: journal)
+        if index == keys.count || keys[index] != journal {
+            keys.insert(journal, at: index)
+            places.insert(Place(nil), at: index)
+        } else if !isKnownUniquelyReferenced(&places[index]) {
+            // Copy on write: another table shares this storage.
+            places[index] = Place(places[index].address.pointee)
+        }
+        return index
+    }
+
+    private mutating func removeIfEmpty(_ index: Int) {
+        guard case nil = places[index].address.pointee else { return }
+        keys.remove(at: index)
+        places.remove(at: index)
+    }
+
+    private func index(of journal: JournalID) -> Int? {
+        let index = firstIndex(from: journal)
+        return index < keys.count && keys[index] == journal ? index : nil
+    }
+
+    private func firstIndex(from journal: JournalID) -> Int {
+        var range = keys.indices
+        while !range.isEmpty {
+            let middle = range.lowerBound + range.count / 2
+            range = keys[middle] < journal ? middle + 1..<range.upperBound : range.lowerBound..<middle
+        }
+        return range.lowerBound
+    }
+}
+
+/// Heap storage with a stable address for one replica.
+///
+/// It is `Sendable` because only `ReplicaTable` accesses it, and mutates it only while it is uniquely referenced.
+private final class Place: @unchecked Sendable {
+    let address: UnsafeMutablePointer<Replica?>
+
+    init(_ replica: Replica?) {
+        address = .allocate(capacity: 1)
+        address.initialize(to: replica)
+    }
+
+    deinit {
+        address.deinitialize(count: 1)
+        address.deallocate()
+    }
+}

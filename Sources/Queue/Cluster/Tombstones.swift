@@ -1,0 +1,39 @@
+package import Primitives
+
+/// Replaces this disk's copy of a retired journal (`protocol.md`, 'Retire').
+///
+/// Its holder sends `Bury` to every disk that was ever in `R(J)`, and deletes the tombstone when all have answered
+/// `Buried` or were forgotten by the operator. Until then, it answers any claim of the journal with `Buried`.
+package struct Tombstone: Hashable, Sendable {
+    package let journal: JournalID
+    package let disks: Set<ReplicaID>
+    /// The disks that have not answered `Buried` yet.
+    package private(set) var waiting: Set<ReplicaID>
+    package var askedAt: Instant?
+
+    package init(journal: JournalID, disks: Set<ReplicaID>, me: ReplicaID) {
+        self.journal = journal
+        self.disks = disks
+        waiting = disks.subtracting([me])
+    }
+
+    package mutating func answered(by disk: ReplicaID) { waiting.remove(disk) }
+    package var isSettled: Bool { waiting.isEmpty }
+}
+
+/// Recently buried journals whose tombstones are gone. The set keeps a delayed peer message from recreating a copy. It
+/// need not be persisted, because connections end with the process.
+package struct RecentlyBuried: Sendable {
+    static let maximum = 4096
+
+    private var order = Deque<JournalID>()
+    private var known: Set<JournalID> = []
+
+    package func contains(_ journal: JournalID) -> Bool { known.contains(journal) }
+
+    package mutating func insert(_ journal: JournalID) {
+        guard known.insert(journal).inserted else { return }
+        order.append(journal)
+        if order.count > RecentlyBuried.maximum, let oldest = order.popFirst() { known.remove(oldest) }
+    }
+}

@@ -1,0 +1,80 @@
+/// Decides which frames, records and messages may be written (`protocol.md`, 'Versions side by side').
+///
+/// The cluster version covers every format that older builds cannot read. To add a format, raise the upper end of
+/// `readable` and write the format only while `mayWrite` of that version holds. After a version is finalized, the nodes
+/// adopt it in two steps, so that no build receives data that it cannot read:
+///
+/// 1. Each node *marks* its disk with the version. Older builds then refuse to start on it.
+/// 2. When all live nodes have done so, the version is *active*: nodes write it, and reject peers with a lower active
+/// version.
+///    `Hello` carries the active version, so a returning node marks its disk and connects again.
+package struct VersionGate: Hashable, Sendable {
+    /// The cluster versions that this build supports.
+    package static let readable: ClosedRange<UInt32> = 1...3
+    /// The command that error messages suggest when a feature needs a higher cluster version than the active one.
+    package static let finalizeCommand = "baton cluster finalize \(readable.upperBound)"
+
+    package let readable: ClosedRange<UInt32>
+    package private(set) var marked: UInt32
+    package private(set) var active: UInt32
+    /// True if this disk was created empty and has met only peers whose disks were too. Such a new cluster chooses its first
+    /// version without `baton cluster finalize`. The flag is cleared when that version becomes active.
+    package var isNewCluster: Bool
+
+    /// - Parameter marked: The version stored on the disk. It counts as active, as peers may have activated it meanwhile.
+    package init(
+        readable: ClosedRange<UInt32> = VersionGate.readable, marked: UInt32 = VersionGate.readable.lowerBound,
+        isNewCluster: Bool = false
+    ) {
+        precondition(readable.contains(marked), "a disk that this build does not start on")
+        self.readable = readable
+        self.marked = marked
+        active = marked
+        self.isNewCluster = isNewCluster
+    }
+
+    /// Whether the formats that `version` introduced may be written now.
+    package func mayWrite(_ version: UInt32) -> Bool { version <= active }
+
+    /// The range for `Hello`: from the active version to the newest that this build can read.
+    package var spoken: ClosedRange<UInt32> { active...readable.upperBound }
+
+    /// The marked and the newest readable version as published by gossip, such as `1-2`.
+    package var announced: String { "\(marked)-\(readable.upperBound)" }
+
+    /// Parses another node's `announced` text; nil if it is malformed.
+    package static func announced(_ text: String) -> ClosedRange<UInt32>? {
+        let ends = text.split(separator: "-", omittingEmptySubsequences: false).map { UInt32($0) }
+        guard ends.count == 2, let lowest = ends[0], let highest = ends[1], lowest <= highest else { return nil }
+        return lowest...highest
+    }
+
+    // MARK: Adopting a version
+
+    package enum Step: Hashable, Sendable {
+        case mark(UInt32)
+        case activate(UInt32)
+    }
+
+    /// The next step towards the newest finalized version; nil if there is nothing to do yet.
+    ///
+    /// - Parameters:
+    ///   - live: The range that each live node announces; nil for a node that has announced none.
+    ///   - isHeard: Whether a peer's `Hello` showed that the version is already active there.
+    package func step(
+        to finalized: UInt32, live: some Sequence<ClosedRange<UInt32>?>, isHeard: Bool
+    ) -> Step? {
+        guard finalized > active, readable.contains(finalized) else { return nil }
+        guard marked >= finalized else { return .mark(finalized) }
+        return isHeard || live.allSatisfy { $0?.lowerBound ?? 0 >= finalized } ? .activate(finalized) : nil
+    }
+
+    /// Records that the disk is marked, so that builds which cannot read `version` no longer start on it.
+    package mutating func mark(_ version: UInt32) { marked = max(marked, version) }
+
+    package mutating func activate(_ version: UInt32) {
+        precondition(version <= marked, "what is written before the disk is marked for it")
+        active = max(active, version)
+        isNewCluster = false
+    }
+}

@@ -1,0 +1,265 @@
+package import Primitives
+
+/// Cluster-wide usage counters for rate limits: each client's open connections, and its messages, recipients, errors
+/// and so on within the period of a limit.
+///
+/// Each node counts its own traffic. With each heartbeat it publishes the clients that have used a noticeable part of a
+/// limit (gossip record `clients`), and it adds the peers' counts to its own. A client can therefore exceed a limit
+/// only by the unpublished counts (at most a quarter of the limit), plus what it does on several nodes within one
+/// heartbeat.
+///
+/// Periods are aligned to the wall clock, so all nodes share them. Usage is a sliding window: the current period's
+/// count, plus the previous period's weighted by its overlap with the window.
+package struct ClientBook: Sendable {
+    package enum Client: Hashable, Sendable {
+        /// An IPv4 address, or the /64 network of an IPv6 address, which usually belongs to one customer.
+        case address(String)
+        /// An address to which delivery reports are sent, with its domain in lower case.
+        case reported(String)
+        /// A sender whose content was rejected at one provider (see NodeSpam.swift).
+        case judged(String)
+    }
+
+    package enum Measure: UInt8, Hashable, Sendable {
+        /// Connections that are currently open. This measure has no period.
+        case open
+        /// Connections opened within the period.
+        case connections
+        case messages, recipients, errors
+        /// Delivery reports sent to one address (`Client.reported`).
+        case reports
+        /// The rejected messages that were retried at a second upstream (`opinions`), those that the second one rejected too
+        /// (`confirmations`), and those that it rejected as spam (`spam`).
+        case opinions, confirmations, spam
+    }
+
+    /// The limit on local counters, about 15 MB. Beyond it, new clients are neither counted nor limited until others have been idle
+    /// for a period. Only an attack from 100,000 different networks reaches it.
+    package static let maximumCounts = 100_000
+    /// The most counters that are published to peers. Those closest to their limits are chosen.
+    package static let maximumPublished = 256
+    private static let maximumPublishedBytes = 16 << 10
+
+    private struct Key: Hashable {
+        var client: Client
+        var measure: Measure
+        /// The limit's period in seconds; 0 for open connections.
+        var period: UInt32
+
+        init(_ client: Client, _ measure: Measure, per period: Duration = .zero) {
+            self.client = client
+            self.measure = measure
+            self.period = UInt32(clamping: Int(period.inSeconds))
+        }
+    }
+
+    private struct Count: Hashable {
+        /// The sequence number of the wall-clock period that `present` counts. `before` counts the period before it.
+        var number: Int64 = 0
+        var present: UInt32 = 0
+        var before: UInt32 = 0
+
+        /// Advances to the period that contains `now`. If the clock went back, the counter stays in its period.
+        mutating func turn(at now: WallTime, _ period: UInt32) {
+            let current = position(at: now, period).number
+            guard current > number else { return }
+            before = current == number + 1 ? present : 0
+            present = 0
+            number = current
+        }
+
+        func used(at now: WallTime, _ period: UInt32) -> Double {
+            guard period > 0 else { return Double(present) }
+            let (current, part) = position(at: now, period)
+            if current <= number { return Double(present) + Double(before) * (current == number ? 1 - part : 1) }
+            return current == number + 1 ? Double(present) * (1 - part) : 0
+        }
+
+        private func position(at now: WallTime, _ period: UInt32) -> (number: Int64, part: Double) {
+            let length = Int64(period) * 1000
+            let number = now.milliseconds / length
+            return (number, Double(now.milliseconds - number * length) / Double(length))
+        }
+    }
+
+    private var counts: [Key: Count] = [:]
+    /// When there are this many counters, the expired ones are dropped, at most once a second.
+    private var sweepAt = 1024
+    private var sweptAt = WallTime(milliseconds: 0)
+    /// The counters to publish, each with the fraction of its limit that it had last reached.
+    private var told: [Key: Double] = [:]
+    /// The counters that live peers have published, by node name.
+    private var heard: [String: [Key: Count]] = [:]
+    /// The number of live nodes, including this one.
+    private var nodes = 1
+
+    // MARK: Counting
+
+    /// Adds `amount`, unless that would exceed one of the limits. In that case it counts nothing and returns the limit.
+    package mutating func reserve(
+        _ measure: Measure, _ amount: Int = 1, of client: Client, within limits: [Rate], at now: WallTime
+    ) -> Rate? {
+        for limit in limits
+        where used(measure, of: client, per: limit.period, at: now) + Double(amount) > limit.count { return limit }
+        add(measure, amount, of: client, within: limits, at: now)
+        return nil
+    }
+
+    /// Adds `amount`, even if that exceeds a limit.
+    package mutating func add(
+        _ measure: Measure, _ amount: Int = 1, of client: Client, within limits: [Rate], at now: WallTime
+    ) {
+        for limit in limits {
+            let key = Key(client, measure, per: limit.period)
+            guard makeRoom(for: key, at: now) else { continue }
+            var count = counts[key] ?? Count()
+            count.turn(at: now, key.period)
+            count.present = UInt32(clamping: Int(count.present) + amount)
+            counts[key] = count
+            consider(key, part: count.used(at: now, key.period) / limit.count)
+        }
+    }
+
+    /// The client's cluster-wide usage within the last `period`.
+    package func used(_ measure: Measure, of client: Client, per period: Duration, at now: WallTime) -> Double {
+        let key = Key(client, measure, per: period)
+        return heard.values.reduce(counts[key]?.used(at: now, key.period) ?? 0) {
+            $0 + ($1[key]?.used(at: now, key.period) ?? 0)
+        }
+    }
+
+    // MARK: Open connections
+
+    /// Counts a new connection. Returns false, without counting it, if the client has reached the limit.
+    package mutating func open(by client: Client, limit: Int) -> Bool {
+        guard open(by: client) < limit else { return false }
+        let key = Key(client, .open)
+        let open = (counts[key]?.present ?? 0) + 1
+        counts[key] = Count(present: open)
+        consider(key, part: Double(open) / Double(limit))
+        return true
+    }
+
+    /// Call this once for each `open(by:limit:)` that returned true.
+    package mutating func close(by client: Client) {
+        let key = Key(client, .open)
+        guard let open = counts[key]?.present else { return }
+        counts[key] = open > 1 ? Count(present: open - 1) : nil
+    }
+
+    /// The client's open connections in the whole cluster.
+    package func open(by client: Client) -> Int {
+        let key = Key(client, .open)
+        return heard.values.reduce(Int(counts[key]?.present ?? 0)) { $0 + Int($1[key]?.present ?? 0) }
+    }
+
+    // MARK: Memory limits
+
+    private mutating func makeRoom(for key: Key, at now: WallTime) -> Bool {
+        guard counts.count >= sweepAt, counts[key] == nil else { return true }
+        guard now - sweptAt >= .seconds(1) else { return counts.count < ClientBook.maximumCounts }
+        sweptAt = now
+        counts = counts.filter { $1.used(at: now, $0.period) > 0 }
+        sweepAt = min(max(1024, 2 * counts.count), ClientBook.maximumCounts)
+        return counts.count < ClientBook.maximumCounts
+    }
+
+    /// Marks a counter for publishing once it reaches this node's equal share of a quarter of the limit.
+    private mutating func consider(_ key: Key, part: Double) {
+        // Assume at least three nodes: none are known before the first heartbeat, and early connections may stay open.
+        guard part * Double(4 * max(nodes, 3)) >= 1 else { return }
+        guard told[key] != nil || told.count < 16 * ClientBook.maximumPublished else { return }
+        told[key] = part
+    }
+}
+
+// MARK: - Sharing
+
+extension ClientBook {
+    static let record = "clients"
+    private static let format: UInt8 = 1
+
+    /// Sets the live nodes, including this one, and discards the counters of all others.
+    mutating func nodes(alive names: [String]) {
+        nodes = max(1, names.count)
+        for name in heard.keys where !names.contains(name) { heard[name] = nil }
+    }
+
+    /// Encodes the counters for gossip; nil if there are no live peers.
+    mutating func publish(at now: WallTime) -> [UInt8]? {
+        guard nodes > 1 else { return nil }
+        told = told.filter { key, _ in counts[key].map { $0.used(at: now, key.period) > 0 } ?? false }
+        var writer = ByteWriter()
+        writer.write(ClientBook.format)
+        // A stable order keeps the record identical while the counts are, so gossip need not resend it.
+        let order = told.sorted { ($1.value, $0.key.client.name) < ($0.value, $1.key.client.name) }
+        for (key, _) in order.prefix(ClientBook.maximumPublished) {
+            guard let count = counts[key], writer.bytes.count < ClientBook.maximumPublishedBytes else { continue }
+            writer.write(key.client.kind)
+            writer.writeString(key.client.name)
+            writer.write(key.measure.rawValue)
+            writer.writeVariable(UInt64(key.period))
+            writer.writeVariable(UInt64(clamping: count.number))
+            writer.writeVariable(UInt64(count.present))
+            writer.writeVariable(UInt64(count.before))
+        }
+        return writer.bytes
+    }
+
+    /// Replaces a peer's counters. If its record is malformed, the counters before the error are used.
+    mutating func absorb(from node: String, _ value: [UInt8]) {
+        var found: [Key: Count] = [:]
+        var reader = ByteReader(value)
+        if (try? reader.read(UInt8.self)) == ClientBook.format {
+            while !reader.isAtEnd, found.count < ClientBook.maximumPublished,
+                let (key, count) = ClientBook.next(&reader)
+            {
+                // Skip counters of kinds that only a newer version knows.
+                if let key { found[key] = count }
+            }
+        }
+        heard[node] = found.isEmpty ? nil : found
+    }
+
+    private static func next(_ reader: inout ByteReader) -> (Key?, Count)? {
+        do throws(MalformedBytes) {
+            let kind = try reader.read(UInt8.self)
+            let client = Client(kind: kind, name: try reader.readText())
+            let measure = Measure(rawValue: try reader.read())
+            let period = Duration.seconds(Int64(clamping: min(try reader.readVariable(), 1 << 32)))
+            var count = Count()
+            count.number = Int64(clamping: try reader.readVariable())
+            count.present = UInt32(clamping: try reader.readVariable())
+            count.before = UInt32(clamping: try reader.readVariable())
+            guard let client, let measure else { return (nil, count) }
+            return (Key(client, measure, per: period), count)
+        } catch {
+            return nil
+        }
+    }
+}
+
+extension ClientBook.Client {
+    fileprivate var kind: UInt8 {
+        switch self {
+        case .address: 0
+        case .reported: 2
+        case .judged: 3
+        }
+    }
+
+    fileprivate var name: String {
+        switch self {
+        case .address(let name), .reported(let name), .judged(let name): name
+        }
+    }
+
+    fileprivate init?(kind: UInt8, name: String) {
+        switch kind {
+        case 0: self = .address(name)
+        case 2: self = .reported(name)
+        case 3: self = .judged(name)
+        default: return nil
+        }
+    }
+}

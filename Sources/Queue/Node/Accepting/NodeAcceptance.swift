@@ -1,0 +1,305 @@
+internal import Crashes
+internal import Cluster
+package import Journal
+package import Primitives
+internal import Routing
+package import SMTP
+
+/// Accepts mail: admission control, complete submissions, and large messages that are streamed.
+extension Node {
+    /// The longest `accept` frame, in bytes. It is below `maximumAcceptBody` to leave room for the subject that a trace file adds.
+    private var acceptLimit: Int { mayWrite(3) ? 4_000_000 : FrameHeader.maximumBody }
+
+    /// Nil if the node can accept mail now; otherwise the 4xx reply to MAIL or to the final dot.
+    package mutating func admission(at now: Now) -> Reply? {
+        state == .draining || state == .drained ? drainingReply : room()
+    }
+
+    /// Like `admission`, for a message whose MAIL command was accepted. Such a message may finish during a drain.
+    private mutating func roomForRest() -> Reply? { state == .drained ? drainingReply : room() }
+
+    private var drainingReply: Reply {
+        Reply(421, 4, 3, 2, "\(configuration.hostname) is shutting down, try again or another server")
+    }
+
+    private mutating func room() -> Reply? {
+        if configuration.upstreams.isEmpty {
+            return Reply(451, 4, 3, 5, "No upstream is configured: set upstreams in baton.json5, then reload it")
+        }
+        if storage.disk.isLow { return Reply(452, 4, 3, 1, "Disk space is low, try again later") }
+        if storage.watch.isStalled || state == .stalled {
+            return Reply(451, 4, 3, 2, "The disk is not responding, try again later or another server")
+        }
+        guard let current = journals.current, isActive(current) else {
+            return Reply(451, 4, 3, 2, "Too few cluster nodes are reachable, try again later")
+        }
+        if !journals.hasRoom { return Reply(452, 4, 3, 1, "Disk space is low on other cluster nodes, try again later") }
+        if queue.count >= configuration.maximumQueuedMessages {
+            return Reply(452, 4, 3, 1, "Too many messages are queued, try again later")
+        }
+        if journals.backlog(of: current, stored: cluster.storedEnd(of: current)) > configuration.maximumBacklog.bytes {
+            return Reply(451, 4, 3, 2, "The disk is slow, try again later")
+        }
+        return nil
+    }
+
+    package mutating func allotMessageID(at now: Now) -> MessageID { MessageID(identifiers.next(at: now.wall)) }
+
+    /// Starts receiving a large message. Returns nil if no mail can be accepted now.
+    package mutating func beginStream(at now: Now) -> StreamID? {
+        guard roomForRest() == nil, let current = journals.current else { return nil }
+        let stream = inbound.arrivals.begin(in: current)
+        journals[current]?.openStreams += 1
+        return stream
+    }
+
+    mutating func streamed(_ stream: StreamID, _ bytes: [UInt8], _ now: Now, _ effects: inout [NodeEffect]) {
+        guard let journal = inbound.arrivals.streams[stream]?.journal else {
+            effects.append(.streamLost(stream))
+            return
+        }
+        let end = append(
+            .body(stream, bytes), to: journal, then: .piece(stream, bytes: UInt64(bytes.count)), now, &effects)
+        if mayBounceSuppressed() { inbound.arrivals.keepHeader(in: bytes, of: stream) }
+        inbound.arrivals.append(ContentPiece(ofLast: bytes.count, before: end), to: stream)
+    }
+
+    mutating func streamAborted(_ stream: StreamID, _ now: Now, _ effects: inout [NodeEffect]) {
+        guard let arriving = inbound.arrivals.end(stream) else { return }
+        abort(stream, in: arriving.journal, now, &effects)
+        endStream(in: arriving.journal, now, &effects)
+    }
+
+    private mutating func abort(_ stream: StreamID, in id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
+        append(.abort(stream), to: id, then: .nothing, now, &effects)
+        journals[id]?.usage.discardStream()
+    }
+
+    mutating func endStream(in id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
+        journals[id]?.openStreams -= 1
+        sealIfUnused(id, now, &effects)
+    }
+
+    mutating func submitted(_ ticket: Ticket, _ submission: Submission, _ now: Now, _ effects: inout [NodeEffect]) {
+        if let refusal = roomForRest() ?? suspensionReply(for: submission, now) ?? submission.recipientCountReply {
+            if case .streamed(let stream) = submission.content { streamAborted(stream, now, &effects) }
+            effects.append(.answer(ticket, .refused(refusal)))
+            return
+        }
+        if beginKeyLookup(ticket, submission, now, &effects) { return }
+        if !isRepeated(ticket, submission, now, &effects) { accept(ticket, submission, now, &effects) }
+    }
+
+    mutating func accept(_ ticket: Ticket, _ submission: Submission, _ now: Now, _ effects: inout [NodeEffect]) {
+        // Check again, because the node may have lost its journal while the submission waited.
+        if let refusal = roomForRest() {
+            if case .streamed(let stream) = submission.content { streamAborted(stream, now, &effects) }
+            effects.append(.answer(ticket, .refused(refusal)))
+            return
+        }
+        var record = AcceptRecord(submission, at: now.wall)
+        let key: MessageKey
+        do throws(EncodingTooLong) {
+            switch submission.content {
+            case .inline(let content):
+                guard let current = journals.current else {
+                    preconditionFailure("admission was given without a journal")
+                }
+                key = try accept(&record, prefix: submission.prefix, content: content, in: current, now, &effects)
+                holdOrBounce(key, submission, content: content, now, &effects)
+            case .streamed(let stream):
+                guard let arriving = inbound.arrivals.end(stream) else {
+                    effects.append(
+                        .answer(ticket, .refused(Reply(451, 4, 3, 0, "The message was lost, send it again"))))
+                    return
+                }
+                defer { endStream(in: arriving.journal, now, &effects) }
+                key = try acceptStream(&record, arriving, stream, prefix: submission.prefix, now, &effects)
+                holdOrBounce(key, submission, content: arriving.header, now, &effects)
+            }
+        } catch {
+            return effects.append(.answer(ticket, .refused(Reply(envelopeTooLong: error))))
+        }
+        queue[key].ticket = ticket
+        noteAccept(record, endingAt: journals.end(of: queue[key].journal), in: queue[key].journal)
+        inbound.arrivals.uncommitted.append((now.instant + Node.acceptTimeout, key))
+        if has(.acceptBeforeCommit) { effects.append(.answer(ticket, .queued(submission.id))) }
+        rollIfFull(now, &effects)
+    }
+
+    @inline(__always)
+    private mutating func holdOrBounce(
+        _ key: MessageKey, _ submission: Submission, content: [UInt8], _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        if let hold = submission.hold {
+            holdAtAcceptance(key, by: submission.clientAddress, reason: hold.reason, now, &effects)
+        } else if mayBounceSuppressed() {
+            bounceSuppressed(of: key, submission, content: content, now, &effects)
+        }
+    }
+
+    /// Appends a message of any size and indexes it. Content too large for the `accept` frame goes into `body` frames.
+    mutating func accept(
+        _ record: inout AcceptRecord, prefix: [UInt8], content: [UInt8], in id: JournalID, _ now: Now,
+        _ effects: inout [NodeEffect]
+    ) throws(EncodingTooLong) -> MessageKey {
+        let frame = record.headerFields.isEmpty ? nil : journals.end(of: id)
+        guard content.count <= Node.inlineLimit,
+            let end = try? journals.append(record, prefix: prefix, content: content, to: id)
+        else { return try acceptInPieces(&record, prefix: prefix, content: content, in: id, now, &effects) }
+        let run = ContentPiece(ofLast: prefix.count + content.count, before: end)
+        let key = insert(Message(record, in: id, runs: [run], frame: frame, at: now), record)
+        journals.follow(id, by: .accepted(key, since: now.instant, Note.Accepted(record)))
+        journals.noteAccept(of: key, in: id)
+        return key
+    }
+
+    private mutating func acceptInPieces(
+        _ record: inout AcceptRecord, prefix: [UInt8], content: [UInt8], in id: JournalID, _ now: Now,
+        _ effects: inout [NodeEffect]
+    ) throws(EncodingTooLong) -> MessageKey {
+        try checkLength(of: record)
+        let stream = inbound.arrivals.begin(in: id)
+        for start in stride(from: 0, to: content.count, by: Node.inlineLimit) {
+            streamed(stream, Array(content[start...].prefix(Node.inlineLimit)), now, &effects)
+        }
+        guard let arriving = inbound.arrivals.end(stream) else { preconditionFailure("the stream has just begun") }
+        return try acceptStream(&record, arriving, stream, prefix: prefix, now, &effects)
+    }
+
+    /// Appends the `accept` frame of a streamed message. If that throws, the stream is aborted.
+    private mutating func acceptStream(
+        _ record: inout AcceptRecord, _ arriving: Arrivals.Stream, _ stream: StreamID, prefix: [UInt8], _ now: Now,
+        _ effects: inout [NodeEffect]
+    ) throws(EncodingTooLong) -> MessageKey {
+        let id = arriving.journal
+        // The added header fields are known last but come first in the content. They get a frame even if empty.
+        var pieces: [ContentPiece] = []
+        for start in stride(from: 0, to: max(1, prefix.count), by: Node.inlineLimit) {
+            let bytes = Array(prefix[start...].prefix(Node.inlineLimit))
+            let end = append(.body(stream, bytes), to: id, then: .nothing, now, &effects)
+            pieces.append(ContentPiece(ofLast: bytes.count, before: end))
+        }
+        pieces += arriving.pieces
+        record.content = .pieces(stream, pieces)
+        do {
+            try checkLength(of: record)
+        } catch {
+            abort(stream, in: id, now, &effects)
+            throw error
+        }
+        let key = insert(Message(record, in: id, runs: pieces, frame: journals.end(of: id), at: now), record)
+        append(.accept(record), to: id, then: .accepted(key, since: now.instant, Note.Accepted(record)), now, &effects)
+        return key
+    }
+
+    private func checkLength(of record: AcceptRecord) throws(EncodingTooLong) {
+        let length = Frame.bodyLength(of: .accept(record))
+        if length > acceptLimit { throw EncodingTooLong(length: length, limit: acceptLimit) }
+    }
+
+    mutating func insert(_ message: consuming Message, _ record: AcceptRecord) -> MessageKey {
+        let (journal, size) = (message.journal, message.size)
+        let key = queue.insert(message)
+        if router.hasConditions { queue[key].marks = router.marks(for: RouteFacts(record)) }
+        journals.add(key, size: size, to: journal, of: queue)
+        if !record.headerFields.isEmpty, !StoredField.events.values(in: record.headerFields).isEmpty {
+            journals[journal]?.events.hasMarkedMail = true
+        }
+        return key
+    }
+
+    mutating func acceptCommitted(
+        _ key: MessageKey, since: Instant, _ note: Note.Accepted, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        guard queue.contains(key) else { return }
+        let mark = Activity.begin("acceptance", of: queue[key].id)
+        defer { mark.end() }
+        queue[key].isCommitted = true
+        // The accept timed out and was cancelled, so its client already got a 451.
+        guard queue[key].unfinished > 0 || queue[key].ticket != nil else { return }
+        statistics.counters.accepted += 1
+        statistics.recent.add(.accepted, at: now.instant)
+        statistics.counters.acceptTime.record(now.instant - since)
+        if let ticket = queue[key].ticket.take() {
+            effects.append(.answer(ticket, .queued(queue[key].id)))
+        }
+        if let name = note.key { announce(name, of: key, &effects) }
+        while let first = inbound.arrivals.uncommitted.first, !queue.contains(first.key) || queue[first.key].isCommitted
+        {
+            _ = inbound.arrivals.uncommitted.popFirst()
+        }
+        effects.append(.note(.accepted(note, took: now.instant - since)))
+        // A message salvaged from a damaged journal may have been delivered by an attempt whose frame was lost.
+        if queue[key].isUncertain {
+            decideUncertain(
+                key, queue[key].recipients.indices.filter { queue[key].recipients[$0].openAttempt != 0 }, now,
+                &effects)
+        }
+        if state == .serving { beginTry(key, now, &effects) } else { queue.schedule(key) }
+    }
+
+    /// Rejects submissions that were not committed in time, and appends a `cancel` frame so that they are never
+    /// delivered.
+    mutating func expireAccepts(_ now: Now, _ effects: inout [NodeEffect]) {
+        while let first = inbound.arrivals.uncommitted.first, first.deadline <= now.instant {
+            _ = inbound.arrivals.uncommitted.popFirst()
+            guard queue.contains(first.key), !queue[first.key].isCommitted,
+                let ticket = queue[first.key].ticket.take()
+            else { continue }
+            effects.append(.answer(ticket, .refused(Reply(451, 4, 3, 2, "The disk is slow, try again later"))))
+            inbound.repeats.accepts.forget(queue[first.key].id)
+            appendCancel(first.key, by: Node.ownName, reason: "not committed in time", now, &effects)
+        }
+    }
+
+    func content(of message: borrowing Message) -> ContentReference {
+        let segment = queue.segments.segment(message.segment)
+        return ContentReference(
+            journal: message.journal, frame: segment?.bytes, frameOffset: segment?.start ?? 0, runs: message.runs)
+    }
+}
+
+extension Submission {
+    /// The rejection of a message with too many recipients. For imports, this is the only check of that limit.
+    fileprivate var recipientCountReply: Reply? {
+        guard envelope.recipients.count > RecipientPolicy.maximumRecipients else { return nil }
+        return Reply(550, 5, 5, 3, "A message can have at most \(RecipientPolicy.maximumRecipients) recipients")
+    }
+}
+
+extension Reply {
+    init(envelopeTooLong error: EncodingTooLong) {
+        self.init(550, 5, 5, 3, "The envelope is too large (\(error)): send to fewer recipients at once")
+    }
+}
+
+extension AcceptRecord {
+    /// Builds the record of a submission, without its content.
+    @inline(__always)
+    init(_ submission: Submission, at time: WallTime) {
+        self.init(
+            id: submission.id, time: time, reversePath: submission.envelope.reversePath?.bytes,
+            recipients: submission.envelope.recipients.map(\.bytes), content: .inline([]),
+            size: submission.size, isEightBit: submission.hasEightBit,
+            isInternationalized: submission.envelope.smtputf8,
+            prefixCount: UInt64(submission.prefix.count), fingerprint: submission.fingerprint,
+            messageIDField: submission.messageIDField,
+            headerFields: submission.headerFields, clientAddress: submission.clientAddress, helo: submission.helo,
+            user: submission.user, tls: submission.tls, options: submission.envelope.options)
+        author = submission.author
+        isUncertain = submission.hold?.isUncertain == true
+    }
+}
+
+extension ContentPiece {
+    /// The piece that consists of the last `count` bytes of the frame ending at `end`.
+    init(ofLast count: Int, before end: UInt64) { self.init(offset: end - UInt64(count), count: UInt32(count)) }
+}
+
+extension RouteFacts {
+    init(_ record: borrowing AcceptRecord) {
+        self.init(
+            user: record.user, client: record.clientAddress, size: record.size, headerFields: record.headerFields)
+    }
+}

@@ -1,0 +1,176 @@
+internal import Cluster
+package import Journal
+package import Primitives
+internal import SMTP
+
+/// A request of a producer. The node answers with `.recorded`, after the commit or with the reason why nothing is written.
+package enum ProducerRequest: Sendable {
+    /// Opens the producer's journal. The id must be new.
+    case open(JournalID, CursorRecord)
+    /// Appends the messages and then the `new` cursor, provided that the journal's cursor is still `old`.
+    case append(JournalID, old: CursorRecord, [ProducedMessage], new: CursorRecord)
+}
+
+package struct ProducedMessage: Sendable {
+    /// The submission's content must be inline, whatever its size.
+    let submission: Submission
+    /// Where the producer continues if this message is the last one to be committed.
+    let cursor: [UInt8]
+
+    package init(_ submission: Submission, cursor: [UInt8]) { (self.submission, self.cursor) = (submission, cursor) }
+}
+
+package struct ProducerStatus: Sendable {
+    package let journal: JournalID
+    package let cursor: CursorRecord
+    package let unfinished: Int
+    /// The messages that are being delivered or wait for an upstream, and have not been deferred or held yet.
+    package let inFlight: Int
+    /// How many more messages the journal and the queue can take.
+    package let room: Int
+    /// Whether the events of all the journal's frames are in the event log.
+    package let isCollected: Bool
+}
+
+struct Producer: Sendable {
+    /// The producer's position according to the last cursor in this node's copy of the journal, committed or not.
+    var cursor = CursorRecord()
+    /// Whether the journal belongs to a producer. It stays true after the producer has cleared its cursor.
+    var isUsed = false
+    /// The initial cursor, which is appended once the journal is open.
+    var first: (ticket: Ticket, cursor: CursorRecord)?
+    /// On the owner: requests whose frames are not committed yet.
+    var uncommitted = 0
+    /// On the owner: the messages that were in flight at the last check, and those added since.
+    var window: [MessageKey] = []
+}
+
+/// Journals that a producer, such as a broadcast, fills with its messages exactly once (`queue.md`, 'Producers').
+extension Node {
+    package mutating func allotJournalID(at now: Now) -> JournalID { JournalID(identifiers.next(at: now.wall)) }
+
+    /// The producers that this node has to run, except those that wait for a commit.
+    package mutating func producers(at now: Now) -> [ProducerStatus] {
+        var found: [ProducerStatus] = []
+        for id in journals.all where mayProduce(into: id) {
+            guard let producer = journals[id]?.producer, producer.uncommitted == 0 else { continue }
+            let window = producer.window.filter { isInFlight($0, now) }
+            journals[id]?.producer.window = window
+            let unfinished = journals.unfinishedCount(in: id)
+            // Half of the queue stays free for other mail, and half of a checkpoint for bounces.
+            let room = min(
+                (configuration.maximumQueuedMessages + 1) / 2 - queue.count,
+                configuration.compaction.capacity / 2 - unfinished)
+            found.append(
+                ProducerStatus(
+                    journal: id, cursor: producer.cursor, unfinished: unfinished, inFlight: window.count,
+                    room: max(0, room), isCollected: isCollected(id)))
+        }
+        return found
+    }
+
+    package func unfinishedMessages(in id: JournalID) -> [MessageID] { unfinished(in: id).map { queue[$0].id } }
+
+    /// The cursor is known only once the whole journal has been read, and final only once the takeover is committed.
+    private func mayProduce(into id: JournalID) -> Bool {
+        state == .serving && journals.hasProducer(id) && isActive(id) && !journals.isScanned(id)
+            && !egress.isPaused(id)
+    }
+
+    private func isInFlight(_ key: MessageKey, _ now: Now) -> Bool {
+        queue.contains(key)
+            && queue[key].recipients.contains { recipient in
+                switch recipient.state {
+                case .busy, .stalled: true
+                case .waiting(let due): due <= now.instant
+                case .parked, .held, .finished: false
+                }
+            }
+    }
+
+    /// Whether the journal's messages must not be delivered now.
+    func isPaused(_ id: JournalID) -> Bool { egress.isPaused(id) || journals.isPaused(id) }
+
+    mutating func handle(_ request: ProducerRequest, _ ticket: Ticket, _ now: Now, _ effects: inout [NodeEffect]) {
+        if let refusal = refusal(of: request, now) { return effects.append(.recorded(ticket, refused: refusal)) }
+        switch request {
+        case .open(let id, let cursor):
+            guard let replicas = replicasOfNext(now) else {
+                return effects.append(.recorded(ticket, refused: "Too few cluster nodes are reachable"))
+            }
+            journals[id] = HeldJournal(id)
+            journals[id]?.producer.first = (ticket, cursor)
+            run(.open(id, replicas), now, &effects)
+        case .append(let id, var reached, let messages, let cursor):
+            for message in messages {
+                do {
+                    try accept(message, in: id, now, &effects)
+                } catch {
+                    // The earlier messages stay accepted, and their frames carry the cursor reached so far.
+                    journals.setCursor(reached, of: id)
+                    return effects.append(
+                        .recorded(ticket, refused: "The envelope of a message is too large: \(error)"))
+                }
+                reached.value = message.cursor
+            }
+            append(cursor, to: id, ticket, now, &effects)
+        }
+    }
+
+    private mutating func refusal(of request: ProducerRequest, _ now: Now) -> String? {
+        guard mayWrite(2) else { return "The cluster is not finalized" }
+        switch request {
+        case .open(_, let cursor), .append(_, _, _, let cursor):
+            if Frame.bodyLength(of: .cursor(cursor)) > FrameHeader.maximumBody { return "The cursor is too long" }
+        }
+        if case .append(let id, let old, let messages, _) = request {
+            guard mayProduce(into: id), journals[id]?.producer.cursor == old || has(.cursorUnchecked) else {
+                return "The journal has changed its owner or its cursor"
+            }
+            // A producer can pause or finish even while no mail is accepted.
+            if messages.isEmpty { return nil }
+            if journals.backlog(of: id, stored: cluster.storedEnd(of: id)) > configuration.maximumBacklog.bytes {
+                return "The disk is slow"
+            }
+        }
+        return admission(at: now).map { String(decoding: $0.text, as: UTF8.self) }
+    }
+
+    /// Appends a produced message. Unlike a client's, it is not cancelled if its commit is late: the producer's cursor has moved
+    /// past it, so it would never be produced again.
+    private mutating func accept(
+        _ message: ProducedMessage, in id: JournalID, _ now: Now, _ effects: inout [NodeEffect]
+    ) throws(EncodingTooLong) {
+        let submission = message.submission
+        guard case .inline(let content) = submission.content else { preconditionFailure("a producer cannot stream") }
+        var record = AcceptRecord(submission, at: now.wall)
+        record.cursor = message.cursor
+        let key = try accept(&record, prefix: submission.prefix, content: content, in: id, now, &effects)
+        journals[id]?.producer.window.append(key)
+        if mayBounceSuppressed() { bounceSuppressed(of: key, submission, content: content, now, &effects) }
+    }
+
+    private mutating func append(
+        _ cursor: CursorRecord, to id: JournalID, _ ticket: Ticket, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        let wasPaused = journals.isPaused(id)
+        journals.setCursor(cursor, of: id)
+        journals[id]?.producer.uncommitted += 1
+        append(.cursor(cursor), to: id, then: .cursor(ticket), now, &effects)
+        guard wasPaused, !cursor.isPaused else { return }
+        for key in unfinished(in: id) { queue.schedule(key) }
+    }
+
+    /// Called when the journal's `open` frame is committed.
+    mutating func appendFirstCursor(to id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
+        guard let first = journals[id]?.producer.first.take() else { return }
+        append(first.cursor, to: id, first.ticket, now, &effects)
+    }
+
+    /// Appends the current cursor again, because compaction drops every cursor except the one directly before its checkpoint.
+    mutating func repeatCursor(of id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
+        guard let cursor = journals[id]?.producer.cursor, !has(.cursorForgotten) else { return }
+        // Repeat even an empty cursor, because a retained message may still carry an earlier one.
+        if journals[id]?.producer.isUsed == true { append(.cursor(cursor), to: id, then: .nothing, now, &effects) }
+    }
+}

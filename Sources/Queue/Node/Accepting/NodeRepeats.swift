@@ -1,0 +1,128 @@
+internal import Cluster
+internal import Journal
+internal import Primitives
+internal import SMTP
+
+/// A possible resubmission that waits until it is known whether the original was committed.
+struct RepeatedSubmission: Sendable {
+    let ticket: Ticket
+    let submission: Submission
+    let fingerprint: Fingerprint
+    let deadline: Instant
+}
+
+struct Repeats: Sendable {
+    var accepts = RecentAccepts()
+    /// The submissions that wait for the fate of their originals, and the time of their next review.
+    var waiting: [RepeatedSubmission] = []
+    var nextReview: Instant
+    /// Peers that have just disconnected.
+    var lostPeers: [ReplicaID: LostPeer] = [:]
+    /// Journals that were accepting mail before this process started. Other copies may end with accepts that this one lacks.
+    var unsettled: [JournalID] = []
+
+    init(at now: Instant) { nextReview = now }
+}
+
+/// Recognises messages that clients resubmit because they never received the 250 (`RecentAccepts`).
+extension Node {
+    /// How long a resubmission waits for the original's journal to get an owner. It is then accepted as new, because a
+    /// duplicate is better than a lost message.
+    static let repeatTimeout = Duration.seconds(10)
+    /// Thousands of submissions may wait, so they are not reviewed after every event.
+    private static let reviewInterval = Duration.milliseconds(5)
+    /// A peer that is silent for this many eighths of a lease may have left clients without a reply.
+    private static let silentParts = 3
+
+    /// Adds an accept frame to the recent accepts. A frame that is seen again, as in a rescan, is ignored.
+    ///
+    /// - Parameter isDoubted: Whether the client may have missed its 250.
+    mutating func noteAccept(
+        _ record: AcceptRecord, endingAt end: UInt64, in id: JournalID, isDoubted: Bool = false
+    ) {
+        guard let fingerprint = record.fingerprint, let accepter = journals.noteAccept(endingAt: end, in: id) else {
+            return
+        }
+        let age = min(max(.zero, present.wall - record.time), RecentAccepts.memory)
+        inbound.repeats.accepts.note(
+            RecentAccepts.Entry(
+                fingerprint: fingerprint, id: record.id, journal: id, end: end, at: present.instant + (.zero - age)),
+            by: accepter, isDoubted: isDoubted)
+    }
+
+    /// Forgets the accepts that were truncated from this node's copy of a journal.
+    mutating func forgetAccepts(of id: JournalID, beyond end: UInt64) {
+        guard let held = journals[id], held.notedUpTo > end else { return }
+        journals[id]?.notedUpTo = end
+        inbound.repeats.accepts.cut(id, to: end)
+    }
+
+    /// Expects resubmissions of the mail that silent peers accepted: they may be dead, and their clients sent
+    /// elsewhere.
+    mutating func doubtSilentPeers(_ now: Now, _ effects: inout [NodeEffect]) {
+        for peer in inbound.repeats.accepts.trusted where peer != configuration.replica {
+            let silence = cluster.gossip.silence(of: peer, at: now.instant)
+            guard silence.map({ $0 > configuration.lease / 8 * Node.silentParts }) ?? true else { continue }
+            inbound.repeats.accepts.doubt(peer)
+            reportAcceptsOfSilent(peer, now, &effects)
+        }
+    }
+
+    // MARK: Answering
+
+    /// Returns true if the submission may repeat an accepted message. It is then answered with the original's id, or
+    /// waits until the original's fate is known.
+    mutating func isRepeated(
+        _ ticket: Ticket, _ submission: Submission, _ now: Now, _ effects: inout [NodeEffect]
+    ) -> Bool {
+        guard let fingerprint = submission.fingerprint else { return false }
+        if let first = inbound.repeats.accepts.first(fingerprint, at: now.instant) {
+            if isTaken(first) {
+                answerRepeated(ticket, submission, first.id, now, &effects)
+                return true
+            }
+        } else if !inbound.repeats.accepts.isHeardOf(fingerprint, at: now.instant), !awaitsAcceptReports(at: now) {
+            return false
+        }
+        inbound.repeats.waiting.append(
+            RepeatedSubmission(
+                ticket: ticket, submission: submission, fingerprint: fingerprint,
+                deadline: now.instant + Node.repeatTimeout))
+        return true
+    }
+
+    /// Whether the original's accept is committed. True if its journal is gone, since only committed accepts outlive a journal.
+    func isTaken(_ first: RecentAccepts.Entry) -> Bool {
+        guard !first.isKnownCommitted, let held = journals[first.journal], !held.hasRetire else { return true }
+        return max(cluster.journals[first.journal]?.settled ?? 0, held.applied) >= first.end
+    }
+
+    private mutating func answerRepeated(
+        _ ticket: Ticket, _ submission: Submission, _ first: MessageID, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        if case .streamed(let stream) = submission.content { streamAborted(stream, now, &effects) }
+        statistics.counters.repeated += 1
+        effects.append(.answer(ticket, .queued(first)))
+        effects.append(.note(.repeated(first, client: submission.clientAddress)))
+    }
+
+    /// Answers or accepts the waiting submissions that can be decided now.
+    mutating func reviewRepeats(_ now: Now, _ effects: inout [NodeEffect]) {
+        inbound.repeats.nextReview = now.instant + Node.reviewInterval
+        if awaitsAcceptReports(at: now) { return }
+        let waiting = inbound.repeats.waiting
+        inbound.repeats.waiting = []
+        for repeated in waiting {
+            let first = inbound.repeats.accepts.first(repeated.fingerprint, at: now.instant)
+            if let first, isTaken(first) {
+                answerRepeated(repeated.ticket, repeated.submission, first.id, now, &effects)
+            } else if repeated.deadline > now.instant,
+                first != nil || inbound.repeats.accepts.isHeardOf(repeated.fingerprint, at: now.instant)
+            {
+                inbound.repeats.waiting.append(repeated)
+            } else {
+                accept(repeated.ticket, repeated.submission, now, &effects)
+            }
+        }
+    }
+}

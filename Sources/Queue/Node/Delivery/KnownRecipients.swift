@@ -1,0 +1,103 @@
+internal import Primitives
+internal import SMTP
+
+/// The addresses that recently accepted mail, as hashes in a set-associative cache of at most 6 MiB.
+///
+/// A full set evicts its oldest address. That is harmless for detecting an outage, which needs only a sample.
+struct KnownRecipients: Sendable {
+    enum State: UInt8, Sendable {
+        case accepted
+        /// Rejected as unknown since it last accepted mail.
+        case rejected
+        /// Accepted once after a rejection. A relay accepts any address, so this does not prove that it works again.
+        case reaccepted
+    }
+
+    private struct Entry: Sendable {
+        /// 0 in an empty slot.
+        var fingerprint: UInt32 = 0
+        /// In seconds since 1970.
+        var firstAccepted: UInt32 = 0
+        /// In days since 1970.
+        var lastAccepted: UInt16 = 0
+        var state = State.accepted
+    }
+
+    static let capacity = 1 << 19
+    /// Long enough for a monthly newsletter.
+    static let memory = Duration.days(35)
+    private static let ways = 4
+    private static let pageSize = 256
+
+    /// Allocated on first use.
+    private var pages = [[Entry]](repeating: [], count: capacity / pageSize)
+
+    /// Records a delivery. Returns true if the address had been rejected since its last one.
+    @discardableResult
+    mutating func accepted(_ address: Address, at time: WallTime) -> Bool {
+        let (page, slot) = insert(Place(address.bytes), at: time)
+        let wasRejected = pages[page][slot].state == .rejected
+        pages[page][slot].state = wasRejected ? .reaccepted : .accepted
+        return wasRejected
+    }
+
+    /// Records a past delivery, without changing the address's current state.
+    mutating func recall(_ address: [UInt8], at time: WallTime) { _ = insert(Place(address), at: time) }
+
+    /// Records a rejection. Returns the previous state, or nil if the address is not known to have worked.
+    ///
+    /// - Parameter submitted: For a bounce that follows a relay's 250, when the message was submitted. Only earlier mail counts.
+    mutating func rejected(_ address: Address, submitted: WallTime?, at now: WallTime) -> State? {
+        let place = Place(address.bytes)
+        guard let slot = find(place) else { return nil }
+        let entry = pages[place.page][slot]
+        guard Duration.days(1) * (Int(now.day) - Int(entry.lastAccepted)) <= KnownRecipients.memory,
+            submitted.map({ entry.firstAccepted < $0.second }) ?? true
+        else {
+            pages[place.page][slot] = Entry()
+            return nil
+        }
+        pages[place.page][slot].state = .rejected
+        return entry.state
+    }
+
+    private struct Place {
+        let fingerprint: UInt32
+        let page: Int
+        let slots: Range<Int>
+
+        init(_ address: [UInt8]) {
+            let hash = nameKey(address)
+            let first = Int(hash >> 32) % (capacity / ways) * ways
+            fingerprint = UInt32(truncatingIfNeeded: hash) | 1
+            page = first / pageSize
+            slots = first % pageSize..<first % pageSize + ways
+        }
+    }
+
+    private func find(_ place: Place) -> Int? {
+        guard !pages[place.page].isEmpty else { return nil }
+        return place.slots.first { pages[place.page][$0].fingerprint == place.fingerprint }
+    }
+
+    private mutating func insert(_ place: Place, at time: WallTime) -> (page: Int, slot: Int) {
+        let page = place.page
+        if let slot = find(place) {
+            pages[page][slot].firstAccepted = min(pages[page][slot].firstAccepted, time.second)
+            pages[page][slot].lastAccepted = max(pages[page][slot].lastAccepted, time.day)
+            return (page, slot)
+        }
+        if pages[page].isEmpty { pages[page] = Array(repeating: Entry(), count: KnownRecipients.pageSize) }
+        var oldest = place.slots.lowerBound
+        for slot in place.slots where pages[page][slot].lastAccepted < pages[page][oldest].lastAccepted {
+            oldest = slot
+        }
+        pages[page][oldest] = Entry(fingerprint: place.fingerprint, firstAccepted: time.second, lastAccepted: time.day)
+        return (page, oldest)
+    }
+}
+
+extension WallTime {
+    fileprivate var second: UInt32 { UInt32(clamping: milliseconds / 1000) }
+    fileprivate var day: UInt16 { UInt16(clamping: milliseconds / 86_400_000) }
+}

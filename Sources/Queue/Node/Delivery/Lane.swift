@@ -1,0 +1,302 @@
+internal import Primitives
+internal import Routing
+
+/// The jobs that are ready for one upstream, and the connections to it.
+///
+/// First tries and retries have separate queues. Each is ordered by priority, and fairly among users, authors and
+/// destinations.
+struct Lane: ~Copyable, Sendable {
+    /// A ready job's position in the lane's queues.
+    enum Standing: Hashable, Sendable {
+        case none
+        case first(PriorityQueue<JobKey>.Handle)
+        case retry(PriorityQueue<JobKey>.Handle)
+        case fresh
+        case reserved
+        case paced(ProviderID?, PriorityQueue<JobKey>.Handle)
+        /// The job is in its domain's line, and may also be queued under `turn` to trigger a new connection.
+        case domain(DomainKey, PriorityQueue<JobKey>.Handle, turn: PriorityQueue<JobKey>.Handle, isRetry: Bool)
+    }
+
+    /// Jobs that wait for the same limits.
+    struct Paced: Sendable {
+        /// Nil for all providers without limits of their own, so that their mail is scheduled as one queue.
+        let provider: ProviderID?
+        var queue = PriorityQueue<JobKey>()
+        /// When the limits are checked again.
+        var until: Instant
+    }
+
+    /// The share of connections that retries may use while first tries are waiting.
+    private static let retryShare = 0.7
+
+    private(set) var upstream: Upstream
+    /// The recipients per transaction that the upstream announced on its latest connection (RFC 9422).
+    var recipientLimit = Int.max
+    /// Whether MAIL must name a sender for reports, because the upstream is configured or known to refuse the null
+    /// reverse-path.
+    var replacesNullSender: Bool
+    /// The recipient count of the last transaction that the upstream rejected for having too many.
+    var refusedCount = Int.max
+    /// The jobs since the last tick that were dequeued but could not be sent. As that may apply to every job, the lane
+    /// pauses until the next tick when this reaches the budget.
+    var takenBack = 0
+    /// The last time that mail was postponed because a daily limit here was reached, and its provider.
+    var lackedQuota: (provider: ProviderID, at: Instant)?
+    var isPaused: Bool { takenBack >= QueueReview.perTurn }
+    /// Non-nil with direct delivery. `first` and `retries` then only decide which domain gets the next new connection.
+    var domains: DomainLines?
+    private var first = PriorityQueue<JobKey>()
+    private var retries = PriorityQueue<JobKey>()
+    /// Jobs whose reused connection turned out to be dead. They need a new connection.
+    private var fresh = Deque<JobKey>()
+    /// Greylisted jobs, each waiting for the connection that has its source address. At most one per connection.
+    private var reserved: [(job: JobKey, connection: ConnectionID)] = []
+    /// The greylisted job whose source address the next new connection should use.
+    var lastGreylisted: JobKey?
+    /// Set while retries wait for a free slot at the upstream (`NodeConcurrency`).
+    var retriesPausedUntil: Instant?
+    /// How often retries were paused since the last delivery.
+    var retryPauses = 0
+    /// The non-empty queues of jobs that wait for limits, at most one per provider. The most recently served is last.
+    private(set) var paced: [Paced] = []
+    private var pacedTurn = 0
+    /// The number of queued jobs per provider, by which limits are shared among nodes. A linear search of so few beats
+    /// hashing.
+    private(set) var demand: [(provider: ProviderID, count: Int)] = []
+    /// The connections that can take a transaction, most recently used last.
+    var idle: [ConnectionID] = []
+    /// The connections that have sent a final dot, so that the next transaction can be pipelined behind it.
+    var pipelinable: [ConnectionID] = []
+    var open = 0
+    var connecting = 0
+    var busyRetries = 0
+    /// Delivery statistics: recent counts, totals, and transaction times.
+    var recent = RecentCounts()
+    var totals = ResultTotals()
+    var times = RecentDurations()
+    /// What is known about the upstream's failures and slowness (`NodeFailover`, `NodeEjection`, `NodeStalls`).
+    var results = RecentResults()
+    var outliers = OutlierDetector()
+    var responseTimes = ResponseTimes()
+    var nextFailover = Instant(nanoseconds: 0)
+    var lastThrottled: Instant?
+    /// Since when jobs have been waiting here without interruption.
+    var waitingSince: Instant?
+    var congestedUntil = Instant(nanoseconds: 0)
+    /// The longest wait for a reply, if at least half of the connections had stalled at the last review.
+    var stalledFor: Duration?
+    /// For each other upstream, the number of jobs that went there because of this one's trouble.
+    private(set) var moves: [Int: UInt64] = [:]
+    /// The upstreams that such jobs went to since the trouble began, and when the last one did.
+    var lastMove: (upstreams: Router.Mask, at: Instant)?
+    /// Counts dequeues, so that retries get at most 7 of 10 even with a single connection.
+    private var turn = 0
+    private let layout = AddressOnly()
+
+    init(_ upstream: Upstream) {
+        self.upstream = upstream
+        replacesNullSender = !upstream.nullSender
+        if upstream.kind == .mx { domains = DomainLines() }
+    }
+
+    /// Applies new settings, and forgets what was learned under the old ones. The upstream's name and type do not
+    /// change.
+    mutating func reconfigure(_ new: Upstream) {
+        upstream = new
+        replacesNullSender = !new.nullSender
+        recipientLimit = .max
+        refusedCount = .max
+    }
+
+    mutating func moved(to lane: Int, at now: Instant) {
+        moves[lane, default: 0] += 1
+        let earlier = lastMove.flatMap { now - $0.at < .minutes(10) ? $0.upstreams : nil } ?? 0
+        lastMove = (earlier | Router.Mask(upstream: lane), now)
+    }
+
+    var maximumRecipients: Int { max(1, min(upstream.maximumRecipients, recipientLimit, refusedCount / 2)) }
+    /// The number of jobs that a connection can take now.
+    var readyCount: Int { domains?.jobCount ?? (first.count + retries.count + fresh.count) }
+    /// The number of ready jobs plus those that wait for a limit.
+    func countWaiting() -> Int {
+        paced.isEmpty ? readyCount : paced.reduce(readyCount) { $0 + $1.queue.count }
+    }
+    func hasReady() -> Bool { readyCount > 0 }
+    var freshCount: Int { fresh.count }
+    /// The number of jobs that a previously used connection can take.
+    var reusableCount: Int { first.count + (retriesPausedUntil == nil ? retries.count : 0) }
+
+    /// Whether an idle connection could take any message at once.
+    var isIdle: Bool { domains == nil && !idle.isEmpty }
+    /// Whether a probe connection may be opened and, with direct delivery, has a domain to connect to.
+    var mayProbe: Bool { connecting == 0 && open < upstream.maximumConnections && domains?.hasProbeDomains != false }
+    /// Whether a connection to this domain would have something to do.
+    func hasJobs(for domain: DomainKey?) -> Bool { domain.map { domains?.hasJobs($0) == true } ?? false }
+
+    /// Queues a job behind those of the same user and destination.
+    mutating func enqueue(_ job: JobKey, for key: FairKey, priority: Int8, isRetry: Bool) -> Standing {
+        isRetry
+            ? .retry(retries.append(job, for: key, priority: priority))
+            : .first(first.append(job, for: key, priority: priority))
+    }
+
+    mutating func enqueueFresh(_ job: JobKey) -> Standing {
+        fresh.append(job)
+        return .fresh
+    }
+
+    mutating func reserve(_ connection: ConnectionID, for job: JobKey) -> Standing {
+        reserved.append((job, connection))
+        return .reserved
+    }
+
+    mutating func takeReserved(_ connection: ConnectionID) -> JobKey? {
+        reserved.firstIndex { $0.connection == connection }.map { reserved.remove(at: $0).job }
+    }
+
+    /// Queues a job ahead of all others of its priority.
+    mutating func enqueueFirst(_ job: JobKey, priority: Int8, isRetry: Bool) -> Standing {
+        isRetry ? .retry(retries.prepend(job, priority: priority)) : .first(first.prepend(job, priority: priority))
+    }
+
+    /// Queues a job in its domain's line, at the head if `isFirst`.
+    mutating func enqueue(
+        _ job: JobKey, at domain: DirectDomain, for key: FairKey, priority: Int8, isRetry: Bool, isFirst: Bool = false
+    ) -> Standing {
+        guard let (line, place) = domains?.append(job, to: domain, for: key, priority: priority, isFirst: isFirst)
+        else {
+            return enqueue(job, for: key, priority: priority, isRetry: isRetry)
+        }
+        return takeTurn(job, at: line, place, for: key, priority: priority, isRetry: isRetry)
+    }
+
+    /// Queues a job for its turn to open a new connection to its domain.
+    mutating func takeTurn(
+        _ job: JobKey, at line: DomainKey, _ place: PriorityQueue<JobKey>.Handle, for key: FairKey, priority: Int8,
+        isRetry: Bool
+    ) -> Standing {
+        let turn =
+            isRetry
+            ? retries.append(job, for: key, priority: priority) : first.append(job, for: key, priority: priority)
+        return .domain(line, place, turn: turn, isRetry: isRetry)
+    }
+
+    /// The next job for a connection. `allowed` is the current connection limit, from which the retries' share follows.
+    mutating func dequeue(isFresh: Bool, allowed: Int) -> JobKey? {
+        if isFresh, let job = fresh.popFirst() { return job }
+        if retries.isEmpty || retriesPausedUntil != nil { return first.popFirst() }
+        if first.isEmpty { return retries.popFirst() }
+        turn = (turn + 1) % 10
+        if first.highest != retries.highest, turn < 9 {
+            return first.highest > retries.highest ? first.popFirst() : retries.popFirst()
+        }
+        let slots = max(1, Int(Double(allowed) * Lane.retryShare))
+        if turn < 7, busyRetries < slots { return retries.popFirst() }
+        return first.popFirst()
+    }
+
+    mutating func drain() -> [JobKey] {
+        let waiting = reserved.map(\.job) + paced.indices.flatMap { paced[$0].queue.drain() }
+        reserved = []
+        paced = []
+        if let direct = domains?.removeAll(where: { _ in true }) {
+            _ = (first.drain(), retries.drain())
+            return direct + waiting
+        }
+        return fresh.drain() + retries.drain() + first.drain() + waiting
+    }
+
+    // MARK: Limits
+
+    mutating func count(_ change: Int, of provider: ProviderID) {
+        if let index = demand.firstIndex(where: { $0.provider == provider }) {
+            demand[index].count += change
+        } else {
+            demand.append((provider, change))
+        }
+    }
+
+    mutating func remove(of provider: ProviderID, where isOfProvider: (JobKey) -> Bool) -> [JobKey] {
+        var waiting = reserved.map(\.job).filter(isOfProvider)
+        for index in paced.indices where paced[index].provider ?? provider == provider {
+            waiting += paced[index].queue.removeAll(where: isOfProvider)
+        }
+        reserved.removeAll { isOfProvider($0.job) }
+        paced.removeAll { $0.queue.isEmpty }
+        if let direct = domains?.removeAll(where: isOfProvider) {
+            _ = (first.removeAll(where: isOfProvider), retries.removeAll(where: isOfProvider))
+            return direct + waiting
+        }
+        let begun = fresh.drain()
+        for job in begun where !isOfProvider(job) { fresh.append(job) }
+        return begun.filter(isOfProvider) + first.removeAll(where: isOfProvider)
+            + retries.removeAll(where: isOfProvider) + waiting
+    }
+
+    /// Queues a job behind the others that wait for the same limits.
+    mutating func pace(
+        _ job: JobKey, of provider: ProviderID?, for key: FairKey, priority: Int8, until: Instant
+    ) -> Standing {
+        let index = pacedIndex(of: provider, until: until)
+        return .paced(provider, paced[index].queue.append(job, for: key, priority: priority))
+    }
+
+    /// Returns a job that the limits refused to the head of its queue.
+    mutating func paceFirst(_ job: JobKey, of provider: ProviderID?, priority: Int8, until: Instant) -> Standing {
+        let index = pacedIndex(of: provider, until: until)
+        paced[index].until = until
+        return .paced(provider, paced[index].queue.prepend(job, priority: priority))
+    }
+
+    private mutating func pacedIndex(of provider: ProviderID?, until: Instant) -> Int {
+        if let known = paced.firstIndex(where: { $0.provider == provider }) { return known }
+        paced.insert(Paced(provider: provider, until: until), at: 0)
+        return 0
+    }
+
+    func pacedUntil(_ provider: ProviderID?) -> Instant? { paced.first { $0.provider == provider }?.until }
+
+    /// The next job whose limits may be checked again. The queues compete for the upstream's own limits, so they take turns,
+    /// by priority in nine of ten.
+    mutating func popPaced(at now: Instant) -> (job: JobKey, queue: ProviderID?)? {
+        let due = paced.indices.filter { paced[$0].until <= now }
+        let chosen = pacedTurn == 9 ? due.first : due.max { paced[$0].queue.highest < paced[$1].queue.highest }
+        guard let index = chosen, let job = paced[index].queue.popFirst() else { return nil }
+        let provider = paced[index].provider
+        if paced[index].queue.isEmpty { paced.remove(at: index) }
+        return (job, provider)
+    }
+
+    /// The limits granted a job of this queue, which moves to the end of the round.
+    mutating func servedPaced(_ provider: ProviderID?) {
+        pacedTurn = (pacedTurn + 1) % 10
+        if let index = paced.firstIndex(where: { $0.provider == provider }) { paced.append(paced.remove(at: index)) }
+    }
+
+    /// Ends all waits for limits, because they may have changed.
+    mutating func askLimits(at now: Instant) {
+        for index in paced.indices { paced[index].until = now }
+    }
+
+    /// The earliest time at which a limit is checked again.
+    func nextPaced() -> Instant? { paced.isEmpty ? nil : paced.lazy.map(\.until).min() }
+
+    mutating func remove(_ job: JobKey, at standing: Standing) {
+        switch standing {
+        case .none: break
+        case .first(let handle): first.remove(handle)
+        case .retry(let handle): retries.remove(handle)
+        // These two searches are linear, but the lists never have more entries than there are connections.
+        case .fresh: fresh.removeAll { $0 == job }
+        case .reserved: reserved.removeAll { $0.job == job }
+        case .paced(let provider, let handle):
+            guard let index = paced.firstIndex(where: { $0.provider == provider }) else { break }
+            paced[index].queue.remove(handle)
+            if paced[index].queue.isEmpty { paced.remove(at: index) }
+        case .domain(let domain, let place, let turn, let isRetry):
+            domains?.remove(place, of: domain)
+            if isRetry { retries.remove(turn) } else { first.remove(turn) }
+        }
+    }
+}

@@ -1,0 +1,67 @@
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// Upstreams that limit simultaneous connections, as Exchange Online does with `432 4.3.2`.
+///
+/// Each rejection costs one connection, and the message is retried at once on the others; `UpstreamHealth` adds connections
+/// back slowly. If a node's only connection is rejected, other nodes or programs hold all slots, and its retries back off.
+extension Node {
+    /// Bounds the repeats of one job and the consecutive pauses of one lane (about a minute). Then `delivery.retry` applies.
+    private static let maximumConcurrencyRetries: UInt8 = 20
+    private static let shortestPause = Duration.milliseconds(100)
+    private static let longestPause = Duration.seconds(4)
+
+    /// Applies a concurrency limit that the results report, if any. Returns the recipients to retry within this try.
+    mutating func applyConcurrencyLimit(
+        _ results: [SMTP.RecipientResult], _ handed: LaneConnection.Handed, on id: ConnectionID, _ lane: Int,
+        _ now: Now, _ effects: inout [NodeEffect]
+    ) -> [UInt32] {
+        let job = handed.job
+        let rejected = zip(handed.recipients, results).filter { recipient, result in
+            guard let reply = result.reply, !reply.isSuccess else { return false }
+            return classify(reply, at: result.stage, handed.provider, queue.jobs[job].message, recipient).against
+                == .concurrency
+        }
+        guard !rejected.isEmpty else { return [] }
+        retire(id, lane, now, &effects)
+        let closing = outbound.connections.contains(id.key) ? 1 : 0
+        let mayRetry: Bool
+        if outbound.lanes[lane].domains != nil {
+            let domain = domain(of: job)
+            mayRetry = outbound.lanes[lane].domains?.reduceLimit(of: domain, closing: closing) == true
+        } else {
+            let others = outbound.lanes[lane].open - closing
+            router.health[lane].reachedConcurrencyLimit(others: others, at: now.instant)
+            mayRetry = others > 0 || pauseRetries(for: job, lane, now)
+        }
+        guard mayRetry, queue.jobs[job].concurrencyRetries < Node.maximumConcurrencyRetries else { return [] }
+        queue.jobs[job].concurrencyRetries += 1
+        queue.jobs[job].isRetry = true
+        queue.jobs[job].hasBegun = false
+        queue.jobs[job].needsFreshConnection = false
+        return rejected.map(\.0)
+    }
+
+    /// Closes the connection, after the transaction that is already pipelined on it.
+    private mutating func retire(_ id: ConnectionID, _ lane: Int, _ now: Now, _ effects: inout [NodeEffect]) {
+        outbound.update(id) { $0.messageLimit = 0 }
+        if outbound.lanes[lane].idle.contains(id) { close(id, now, &effects) }
+    }
+
+    /// Returns false if the job should not wait here: another upstream is usable, or pauses have not helped.
+    private mutating func pauseRetries(for key: JobKey, _ lane: Int, _ now: Now) -> Bool {
+        let job = queue.jobs[key]
+        let pauses = outbound.lanes[lane].retryPauses
+        let canFailOver = router.hasUsable(
+            route: job.route, provider: job.provider, excluding: job.tried | job.lacking | 1 << Router.Mask(lane),
+            isNullSender: queue[job.message].reversePath == nil, at: now.instant)
+        guard !canFailOver, pauses < Node.maximumConcurrencyRetries else { return false }
+        let pause = min(Node.shortestPause * (1 << pauses), Node.longestPause)
+        outbound.lanes[lane].retryPauses += 1
+        outbound.lanes[lane].retriesPausedUntil = now.instant + pause * (0.75 + 0.5 * random.fraction())
+        // Queue this sender's new mail with the retries, so that it does not delay other senders.
+        outbound.refusedSenders.add(queue[job.message].senderKey, at: .upstream(lane), now.instant)
+        return true
+    }
+}

@@ -1,0 +1,239 @@
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// Opens, probes and closes connections to upstreams, and handles their failures.
+extension Node {
+    mutating func connected(
+        _ id: ConnectionID, _ capabilities: Capabilities, remote: String, tls: String, _ facts: ConnectionFacts,
+        _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        guard let connection = outbound.connection(id), !connection.isReady else { return }
+        let lane = connection.lane
+        var sizeLimit = capabilities.sizeLimit
+        if let own = outbound.lanes[lane].upstream.maximumMessageSize?.bytes { sizeLimit = min(own, sizeLimit ?? own) }
+        let messageLimit = min(
+            outbound.lanes[lane].upstream.maximumMessagesPerConnection, capabilities.messageLimit ?? .max)
+        outbound.lanes[lane].recipientLimit = capabilities.recipientLimit ?? .max
+        let localAddress = outbound.lanes[lane].sourceIndex(of: facts.source)
+        outbound.update(id) {
+            $0.source.localAddress = localAddress
+            $0.isReady = true
+            $0.source.remote = remote
+            $0.source.isReportedOn = capabilities.dsn
+            $0.capabilities = capabilities
+            $0.sizeLimit = sizeLimit
+            $0.messageLimit = messageLimit
+            $0.isVerified = facts.isVerified
+            $0.idleSince = now.instant
+        }
+        outbound.lanes[lane].connecting -= 1
+        if state != .serving { return close(id, now, &effects) }
+        router.health[lane].tls = tls
+        if let line = connection.domain, let domain = outbound.lanes[lane].domains?.name(line) {
+            outbound.lanes[lane].domains?.connected(line)
+            router.providers.learn(domain: domain.name, mxHost: String(remote.prefix { $0 != "[" }))
+        } else if let expiry = facts.certificateExpiry {
+            router.health[lane].certificateExpiry = expiry
+        }
+        let upstreamRecovered = router.health[lane].connected(
+            connect: facts.connect, greeting: facts.greeting, at: now.instant)
+        if let job = outbound.lanes[lane].takeReserved(id) {
+            hand(to: id, reserved: job, now, &effects)
+        } else {
+            outbound.lanes[lane].idle.append(id)
+        }
+        if upstreamRecovered { self.upstreamRecovered(lane, now, &effects) }
+        pump(lane, now, &effects)
+    }
+
+    /// Logs that an upstream has recovered, and resumes the mail that was stalled on it.
+    mutating func upstreamRecovered(_ lane: Int, _ now: Now, _ effects: inout [NodeEffect]) {
+        effects.append(.note(.upstreamUp(outbound.lanes[lane].upstream.name)))
+        reportConnections(lane)
+        resumeMail(for: lane, now, &effects)
+    }
+
+    mutating func connectionFailed(
+        _ id: ConnectionID, _ failure: UpstreamFailure, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        guard let connection = outbound.connection(id) else { return }
+        let lane = connection.lane
+        remove(id)
+        let against = failure.reply.map { router.classifier.classify($0, at: failure.stage, provider: nil).against }
+        // Connections that are still opening count too: a rejection is faster than TLS and a login.
+        if against == .concurrency, outbound.lanes[lane].open > 0, router.health[lane].condition == .up {
+            router.health[lane].reachedConcurrencyLimit(others: outbound.lanes[lane].open, at: now.instant)
+            return pump(lane, now, &effects)
+        }
+        if let job = connection.openedFor { sourceFailed(for: job) }
+        // If other connections are open, treat this failure as the upstream's connection limit, but only if it replied or was
+        // recently active. Otherwise those connections may be hanging, and further jobs should go elsewhere.
+        let working = outbound.lanes[lane].open - outbound.lanes[lane].connecting
+        let isAlive = failure.reply != nil || router.health[lane].lastAnswer.map { $0 >= connection.idleSince } ?? false
+        if working > 0, isAlive, router.health[lane].condition == .up {
+            router.health[lane].refusedMore(than: working, at: now.instant)
+        } else {
+            // A permanent rejection before MAIL, or a failed login, means that access is denied. It is probed less
+            // often.
+            let isRefusal = failure.reply.map {
+                $0.isPermanent && against != .concurrency || against?.deniesAccess == true
+            }
+            takeDown(
+                lane, failure.description, stage: failure.stage,
+                isAccess: isRefusal ?? failure.isAboutAccess, now, &effects)
+        }
+    }
+
+    /// If every permitted connection hangs in a black hole, no new connection can fail and reveal the outage. The upstream is
+    /// marked down, unless it responds on other connections or the silent host is only one recipient domain's.
+    mutating func connectionSilent(_ id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]) {
+        guard let connection = outbound.connection(id), connection.domain == nil else { return }
+        let lane = connection.lane
+        guard router.health[lane].condition == .up, !hasRecentContact(lane) else { return }
+        takeDown(
+            lane, "\(connection.source.remote): packets are not acknowledged", stage: .connect, isAccess: false, now,
+            &effects)
+    }
+
+    /// Closes an idle connection now, and a busy one after the messages that it already has.
+    mutating func retire(_ id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]) {
+        guard let connection = outbound.connection(id) else { return }
+        guard connection.present != nil else { return close(id, now, &effects) }
+        outbound.connections[id.key].messageLimit = 0
+        outbound.lanes[connection.lane].pipelinable.removeAll { $0 == id }
+    }
+
+    private func hasRecentContact(_ lane: Int) -> Bool {
+        guard let contact = router.health[lane].lastContact else { return false }
+        return present.instant - contact < outbound.lanes[lane].upstream.timeouts.connect / 2
+    }
+
+    /// Counts this node's connections against the cluster's limit. Those that hang in a black hole do not count: they would
+    /// keep the nodes that reach the upstream from connecting.
+    mutating func reportConnections(_ lane: Int) {
+        let areHanging = router.health[lane].failingStage == .connect && !hasRecentContact(lane)
+        router.limits.connectionsChanged(
+            upstream: lane, open: areHanging ? 0 : outbound.lanes[lane].open, at: present.instant)
+    }
+
+    /// Marks an upstream as down and routes its queued jobs again.
+    ///
+    /// - Parameter isAccess: Whether the upstream denied access, for example by rejecting the login.
+    mutating func takeDown(
+        _ lane: Int, _ reason: String, stage: Stage, isAccess: Bool, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        let wasUp = router.health[lane].condition == .up
+        let wait =
+            isAccess
+            ? router.health[lane].loginRefused(reason, stage: stage, at: now.instant)
+            : router.health[lane].failed(reason, stage: stage, spread: random.fraction(), at: now.instant)
+        if wasUp {
+            effects.append(.note(.upstreamDown(outbound.lanes[lane].upstream.name, reason: reason, next: wait)))
+        }
+        reportConnections(lane)
+        // Idle connections would leave no room for the probe.
+        for key in outbound.lanes[lane].idle { close(key, now, &effects) }
+        for key in outbound.lanes[lane].drain() {
+            leaveLane(key, lane)
+            place(key, now, &effects)
+        }
+        // This failure counts as a try for waiting messages, which may now expire or get a delay warning.
+        if waits.destinations.parkedCount > 0 { reviewParked(after: lane, now, &effects) }
+        waits.stalled.look(failed: 1 << Router.Mask(lane))
+        attendStalled(now, &effects)
+    }
+
+    /// Opens one connection to an upstream that is down, when its probe is due, even if other upstreams carry all its
+    /// mail.
+    mutating func probe(_ lane: Int, _ now: Now, _ effects: inout [NodeEffect]) {
+        guard let at = nextProbe(lane), at <= now.instant else { return }
+        // With direct delivery, probe a domain that was reached recently or that mail waits for.
+        let domain = outbound.lanes[lane].domains?.nextProbeDomain()
+        if outbound.lanes[lane].domains != nil, domain == nil { return }
+        router.health[lane].beganProbe(at: now.instant)
+        open(lane, for: domain, now, &effects)
+    }
+
+    /// When to probe an upstream that is down; nil if it is up or no connection may be opened.
+    func nextProbe(_ lane: Int) -> Instant? {
+        guard case .down(_, let at) = router.health[lane].condition, outbound.lanes[lane].mayProbe,
+            !router.health[lane].isOff
+        else { return nil }
+        return at
+    }
+
+    mutating func closeIdle(_ lane: Int, _ now: Now, _ effects: inout [NodeEffect]) {
+        while let longest = outbound.lanes[lane].idle.first, let connection = outbound.connection(longest),
+            connection.idleSince + outbound.lanes[lane].upstream.idleTimeout <= now.instant
+        {
+            close(longest, now, &effects)
+        }
+    }
+
+    mutating func close(_ id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]) {
+        remove(id)
+        effects.append(.close(id))
+    }
+
+    mutating func remove(_ id: ConnectionID) {
+        guard let connection = outbound.connection(id) else { return }
+        let lane = connection.lane
+        outbound.lanes[lane].open -= 1
+        reportConnections(lane)
+        if !connection.isReady { outbound.lanes[lane].connecting -= 1 }
+        outbound.lanes[lane].idle.removeAll { $0 == id }
+        outbound.lanes[lane].pipelinable.removeAll { $0 == id }
+        outbound.connections.remove(id.key)
+        if let job = outbound.lanes[lane].takeReserved(id) { enterLane(job, lane, atHead: true) }
+        if let line = connection.domain {
+            outbound.lanes[lane].domains?.closed(line, wasReady: connection.isReady)
+            renewTurn(at: line, lane)
+        }
+    }
+
+    mutating func connectionClosed(_ id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]) {
+        guard let connection = outbound.connection(id) else { return }
+        let lane = connection.lane
+        remove(id)
+        for handed in [connection.present, connection.next].compactMap({ $0 }) {
+            endStale(handed, connection.source, "the upstream closed the idle connection", now, &effects)
+        }
+        pump(lane, now, &effects)
+    }
+
+    /// Ends a transaction that the upstream never saw, so that another connection takes its job.
+    mutating func endStale(
+        _ handed: LaneConnection.Handed, _ source: LaneConnection.Source, _ reason: String, _ now: Now,
+        _ effects: inout [NodeEffect]
+    ) {
+        let result = SMTP.RecipientResult(.notSent(.connectionLost(reason), nil), at: .mail)
+        settle(
+            handed, source, results: Array(repeating: result, count: handed.recipients.count), isStale: true, now,
+            &effects)
+    }
+
+    mutating func dotSent(_ id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]) {
+        guard outbound.connections.contains(id.key), outbound.connections[id.key].present?.isDotSent == false else {
+            return
+        }
+        let lane = outbound.connections[id.key].lane
+        outbound.connections[id.key].present?.isDotSent = true
+        outbound.connections[id.key].next?.begin(at: now.instant)
+        guard outbound.connections[id.key].mayPipeline, outbound.lanes[lane].upstream.pipelining else { return }
+        if outbound.lanes[lane].domains == nil {
+            outbound.lanes[lane].pipelinable.append(id)
+            pump(lane, now, &effects)
+        } else if outbound.lanes[lane].hasJobs(for: outbound.connections[id.key].domain),
+            outbound.lanes[lane].open <= router.limits.connections(upstream: lane, at: now.instant)
+        {
+            hand(to: id, now, &effects)
+        }
+    }
+}
+
+extension ConnectionID {
+    init(_ key: SlabKey) { self.init(key.number) }
+
+    var key: SlabKey { SlabKey(number: number) }
+}

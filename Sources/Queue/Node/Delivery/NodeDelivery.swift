@@ -1,0 +1,367 @@
+internal import Crashes
+internal import Cluster
+internal import Journal
+package import Primitives
+internal import Routing
+internal import SMTP
+
+/// Assigns jobs to connections, and handles the end of their transactions.
+extension Node {
+    // MARK: Assigning jobs
+
+    /// The most jobs that one call of `hand` moves to the retry queue.
+    private static let maximumMovedToRetries = 1000
+    /// The remainder of a split job is divided into jobs of at most this many transactions, because each split copies
+    /// the rest.
+    private static let transactionsPerJob = 32
+
+    /// Assigns ready jobs to connections: first to idle ones, then by opening new ones, then by pipelining.
+    mutating func pump(_ lane: Int, _ now: Now, _ effects: inout [NodeEffect]) {
+        guard state == .serving else { return }
+        // Call this even if the lane is paused: it clears an expired hold, which would otherwise stay the next
+        // deadline.
+        let health = router.isOpen(lane, at: now.instant)
+        guard health.isUsable, !outbound.lanes[lane].isPaused else { return }
+        releasePaced(lane, now)
+        let lent = router.limits.connections(upstream: lane, at: now.instant)
+        // Close connections beyond this node's share of the cluster's limit. An unused one first gets a message: a slow
+        // greeting can outlast the node's turn, and then no node would ever deliver.
+        while outbound.lanes[lane].open > lent, let spare = outbound.lanes[lane].idle.first {
+            if outbound.connection(spare)?.used == 0 {
+                outbound.lanes[lane].idle.removeFirst()
+                hand(to: spare, now, &effects)
+            }
+            if let connection = outbound.connection(spare), connection.present == nil { close(spare, now, &effects) }
+        }
+        if outbound.lanes[lane].domains != nil {
+            let allowed = min(health.connections, lent)
+            let mayOpen = health.mayOpen || outbound.lanes[lane].open == 0
+            return pumpDirect(lane, allowed: allowed, mayOpen: mayOpen && lent > 0, now, &effects)
+        }
+        while outbound.lanes[lane].reusableCount > 0 || outbound.hasUnusedIdle(lane), !outbound.lanes[lane].isPaused,
+            let connection = outbound.lanes[lane].idle.popLast()
+        {
+            hand(to: connection, now, &effects)
+        }
+        let allowed = min(health.connections, lent)
+        if lent > 0, health.mayOpen || outbound.lanes[lane].open == 0 {
+            // Close a used connection to make room for a job that needs a new one.
+            while outbound.lanes[lane].open >= allowed,
+                outbound.lanes[lane].freshCount > outbound.lanes[lane].connecting,
+                let used = outbound.lanes[lane].idle.first
+            {
+                close(used, now, &effects)
+            }
+            while outbound.lanes[lane].open < allowed,
+                outbound.lanes[lane].connecting < outbound.lanes[lane].reusableCount + outbound.lanes[lane].freshCount
+            {
+                let job = outbound.lanes[lane].lastGreylisted.take()
+                open(lane, job: job, now, &effects)
+            }
+        }
+        // Surplus connections are closed between transactions, which pipelining would prevent.
+        guard (allowed...lent).contains(outbound.lanes[lane].open) else { return }
+        while outbound.lanes[lane].reusableCount > 0, !outbound.lanes[lane].isPaused,
+            let connection = outbound.lanes[lane].pipelinable.popLast()
+        {
+            hand(to: connection, now, &effects)
+        }
+    }
+
+    /// Opens a connection. If `job` was greylisted at this upstream, the connection uses the same source address.
+    @discardableResult
+    mutating func open(
+        _ lane: Int, for domain: DirectDomain? = nil, job: JobKey? = nil, _ now: Now, _ effects: inout [NodeEffect]
+    ) -> ConnectionID {
+        let line = domain.flatMap { outbound.lanes[lane].domains?.opened(to: $0) }
+        let key = outbound.connections.insert(LaneConnection(lane: lane, for: line, at: now.instant))
+        outbound.lanes[lane].open += 1
+        reportConnections(lane)
+        outbound.lanes[lane].connecting += 1
+        let source = outbound.lanes[lane].sourceAddress(at: job.flatMap { requiredSource(of: $0, lane) })
+        if source != nil { outbound.connections[key].openedFor = job }
+        effects.append(
+            .connect(ConnectionID(key), upstream: outbound.lanes[lane].upstream.name, domain: domain, source: source))
+        return ConnectionID(key)
+    }
+
+    /// Starts the next ready job on a connection. If there is none, the connection becomes idle or pipelinable again.
+    ///
+    /// - Parameter reserved: A job that has left the queue to use this connection. It goes first.
+    mutating func hand(to id: ConnectionID, reserved: JobKey? = nil, _ now: Now, _ effects: inout [NodeEffect]) {
+        guard outbound.connections.contains(id.key) else { return }
+        let lane = outbound.connections[id.key].lane
+        let isFresh = outbound.connections[id.key].used == 0
+        let allowed = router.health[lane].allowedConnections
+        let isDirect = outbound.connections[id.key].domain != nil
+        var movedToRetries = 0
+        var first = reserved
+        while first != nil || !outbound.lanes[lane].isPaused,
+            let key = first.take()
+                ?? (isDirect
+                    ? nextDirect(for: id, lane) : outbound.lanes[lane].dequeue(isFresh: isFresh, allowed: allowed))
+        {
+            let mark = Activity.begin("delivery", of: queue[queue.jobs[key].message].id)
+            defer { mark.end() }
+            if !isDirect, !outbound.refusedSenders.isEmpty, movedToRetries < Node.maximumMovedToRetries,
+                movesToRetries(key, lane, now)
+            {
+                movedToRetries += 1
+                continue
+            }
+            if takeBackForRule(key, lane, now) {
+                outbound.lanes[lane].takenBack += 1
+                continue
+            }
+            // While the job was queued, its destination may have been backed off or its delivery window may have
+            // closed.
+            let provider = queue.jobs[key].provider
+            if !waits.destinations.isEmpty && parkLimited(of: key, now) || router.hasWindows && takeBackLate(key, now) {
+                outbound.lanes[lane].count(-1, of: provider)
+                outbound.lanes[lane].takenBack += 1
+                continue
+            }
+            if let lack = outbound.connections[id.key].lack(
+                for: queue[queue.jobs[key].message], to: queue.jobs[key].recipients,
+                mayDowngrade: queue.jobs[key].mayDowngrade)
+            {
+                queue.jobs[key].lacking |= 1 << Router.Mask(lane)
+                queue.jobs[key].lack = lack
+                leaveLane(key, lane)
+                place(key, now, &effects)
+                continue
+            }
+            guard isGranted(key, lane, now) else { continue }
+            if queue.jobs[key].greylisting != nil, key != reserved, let source = requiredSource(of: key, lane),
+                source != outbound.connections[id.key].source.localAddress
+            {
+                if startOnIdleConnection(key, from: source, insteadOf: id, now, &effects) { continue }
+                return reconnect(id, for: key, now, &effects)
+            }
+            outbound.lanes[lane].count(-1, of: provider)
+            queue.jobs[key].hasToken = false
+            return transact(key, on: id, now, &effects)
+        }
+        if outbound.connections[id.key].present == nil {
+            outbound.lanes[lane].idle.append(id)
+        } else if outbound.connections[id.key].present?.isDotSent == true {
+            outbound.lanes[lane].pipelinable.append(id)
+        }
+    }
+
+    /// Moves a first try to the retry queue if this upstream recently rejected its sender, so that other senders do not
+    /// wait behind a series of rejections. Returns true if it did.
+    private mutating func movesToRetries(_ key: JobKey, _ lane: Int, _ now: Now) -> Bool {
+        guard !queue.jobs[key].isRetry, !queue.jobs[key].hasBegun,
+            outbound.refusedSenders.contains(queue[queue.jobs[key].message].senderKey, at: .upstream(lane), now.instant)
+        else { return false }
+        queue.jobs[key].isRetry = true
+        enterLane(key, lane)
+        return true
+    }
+
+    private mutating func transact(_ key: JobKey, on id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]) {
+        let lane = outbound.connections[id.key].lane
+        splitIfLong(key, lane, domainLimit: outbound.connections[id.key].capabilities.domainLimit)
+        let (message, recipients) = (queue.jobs[key].message, queue.jobs[key].recipients)
+        let journal = queue[message].journal
+        let transaction = outbound.transactions.insert(TransactionState(connection: id, journal: journal)).number
+        queue[message].attempts += 1
+        queue[message].hasBegun = true
+        let attempt = queue[message].attempts
+        let upstream = outbound.lanes[lane].upstream.name
+        for recipient in recipients {
+            queue[message].recipients[Int(recipient)].openAttempt = attempt
+            queue[message].recipients[Int(recipient)].upstream = upstream
+        }
+        queue.jobs[key].place = .running(id)
+        outbound.stalls.lastActivity = now.instant
+        queue.jobs[key].hasBegun = true
+        queue.jobs[key].needsFreshConnection = false
+        if queue.jobs[key].isRetry { outbound.lanes[lane].busyRetries += 1 }
+        let handed = LaneConnection.Handed(
+            id: transaction, job: key, attempt: attempt, recipients: recipients, provider: queue.jobs[key].provider,
+            isRetry: queue.jobs[key].isRetry, began: now.instant, queued: queue.jobs[key].queued,
+            isAhead: outbound.connections[id.key].present?.isDotSent == false)
+        if outbound.connections[id.key].present == nil {
+            outbound.connections[id.key].present = handed
+        } else {
+            outbound.connections[id.key].next = handed
+        }
+        outbound.connections[id.key].used += 1
+        let record = AttemptRecord(
+            message: queue[message].id, number: attempt, time: now.wall, upstream: upstream, recipients: recipients)
+        _ = journals.append(record, to: journal)
+        journals.follow(journal, by: .attempt(id, transaction: transaction))
+        let senderOfReports = outbound.lanes[lane].replacesNullSender ? senderOfReports : nil
+        effects.append(
+            .transact(
+                id,
+                queue[message].transaction(
+                    transaction, attempt: attempt, to: recipients, content: content(of: queue[message]),
+                    senderOfReports: senderOfReports)))
+        if has(.dotWithoutAttempt) { effects.append(.attemptCommitted(id, transaction: transaction)) }
+    }
+
+    /// Splits the recipients beyond the upstream's limits for one transaction into new jobs at the head of the queue.
+    ///
+    /// - Parameter domainLimit: The most recipient domains in one transaction (RFC 9422).
+    private mutating func splitIfLong(_ key: JobKey, _ lane: Int, domainLimit: Int?) {
+        let limit = outbound.lanes[lane].maximumRecipients
+        let all = queue.jobs[key].recipients
+        guard all.count > limit || domainLimit != nil && all.count > 1 else { return }
+        var now = Array(all.prefix(limit))
+        if let domainLimit {
+            let message = queue.jobs[key].message
+            var domains: Set<String> = []
+            now = now.filter { recipient in
+                let domain = queue[message].recipients[Int(recipient)].address.domainKey
+                if domains.count < domainLimit { domains.insert(domain) }
+                return domains.contains(domain)
+            }
+            guard now.count < all.count else { return }
+            router.limits.giveBack(
+                upstream: lane, provider: queue.jobs[key].provider, recipients: min(all.count, limit) - now.count,
+                at: present.instant)
+        }
+        let chosen = Set(now)
+        let rest = all.filter { !chosen.contains($0) }
+        queue.jobs[key].recipients = now
+        let size = limit * Node.transactionsPerJob
+        for start in stride(from: 0, to: rest.count, by: size).reversed() {
+            let part = splitOff(Array(rest[start...].prefix(size)), from: key)
+            let job = queue.jobs[part]
+            queue.jobs[part].place = .ready(upstream: lane)
+            outbound.lanes[lane].count(1, of: job.provider)
+            queue.jobs[part].standing =
+                if outbound.lanes[lane].domains == nil {
+                    outbound.lanes[lane].enqueueFirst(part, priority: job.priority, isRetry: job.isRetry)
+                } else {
+                    outbound.lanes[lane].enqueue(
+                        part, at: domain(of: part), for: job.fairKey, priority: job.priority, isRetry: job.isRetry,
+                        isFirst: true)
+                }
+        }
+    }
+
+    /// Creates an unplaced job in the same try, for recipients that were removed from the given job.
+    mutating func splitOff(_ recipients: [UInt32], from key: JobKey) -> JobKey {
+        var job = queue.jobs[key]
+        job.recipients = recipients
+        job.place = .unplaced
+        job.standing = .none
+        job.hasToken = false
+        job.countedBy = nil
+        queue[job.message].jobs += 1
+        let part = queue.jobs.insert(job)
+        queue.claim(part)
+        return part
+    }
+
+    /// Queues a job in a lane. A job that has already had a transaction goes to the head.
+    mutating func enterLane(_ key: JobKey, _ lane: Int, atHead: Bool = false) {
+        let (fairKey, priority) = (queue.jobs[key].fairKey, queue.jobs[key].priority)
+        let (isRetry, isFirst) = (queue.jobs[key].isRetry, atHead || queue.jobs[key].hasBegun)
+        queue.jobs[key].standing =
+            if outbound.lanes[lane].domains != nil {
+                outbound.lanes[lane].enqueue(
+                    key, at: domain(of: key), for: fairKey, priority: priority, isRetry: isRetry, isFirst: isFirst)
+            } else if queue.jobs[key].needsFreshConnection {
+                outbound.lanes[lane].enqueueFresh(key)
+            } else if isFirst {
+                outbound.lanes[lane].enqueueFirst(key, priority: priority, isRetry: isRetry)
+            } else {
+                outbound.lanes[lane].enqueue(key, for: fairKey, priority: priority, isRetry: isRetry)
+            }
+    }
+
+    /// Bounces a job that no upstream of its route can carry without altering the message.
+    mutating func refuseForLack(_ key: JobKey, _ now: Now, _ effects: inout [NodeEffect]) {
+        let reply = queue.jobs[key].lack ?? Reply(550, 5, 6, 3, "No next server can accept this message")
+        let verdict: Verdict = configuration.softBounce ? .deferred(reply) : .failed(reply)
+        end(key, with: queue.jobs[key].recipients.map { ($0, verdict) }, now, &effects)
+    }
+
+    // MARK: Ending
+
+    mutating func transactionEnded(
+        _ id: ConnectionID, _ result: TransactionResult, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        guard outbound.connections.contains(id.key) else { return }
+        let source = outbound.connections[id.key].source
+        let lane = source.lane
+        if outbound.connections[id.key].next?.id == result.id, let next = outbound.connections[id.key].next.take() {
+            // The pipelined transaction was aborted before any of it was sent. The current one continues.
+            return settle(next, source, results: result.recipients, isStale: result.staleConnection, now, &effects)
+        }
+        guard outbound.connections[id.key].present?.id == result.id,
+            let present = outbound.connections[id.key].present.take()
+        else {
+            return
+        }
+        var next = outbound.connections[id.key].next.take()
+        let wasPipelined = next?.isAhead == false
+        if result.connectionUsable, present.isDotSent, queue.jobs.contains(present.job),
+            queue[queue.jobs[present.job].message].contentCount <= Node.inlineLimit,
+            let since = waitingSince(present, lastProgress: outbound.connections[id.key].lastProgress)
+        {
+            outbound.lanes[lane].responseTimes.add(now.instant - since, at: now.instant)
+        }
+        outbound.connections[id.key].lastProgress = now.instant
+        if result.connectionUsable { outbound.lanes[lane].stalledFor = nil }
+        if result.connectionUsable {
+            next?.begin(at: now.instant)
+            outbound.connections[id.key].present = next.take()
+            outbound.connections[id.key].idleSince = now.instant
+            outbound.lanes[lane].pipelinable.removeAll { $0 == id }
+            if outbound.connections[id.key].present == nil {
+                if outbound.connections[id.key].used >= outbound.connections[id.key].messageLimit || state != .serving
+                    || router.health[lane].isOff || router.health[lane].isRefusing && outbound.lanes[lane].open > 1
+                    || outbound.lanes[lane].open > router.limits.connections(upstream: lane, at: now.instant)
+                {
+                    close(id, now, &effects)
+                } else {
+                    outbound.lanes[lane].idle.append(id)
+                }
+            }
+        } else {
+            remove(id)
+        }
+        outbound.lanes[lane].times.record(now.instant - present.began, at: now.instant)
+        settle(present, source, results: result.recipients, isStale: result.staleConnection, now, &effects)
+        if var next {
+            // A connection that was closed over a concurrency limit does not count against the message behind.
+            if router.health[lane].isConcurrencyLimited { next.isAhead = true }
+            endStale(next, source, "the connection ended before this transaction started", now, &effects)
+        }
+        pump(lane, now, &effects)
+        if wasPipelined, mayHandAhead(to: id, now) { hand(to: id, now, &effects) }
+    }
+
+    /// Whether to assign a connection's next message when its current transaction begins, instead of at the final dot.
+    /// If the upstream is faster than a commit, two attempts then commit concurrently (`queue.md`, 'Uncertain').
+    private mutating func mayHandAhead(to id: ConnectionID, _ now: Now) -> Bool {
+        guard state == .serving, outbound.connections.contains(id.key), outbound.connections[id.key].mayPipeline,
+            outbound.connections[id.key].domain == nil, let present = outbound.connections[id.key].present,
+            !outbound.transactions[SlabKey(number: present.id)].isAttemptCommitted, queue.jobs.contains(present.job)
+        else { return false }
+        let lane = outbound.connections[id.key].lane
+        // Only if no other connection would take the job sooner, and the current message is not large.
+        return outbound.lanes[lane].reusableCount > outbound.lanes[lane].open
+            && outbound.lanes[lane].upstream.pipelining
+            && queue[queue.jobs[present.job].message].contentCount <= Node.inlineLimit
+            && router.isOpen(lane, at: now.instant).isUsable && !router.health[lane].isRefusing
+            && outbound.lanes[lane].open <= router.limits.connections(upstream: lane, at: now.instant)
+    }
+
+    package mutating func permitsFinalDot(transaction: UInt64, at now: Now) -> Bool {
+        let key = SlabKey(number: transaction)
+        guard outbound.transactions.contains(key),
+            outbound.transactions[key].isAttemptCommitted || has(.dotWithoutAttempt)
+        else { return false }
+        if has(.dotWithoutLease) { return true }
+        let journal = outbound.transactions[key].journal
+        return outbound.transactions[key].orphan == nil && isActive(journal)
+            && cluster.holdsLease(journal, for: ClusterSettings.leaseGuard, at: now.instant)
+    }
+}

@@ -1,0 +1,85 @@
+internal import Primitives
+internal import Routing
+
+/// The upstream and source address from which a recipient was greylisted. Four bytes, which fit into padding.
+struct Greylisting: Hashable, Sendable {
+    private var sourceIndex: Int16
+    private let laneIndex: Int8
+    private var hasFailedToConnect = false
+
+    init(lane: Int, source: Int?) {
+        laneIndex = Int8(lane)
+        sourceIndex = source.flatMap { Int16(exactly: $0) } ?? -1
+    }
+
+    var lane: Int { Int(laneIndex) }
+    /// An index into the upstream's `sourceAddresses`; nil if any will do.
+    var source: Int? { sourceIndex < 0 ? nil : Int(sourceIndex) }
+
+    /// One failure may be an outage of the upstream. After two, the address itself may be unusable and is given up.
+    mutating func failedToConnect() {
+        if hasFailedToConnect { sourceIndex = -1 }
+        hasFailedToConnect = true
+    }
+}
+
+/// A greylisting server recognizes a retry by client address, sender and recipient (RFC 6647 §5), so the retry uses the same
+/// upstream and source address. This is a preference: if either is unusable, the message takes any other.
+extension Node {
+    /// Records or clears a recipient's greylisting after a rejection.
+    mutating func noteGreylisting(
+        _ meaning: Classification, of recipient: UInt32, _ key: MessageKey, by lane: Int, from source: Int?
+    ) {
+        queue[key].recipients[Int(recipient)].greylisting =
+            meaning.replyClass == .greylisted ? Greylisting(lane: lane, source: source) : nil
+    }
+
+    /// The source address that the job should use at this upstream, as an index into `sourceAddresses`.
+    func requiredSource(of key: JobKey, _ lane: Int) -> Int? {
+        guard queue.jobs.contains(key), let greylisting = queue.jobs[key].greylisting, greylisting.lane == lane else {
+            return nil
+        }
+        return greylisting.source
+    }
+
+    /// A connection that was opened for this job failed.
+    mutating func sourceFailed(for key: JobKey) {
+        guard queue.jobs.contains(key) else { return }
+        queue.jobs[key].greylisting?.failedToConnect()
+        let job = queue.jobs[key]
+        for recipient in job.recipients { queue[job.message].recipients[Int(recipient)].greylisting = job.greylisting }
+    }
+
+    /// Starts the job on an idle connection that has its source address. Returns false if there is none.
+    mutating func startOnIdleConnection(
+        _ key: JobKey, from source: Int, insteadOf id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]
+    ) -> Bool {
+        let (lane, domain) = (outbound.connections[id.key].lane, outbound.connections[id.key].domain)
+        let position = outbound.lanes[lane].idle.lastIndex {
+            outbound.connections[$0.key].source.localAddress == source && outbound.connections[$0.key].domain == domain
+        }
+        guard let position, !queue.jobs[key].needsFreshConnection else { return false }
+        let match = outbound.lanes[lane].idle.remove(at: position)
+        hand(to: match, reserved: key, now, &effects)
+        return true
+    }
+
+    /// Replaces a connection by one from the job's source address, which keeps all connection limits. If the connection is
+    /// still busy, the job waits at the head of the queue.
+    mutating func reconnect(_ id: ConnectionID, for key: JobKey, _ now: Now, _ effects: inout [NodeEffect]) {
+        let lane = outbound.connections[id.key].lane
+        guard outbound.connections[id.key].present == nil else { return enterLane(key, lane, atHead: true) }
+        close(id, now, &effects)
+        let domain = outbound.lanes[lane].domains == nil ? nil : domain(of: key)
+        let replacement = open(lane, for: domain, job: key, now, &effects)
+        queue.jobs[key].standing = outbound.lanes[lane].reserve(replacement, for: key)
+    }
+}
+
+extension Lane {
+    /// Nil if the upstream has no such source address.
+    func sourceIndex(of address: String?) -> Int? { address.flatMap { upstream.sourceAddresses.firstIndex(of: $0) } }
+
+    /// Nil if a reload has shortened the list.
+    func sourceAddress(at index: Int?) -> String? { index.flatMap { upstream.sourceAddresses.dropFirst($0).first } }
+}

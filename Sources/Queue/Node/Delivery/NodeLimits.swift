@@ -1,0 +1,108 @@
+internal import Primitives
+internal import Routing
+
+/// Applies the router's sending limits to the jobs in a lane.
+extension Node {
+    /// The most jobs per connection that may hold a reservation while they wait for a connection.
+    private static let grantedAhead = 2
+
+    /// Reserves capacity for the job's next transaction. Returns false if the job must wait, or left the lane for lack of quota.
+    mutating func isGranted(_ key: JobKey, _ lane: Int, _ now: Now) -> Bool {
+        if queue.jobs[key].hasToken { return true }
+        if takeBackForQuota(key, lane, now) { return false }
+        if let until = waitForLimits(key, lane, now) {
+            pace(key, lane, until: until)
+            return false
+        }
+        switch reserve(key, lane, now) {
+        case .granted: return true
+        case .wait(let until):
+            pace(key, lane, until: until)
+            return false
+        }
+    }
+
+    /// The time until which other jobs wait for the limits that this one needs; nil if none does.
+    mutating func waitForLimits(_ key: JobKey, _ lane: Int, _ now: Now) -> Instant? {
+        guard !outbound.lanes[lane].paced.isEmpty, let until = outbound.lanes[lane].pacedUntil(pacedQueue(key, lane)),
+            until > now.instant, isPaced(key, lane, now)
+        else { return nil }
+        return until
+    }
+
+    private func pacedQueue(_ key: JobKey, _ lane: Int) -> ProviderID? {
+        let provider = queue.jobs[key].provider
+        return router.limits.hasOwnLimits(upstream: lane, provider: provider) ? provider : nil
+    }
+
+    private mutating func reserve(_ key: JobKey, _ lane: Int, _ now: Now) -> Limits.Taken {
+        let taken = router.limits.reserve(
+            upstream: lane, provider: queue.jobs[key].provider, recipients: nextRecipients(of: key, lane),
+            isPaced: isPaced(key, lane, now), at: now.instant)
+        if taken == .granted { queue.jobs[key].hasToken = true }
+        return taken
+    }
+
+    /// Whether a rate learned from throttling applies to the job. It applies only to senders that were throttled
+    /// themselves.
+    private mutating func isPaced(_ key: JobKey, _ lane: Int, _ now: Now) -> Bool {
+        guard router.limits.hasPaces else { return true }
+        return outbound.refusedSenders.contains(
+            queue[queue.jobs[key].message].senderKey, at: .upstream(lane), now.instant)
+    }
+
+    func nextRecipients(of key: JobKey, _ lane: Int) -> Int {
+        min(queue.jobs[key].recipients.count, outbound.lanes[lane].maximumRecipients)
+    }
+
+    mutating func pace(_ key: JobKey, _ lane: Int, until: Instant) {
+        let provider = pacedQueue(key, lane)
+        queue.jobs[key].standing = outbound.lanes[lane].pace(
+            key, of: provider, for: queue.jobs[key].fairKey, priority: queue.jobs[key].priority, until: until)
+    }
+
+    /// Moves jobs whose limits have capacity again to the ready queues, but only as many as connections can take soon.
+    mutating func releasePaced(_ lane: Int, _ now: Now) {
+        guard let next = outbound.lanes[lane].nextPaced(), next <= now.instant else { return }
+        // Otherwise the queue whose wait happens to end first would get every token.
+        outbound.lanes[lane].askLimits(at: now.instant)
+        let enough = max(4, Node.grantedAhead * router.health[lane].allowedConnections)
+        while outbound.lanes[lane].readyCount < enough, !outbound.lanes[lane].isPaused,
+            let (key, source) = outbound.lanes[lane].popPaced(at: now.instant)
+        {
+            if takeBackForQuota(key, lane, now) { continue }
+            switch reserve(key, lane, now) {
+            case .granted:
+                outbound.lanes[lane].servedPaced(source)
+                if outbound.lanes[lane].domains != nil {
+                    enterLane(key, lane)
+                } else {
+                    queue.jobs[key].standing = outbound.lanes[lane].enqueue(
+                        key, for: queue.jobs[key].fairKey, priority: queue.jobs[key].priority,
+                        isRetry: queue.jobs[key].isRetry)
+                }
+            case .wait(let until) where pacedQueue(key, lane) == source:
+                queue.jobs[key].standing = outbound.lanes[lane].paceFirst(
+                    key, of: source, priority: queue.jobs[key].priority, until: until)
+            case .wait(let until):
+                // The job's provider has gained or lost a limit. That may move a whole backlog, so it counts against
+                // the budget.
+                pace(key, lane, until: until)
+                outbound.lanes[lane].takenBack += 1
+            }
+        }
+    }
+
+    /// Updates the counts for a job that has left its lane, and returns its reservation to the limits.
+    mutating func leaveLane(_ key: JobKey, _ lane: Int) {
+        outbound.lanes[lane].count(-1, of: queue.jobs[key].provider)
+        if queue.jobs[key].hasToken {
+            router.limits.giveBack(
+                upstream: lane, provider: queue.jobs[key].provider, recipients: nextRecipients(of: key, lane),
+                at: present.instant)
+            queue.jobs[key].hasToken = false
+        }
+        queue.jobs[key].place = .unplaced
+        queue.jobs[key].standing = .none
+    }
+}

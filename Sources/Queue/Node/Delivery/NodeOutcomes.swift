@@ -1,0 +1,351 @@
+internal import Crashes
+internal import Journal
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// Writes verdicts as outcome frames, and acts on them after the commit.
+extension Node {
+    /// Ends a job without a transaction.
+    mutating func end(
+        _ key: JobKey, with verdicts: [(recipient: UInt32, verdict: Verdict)], _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        var settlement = Settlement(message: queue.jobs[key].message, job: key, verdicts: verdicts)
+        for (recipient, verdict) in verdicts {
+            if case .stillWaiting = verdict { settlement.continuing.append(recipient) }
+        }
+        finish(&settlement, now, &effects)
+    }
+
+    // MARK: Writing outcomes
+
+    /// Writes a settlement's outcome. If that includes a report to the sender, the part to quote is fetched first.
+    mutating func finish(_ settlement: inout Settlement, _ now: Now, _ effects: inout [NodeEffect]) {
+        expireLate(&settlement, now)
+        settlement.isLate = waits.lifetimes.isWarningDue(queue[settlement.message], now)
+        settlement.needsNotice = needsNotice(settlement)
+        if settlement.isLate, !settlement.needsNotice {
+            // These recipients were woken for a delay warning that they do not want. Do not wake them again.
+            let isInterrupted = settlement.verdicts.contains {
+                if case .stillWaiting = $0.verdict { true } else { false }
+            }
+            if isInterrupted { queue[settlement.message].hasWarned = true }
+        }
+        guard settlement.needsNotice else { return write(settlement, original: [], now, &effects) }
+        let content = content(of: queue[settlement.message])
+        if settlement.verdicts.count <= Settlement.recipientsPerBatch, let frame = content.frame,
+            let run = content.runs.first, run.offset >= content.frameOffset,
+            run.offset - content.frameOffset + UInt64(run.count) <= UInt64(frame.count)
+        {
+            let (start, limit) = (Int(run.offset - content.frameOffset), quotedLimit(settlement))
+            return write(
+                settlement, original: Array(frame[start..<start + min(Int(run.count), limit)]), now, &effects)
+        }
+        readOriginal(for: settlement, &effects)
+    }
+
+    /// Suspends a settlement until the part of the message that its report quotes has been read from the disk.
+    private mutating func readOriginal(for settlement: Settlement, _ effects: inout [NodeEffect]) {
+        if let job = settlement.job { queue.jobs[job].place = .settling }
+        let ticket = self.ticket()
+        outbound.settling[ticket] = settlement
+        let limit = quotedLimit(settlement)
+        effects.append(.readContent(ticket, content(of: queue[settlement.message]), limit: limit))
+    }
+
+    mutating func contentRead(_ ticket: Ticket, _ bytes: [UInt8]?, _ now: Now, _ effects: inout [NodeEffect]) {
+        if let settlement = outbound.settling.removeValue(forKey: ticket) {
+            writeBatch(of: settlement, original: bytes ?? [], now, &effects)
+        } else if let key = storage.damage.reaccepting.removeValue(forKey: ticket) {
+            reaccept(key, bytes, now, &effects)
+        }
+    }
+
+    /// Writes the next batch of verdicts. The rest waits for another read, which puts it into a later turn.
+    private mutating func writeBatch(
+        of settlement: Settlement, original: [UInt8], _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        guard settlement.verdicts.count > Settlement.recipientsPerBatch else {
+            return write(settlement, original: original, now, &effects)
+        }
+        let mark = Activity.begin("delivery", of: queue[settlement.message].id)
+        defer { mark.end() }
+        var (batch, rest) = (settlement, settlement)
+        batch.verdicts = Array(settlement.verdicts[..<Settlement.recipientsPerBatch])
+        batch.asker = nil
+        rest.verdicts = Array(settlement.verdicts[Settlement.recipientsPerBatch...])
+        if returnsWhole(batch) { rest.hasReturnedWhole = true }
+        writeOutcomes(batch, original: original, now, &effects)
+        readOriginal(for: rest, &effects)
+    }
+
+    private mutating func expireLate(_ settlement: inout Settlement, _ now: Now) {
+        guard settlement.verdicts.contains(where: { $0.verdict.isDeferred }), let job = settlement.job,
+            waits.lifetimes.isOver(
+                queue[settlement.message], route: router.lifetime(route: queue.jobs[job].route),
+                begun: queue.jobs[job].begun,
+                now)
+        else { return }
+        for position in settlement.verdicts.indices {
+            switch settlement.verdicts[position].verdict {
+            case .deferred(let reply): settlement.verdicts[position].verdict = .expired(reply)
+            case .unanswered(let reason) where configuration.uncertain == .resend:
+                settlement.verdicts[position].verdict = .expired(Reply(451, 4, 4, 2, reason))
+                queue[settlement.message].isUncertain = true
+            default: break
+            }
+        }
+    }
+
+    /// Writes the outcome, in several frames if there are many recipients, and then continues or ends the job.
+    mutating func write(
+        _ settlement: Settlement, original: [UInt8], _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        let mark = Activity.begin("delivery", of: queue[settlement.message].id)
+        defer { mark.end() }
+        writeOutcomes(settlement, original: original, now, &effects)
+        continueOrEndJob(settlement, now, &effects)
+    }
+
+    @inline(__always)
+    private mutating func writeOutcomes(
+        _ settlement: Settlement, original: [UInt8], _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        let key = settlement.message
+        var rest = settlement.verdicts[...]
+        var wait = Duration.zero
+        if settlement.verdicts.contains(where: { $0.verdict.isDeferred }) {
+            let tries = settlement.verdicts.map { queue[key].recipients[Int($0.recipient)].tries }.max() ?? 1
+            wait = retryWait(
+                tries: tries, age: now.wall - queue[key].start, route: settlement.job.map { queue.jobs[$0].route })
+            if egress.faulty != 0, let job = settlement.job { noteDeferred(job, at: settlement.upstream) }
+        }
+        var isWhole = settlement.needsNotice && returnsWhole(settlement) && original.count == queue[key].contentCount
+        while !rest.isEmpty {
+            let chunk = rest.prefix(Settlement.recipientsPerOutcome)
+            rest = rest.dropFirst(chunk.count)
+            writeOutcome(
+                settlement, chunk, wait: wait, original: original, isWhole: &isWhole,
+                asker: rest.isEmpty ? settlement.asker : nil, now,
+                &effects)
+        }
+    }
+
+    private mutating func writeOutcome(
+        _ settlement: Settlement, _ chunk: ArraySlice<(recipient: UInt32, verdict: Verdict)>, wait: Duration,
+        original: [UInt8], isWhole: inout Bool, asker: Asker?, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        let key = settlement.message
+        var record = OutcomeRecord(
+            message: queue[key].id, attempt: settlement.attempt, time: now.wall, upstream: settlement.upstream,
+            remote: settlement.remote, results: [])
+        if settlement.needsNotice {
+            record.notice = report(on: chunk, settlement, original: original, isWhole: &isWhole, now, &effects)
+        }
+        record.results.reserveCapacity(chunk.count)
+        for (recipient, verdict) in chunk {
+            record.results.append(
+                apply(verdict, to: Int(recipient), of: key, wait: wait, isReplyCut: chunk.count > 10, now))
+            if case .deferred = verdict, let greylisting = queue[key].recipients[Int(recipient)].greylisting,
+                outbound.lanes[greylisting.lane].upstream.name == settlement.upstream
+            {
+                record.results[record.results.count - 1].greylistedSource =
+                    outbound.lanes[greylisting.lane].sourceAddress(at: greylisting.source) ?? ""
+            }
+            if settlement.isReportedOn, queue[key].options.recipient(Int(recipient)).wants(.success) {
+                record.results[record.results.count - 1].isReportedOn = true
+            }
+        }
+        queue[key].uncommitted += 1
+        let journal = queue[key].journal
+        var noticeKey: MessageKey?
+        let end = journals.append(record, to: journal)
+        if settlement.needsNotice, let notice = record.notice, case .inline(let content) = notice.content {
+            // The report's content is at the very end of the frame.
+            let run = ContentPiece(ofLast: content.count, before: end)
+            noticeKey = insert(Message(notice, in: journal, runs: [run], at: now), notice)
+        }
+        journals.follow(journal, by: .outcome(key, record, settlement.facts, notice: noticeKey, asker))
+    }
+
+    /// Applies a verdict to the recipient's state, and returns the result for the outcome frame.
+    private mutating func apply(
+        _ verdict: Verdict, to recipient: Int, of key: MessageKey, wait: Duration, isReplyCut: Bool, _ now: Now
+    ) -> Journal.RecipientResult {
+        let limit = isReplyCut ? Settlement.shortReplyLimit : Settlement.replyLimit
+        var text = verdict.text
+        if text.count > limit { text = Array(text.characterSafePrefix(limit)) }
+        let reply = verdict.reply
+        var result = Journal.RecipientResult(
+            recipient: UInt32(recipient), status: verdict.status, code: UInt16(clamping: reply?.code ?? 0),
+            enhanced: reply?.enhanced?.description ?? "", reply: text,
+            tries: queue[key].recipients.read(recipient) { $0.tries })
+        queue[key].recipients[recipient].openAttempt = 0
+        queue[key].recipients[recipient].redirect = ""
+        switch verdict {
+        case .delivered: queue[key].finish(recipient, .delivered)
+        case .failed, .givenUp: queue[key].finish(recipient, .failed)
+        case .suppressed:
+            result.isSuppressed = true
+            queue[key].finish(recipient, .failed)
+        case .expired: queue[key].finish(recipient, .expired)
+        case .deferred:
+            result.due = now.wall + wait
+            queue[key].recipients[recipient].state = .waiting(until: now.instant + wait)
+        case .withheld:
+            result.isHeld = true
+            queue[key].recipients[recipient].state = .held
+        case .unanswered:
+            queue[key].isUncertain = true
+            queue[key].pendingCommand?.wasUnanswered = true
+            if configuration.uncertain == .hold {
+                result.isHeld = true
+                queue[key].recipients[recipient].state = .held
+            } else {
+                result.due = now.wall + wait
+                queue[key].recipients[recipient].state = .waiting(until: now.instant + wait)
+            }
+        case .notSent, .stillWaiting:
+            // The try is still in progress. After a crash it restarts at once, and must not be counted twice.
+            result.due = now.wall
+            result.tries = max(result.tries, 1) - 1
+        }
+        if !queue[key].recipients.state(recipient).isFinished {
+            let line = reply?.description ?? String(decoding: text, as: UTF8.self)
+            queue[key].recipients[recipient].lastReply = String(line.prefix(256))
+        }
+        return result
+    }
+
+    private mutating func continueOrEndJob(_ settlement: Settlement, _ now: Now, _ effects: inout [NodeEffect]) {
+        let key = settlement.message
+        guard let job = settlement.job else {
+            // Without a job, this may be an operator's `bounce`, which has blocked tries until now.
+            queue[key].pendingCommand = nil
+            queue.scheduleAfterJob(key, at: now.instant)
+            return
+        }
+        // After a reload, the job's route may no longer exist. A job that is failing over continues, or it would forget why.
+        let isOutdated =
+            queue.jobs[job].generation < waits.review.routesChanged
+            && queue.jobs[job].tried | queue.jobs[job].stalledAt == 0
+        if queue[key].pendingCommand != nil || settlement.continuing.isEmpty || state != .serving || isOutdated {
+            for recipient in settlement.continuing {
+                queue[key].recipients[Int(recipient)].tries -= 1
+                queue[key].recipients[Int(recipient)].state = .waiting(until: now.instant)
+            }
+            return endJob(job, now, &effects)
+        }
+        queue.jobs[job].recipients = settlement.continuing
+        queue.jobs[job].place = .unplaced
+        queue.jobs[job].queued = now.instant
+        place(job, now, &effects)
+    }
+
+    mutating func endJob(_ job: JobKey, _ now: Now, _ effects: inout [NodeEffect]) {
+        let key = queue.jobs[job].message
+        removeJob(job)
+        queue[key].jobs -= 1
+        queue.scheduleAfterJob(key, at: now.instant)
+        if queue[key].jobs == 0 { carryOutPending(key, now, &effects) }
+    }
+
+    // MARK: Committed
+
+    mutating func outcomeCommitted(
+        _ key: MessageKey, _ record: OutcomeRecord, _ facts: DeliveryFacts, notice: MessageKey?, _ asker: Asker?,
+        _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        let mark = Activity.begin("delivery", of: record.message)
+        defer { mark.end() }
+        queue[key].uncommitted -= 1
+        if journals.isReclaimed(queue[key].journal), record.results.contains(where: { $0.status == .delivered }) {
+            noteReclaimed(queue[key].journal, now, &effects)
+        }
+        let lane = outbound.lanes.index(of: record.upstream)
+        for result in record.results { note(result, of: key, record, facts, lane, now, &effects) }
+        if let asker { effects.append(.commandAnswer(asker.ticket, asker.answer)) }
+        if let notice, let accept = record.notice {
+            acceptCommitted(notice, since: now.instant, Note.Accepted(accept), now, &effects)
+        }
+        removeIfFinished(key, now, &effects)
+    }
+
+    private mutating func note(
+        _ result: Journal.RecipientResult, of key: MessageKey, _ record: OutcomeRecord, _ facts: DeliveryFacts,
+        _ lane: Int?,
+        _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        let status: Note.Result.Status
+        let kind: RecentCounts.Kind
+        switch result.status {
+        case .delivered: (status, kind) = (.sent, .sent)
+        case .failed: (status, kind) = (result.isSuppressed ? .suppressed : .bounced, .bounced)
+        case .expired: (status, kind) = (.expired, .bounced)
+        case .unanswered: (status, kind) = (.uncertain, .uncertain)
+        case .deferred where result.isHeld: (status, kind) = (.held, .deferred)
+        case .deferred: (status, kind) = (.deferred, .deferred)
+        case .notSent:
+            // Without a rejection there is nothing to log: the try continues on another upstream or connection.
+            guard result.code >= 400 else { return }
+            (status, kind) = (.deferred, .deferred)
+        }
+        let delay = max(.zero, now.wall - queue[key].start)
+        if result.status == .delivered { statistics.counters.timeToSend.record(delay) }
+        if result.status == .unanswered { statistics.counters.uncertain += 1 }
+        statistics.recent.add(kind, at: now.instant)
+        if let lane {
+            // A 5xx reply counts as one for its upstream, even if the mail fails over or is held.
+            outbound.lanes[lane].recent.add(result.code >= 500 ? .bounced : kind, at: now.instant)
+            outbound.lanes[lane].totals.add(status)
+        }
+        let recipient = queue[key].recipients.read(Int(result.recipient)) { $0.address }
+        let provider = facts.provider ?? router.providers.provider(of: recipient.domainKey)
+        let replyClass = result.code >= 400 ? self.replyClass(of: result, key, provider) : nil
+        statistics.add(ResultKind(lane: lane ?? -1, provider: provider, status: status, replyClass: replyClass))
+        effects.append(
+            .note(
+                .result(
+                    Note.Result(
+                        id: record.message, to: recipient.bytes,
+                        upstream: record.upstream, remote: record.remote, status: status, code: result.code,
+                        enhanced: result.enhanced, reply: result.reply, attempt: record.attempt, delay: delay,
+                        queued: facts.queued, transaction: facts.transaction,
+                        epoch: journals.epoch(of: queue[key].journal),
+                        next: result.due.map { max(.zero, $0 - now.wall) },
+                        replyClass: replyClass?.rawValue ?? "", messageIDField: queue[key].messageIDField,
+                        recipient: result.recipient, journal: queue[key].journal, user: queue[key].userName))))
+    }
+
+    private func replyClass(
+        of result: Journal.RecipientResult, _ message: MessageKey, _ provider: ProviderID
+    ) -> ReplyClass {
+        let reply = Reply(
+            Int(result.code), EnhancedCode(leading: Array(result.enhanced.utf8)), text: result.reply)
+        return classify(reply, at: nil, provider, message, result.recipient).replyClass
+    }
+
+    /// Removes a message from the index once all its recipients are finished and their outcomes committed.
+    mutating func removeIfFinished(_ key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]) {
+        guard queue[key].unfinished == 0, queue[key].uncommitted == 0, queue[key].jobs == 0 else { return }
+        guard let message = queue.remove(key) else { return }
+        var sent = 0
+        var bounced = 0
+        for index in message.recipients.indices {
+            switch message.recipients.state(index) {
+            case .finished(.delivered): sent += 1
+            case .finished(.failed), .finished(.expired): bounced += 1
+            default: break
+            }
+        }
+        effects.append(
+            .note(.done(message: message.id, sent: sent, bounced: bounced, age: now.wall - message.accepted)))
+        if bounced > 0, message.reversePath == nil {
+            statistics.counters.bouncesDropped += 1
+            effects.append(.note(.bounceDropped(message.id, reason: "the message has the null sender")))
+        }
+        journals.countFinished(size: message.size, in: message.journal)
+        noteFinished(message.id, size: message.size, in: message.journal)
+        retireIfFinished(message.journal, now, &effects)
+    }
+}

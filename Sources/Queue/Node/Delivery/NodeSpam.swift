@@ -1,0 +1,77 @@
+internal import Cluster
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// A message that an upstream rejects as spam is tried at only one other upstream. These second opinions are limited per
+/// sender, so that a spammer cannot damage the other upstreams' reputation.
+extension Node {
+    /// The cluster-wide limit on second opinions for one user or client address at one provider.
+    private static let opinions = Rate(10, .messages, per: .hours(1))
+    /// When two upstreams have both rejected this many messages as spam, the sender's mail to that provider is held.
+    private static let spamToHold = 10.0
+
+    /// Counts a rejection as spam that a second upstream has confirmed by rejecting the message too.
+    mutating func confirmSpam(_ second: Failure, _ job: JobKey, _ now: Now, _ effects: inout [NodeEffect]) {
+        let sender = judgedSender(job)
+        inbound.clients.add(.confirmations, of: .judged(sender.key), within: [Node.opinions], at: now.wall)
+        if second.cause == .spam { wasCalledSpam(sender, second.reply, now, &effects) }
+    }
+
+    /// Reserves a second opinion for a job that was rejected as spam. Without one, the job bounces only if every second
+    /// opinion so far has confirmed the first.
+    mutating func secondOpinion(for job: JobKey, after lane: Int, _ now: Now) -> FailoverDecision {
+        // If the upstream is known to reject good mail, its verdict proves nothing, so the limit does not apply.
+        let trust = router.reputation.trust(upstream: lane, provider: queue.jobs[job].provider, at: now.instant)
+        if trust.state != .open || outbound.lanes[lane].outliers.isSuspected(for: scope(of: job)) { return .failOver }
+        let sender = judgedSender(job).key
+        if inbound.clients.reserve(.opinions, of: .judged(sender), within: [Node.opinions], at: now.wall) == nil {
+            return .failOver
+        }
+        let confirmed = inbound.clients.used(
+            .confirmations, of: .judged(sender), per: Node.opinions.period, at: now.wall)
+        let asked = inbound.clients.used(.opinions, of: .judged(sender), per: Node.opinions.period, at: now.wall)
+        return confirmed >= asked ? .bounce : .retryLater
+    }
+
+    // MARK: Holding a sender
+
+    /// The party responsible for a message: its user, or else its client address. The envelope sender could be forged.
+    private func judgedSender(_ job: JobKey) -> MailRule.Subject {
+        let key = queue.jobs[job].message
+        let (user, place) = (
+            queue[key].userName, placeName(of: key, queue.jobs[job].recipients[0], queue.jobs[job].provider)
+        )
+        return user.isEmpty
+            ? .clientAt(queue[key].clientName, provider: place) : .userAt(user, provider: place)
+    }
+
+    private mutating func wasCalledSpam(
+        _ sender: MailRule.Subject, _ reply: Reply, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        inbound.clients.add(.spam, of: .judged(sender.key), within: [Node.opinions], at: now.wall)
+        let count = inbound.clients.used(.spam, of: .judged(sender.key), per: Node.opinions.period, at: now.wall)
+        guard count >= Node.spamToHold, shared.records.value(MailRule.key(suspending: sender), at: now.wall) == nil
+        else {
+            return
+        }
+        let rule = MailRule(
+            sender, .hold, by: Node.ownName, reason: "two upstreams rejected \(Int(count)) messages as spam: \(reply)",
+            at: now.wall)
+        // If the records are full, status reports `records-full`.
+        guard (try? shared.records.set([rule.write], at: now.wall)) != nil else { return }
+        recordsChanged(now, &effects)
+    }
+
+    // MARK: Places
+
+    /// The provider's name, or the recipient's domain if it has no known provider.
+    func placeName(of key: MessageKey, _ recipient: UInt32, _ provider: ProviderID) -> String {
+        provider == .other
+            ? queue[key].recipients[Int(recipient)].address.domainKey : router.providers.name(provider)
+    }
+
+    func place(of key: MessageKey, _ recipient: UInt32, _ provider: ProviderID) -> RecentRefusals.Place {
+        RecentRefusals.Place(queue[key].recipients[Int(recipient)].address, provider)
+    }
+}

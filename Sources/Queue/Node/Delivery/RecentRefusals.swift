@@ -1,0 +1,57 @@
+internal import Primitives
+internal import Routing
+
+/// Remembers which senders were recently rejected, and where.
+///
+/// A rejection may concern a single sender. Its consequences (a lower rate, backing off a domain, waiting out a
+/// provider's block) therefore apply only to senders that were rejected there themselves.
+struct RecentRefusals: Sendable {
+    enum Place: Hashable, Sendable {
+        /// At an upstream, for any recipient.
+        case upstream(Int)
+        /// At a mailbox provider.
+        case provider(ProviderID)
+        /// At a domain without a known provider, identified by its `destinationKey`.
+        case domain(UInt64)
+
+        var number: UInt64 {
+            switch self {
+            case .upstream(let lane): UInt64(lane) | 1 << 62
+            case .provider(let provider): UInt64(provider.number) | 1 << 63
+            case .domain(let key): key
+            }
+        }
+    }
+
+    /// Longer than the longest interval between probes of a domain (`Destinations`), so that entries last from probe to
+    /// probe.
+    private static let memory = Duration.minutes(20)
+    /// About 6 MB. Beyond it the oldest entries are dropped, and their senders are tried normally again.
+    private static let limit = 100_000
+    /// An entry is refreshed at most this often.
+    private static let renewal = Duration.minutes(1)
+
+    private var refused: [UInt64: Instant] = [:]
+    private var order = Deque<(key: UInt64, at: Instant)>()
+
+    var isEmpty: Bool { refused.isEmpty }
+
+    mutating func add(_ subject: UInt64, at place: Place, _ now: Instant) {
+        let key = RecentRefusals.key(subject, place)
+        if let last = refused[key], now - last < RecentRefusals.renewal { return }
+        refused[key] = now
+        order.append((key, now))
+        while let first = order.first, order.count > RecentRefusals.limit || now - first.at > RecentRefusals.memory {
+            _ = order.popFirst()
+            if refused[first.key] == first.at { refused[first.key] = nil }
+        }
+    }
+
+    func contains(_ subject: UInt64, at place: Place, _ now: Instant) -> Bool {
+        refused[RecentRefusals.key(subject, place)].map { now - $0 <= RecentRefusals.memory } ?? false
+    }
+
+    private static func key(_ subject: UInt64, _ place: Place) -> UInt64 {
+        (subject ^ place.number &* 0x9e37_79b9_7f4a_7c15) &* 1_099_511_628_211
+    }
+}

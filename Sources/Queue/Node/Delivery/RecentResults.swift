@@ -1,0 +1,110 @@
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// An upstream's latest results on this node, whatever caused its failures. They limit its traffic and its bounces while it
+/// accepts nothing, and describe its failures for `status`.
+struct RecentResults: Sendable {
+    /// The failures since the upstream last accepted a message.
+    struct Run: Sendable {
+        var failures = 0
+        var lastReply: Reply?
+        /// The permanent rejections that no other upstream could check, and up to `unrelatedDomains` of their domains.
+        fileprivate var rejections = 0
+        fileprivate var domains: Set<UInt64> = []
+        /// The addresses that those rejections called unknown.
+        var unknownUsers: [Address] = []
+    }
+
+    /// After this many failures in a row, an upstream is refusing.
+    static let refusalsInRow = 20
+    /// This many unchecked rejections in a row, for this many domains, are a bounce storm.
+    private static let rejectionsInRow = 5
+    private static let unrelatedDomains = 3
+    /// So are unexplained rejections in more than half of this many results.
+    private static let window = 100
+    /// Results are forgotten after this long without any.
+    private static let memory = Duration.hours(1)
+    /// `status` reports failures from this number and this share on. Without any success, it does so for `reportedFor`.
+    private static let failuresToReport = 3
+    private static let shareToReport = 0.1
+    private static let reportedFor = Duration.minutes(5)
+
+    var run = Run()
+    /// A bit is set for each unexplained rejection. The newest result is the lowest bit.
+    private var unexplained: UInt128 = 0
+    private var count = 0
+    private var last = Instant(nanoseconds: 0)
+    private var lastDelivery: Instant?
+    /// When a bounce storm last held mail.
+    var lastHold: Instant?
+    /// The share of transactions whose mail had to move or wait.
+    private(set) var rate = FailureRate(halfLife: .seconds(20))
+    private(set) var lastFailure: (reply: String, at: Instant)?
+
+    // MARK: Bounce storms
+
+    /// Records a recipient's result. An unexplained one is a 5xx reply that does not clearly concern the recipient.
+    mutating func add(isUnexplained: Bool, at now: Instant) {
+        if now - last > RecentResults.memory { (unexplained, count, run.rejections, run.domains) = (0, 0, 0, []) }
+        last = now
+        unexplained = (unexplained << 1 | (isUnexplained ? 1 : 0)) & (1 << RecentResults.window - 1)
+        count = min(count + 1, RecentResults.window)
+    }
+
+    /// Records an unexplained rejection that no other upstream could check.
+    mutating func rejectedUnchecked(at domain: UInt64) {
+        run.rejections += 1
+        if run.domains.count < RecentResults.unrelatedDomains { run.domains.insert(domain) }
+    }
+
+    /// Remembers an address that such a rejection called unknown, in case a storm follows.
+    mutating func calledUnknown(_ address: Address) {
+        if run.unknownUsers.count < RecentResults.window { run.unknownUsers.append(address) }
+    }
+
+    /// Whether the upstream's permanent rejections are too many to believe. Such mail is then held, not bounced.
+    func isBounceStorm(at now: Instant) -> Bool {
+        now - last <= RecentResults.memory
+            && (unexplained.nonzeroBitCount > RecentResults.window / 2
+                || run.rejections >= RecentResults.rejectionsInRow
+                    && run.domains.count >= RecentResults.unrelatedDomains)
+    }
+
+    /// A summary such as `71 of the last 100`.
+    var words: String { "\(unexplained.nonzeroBitCount) of the last \(count)" }
+
+    // MARK: Transactions
+
+    mutating func delivered(at now: Instant) {
+        lastDelivery = now
+        // An outage has ended, so its failures no longer describe the upstream.
+        if isRefusing { lastFailure = nil }
+        if run.failures > 0 || run.rejections > 0 { run = Run() }
+        rate.add(isFailure: false, at: now)
+    }
+
+    /// Records a failure that made mail move to another upstream, or wait.
+    mutating func failed(_ reply: Reply, at now: Instant) {
+        rate.add(isFailure: true, at: now)
+        lastFailure = (String(reply.description.prefix(256)), now)
+    }
+
+    func hasDelivered(since then: Instant) -> Bool { lastDelivery.map { $0 > then } ?? false }
+
+    var isRefusing: Bool { run.failures >= RecentResults.refusalsInRow }
+
+    func isFailing(at now: Instant) -> Bool {
+        guard let lastFailure, now - lastFailure.at < RecentResults.reportedFor else { return false }
+        return run.failures >= RecentResults.failuresToReport
+            || rate.share >= RecentResults.shareToReport
+                && rate.failures(at: now).rounded() >= Double(RecentResults.failuresToReport)
+    }
+
+    /// Forgets all failures, which ends a storm.
+    mutating func forget() {
+        let delivery = lastDelivery
+        self = RecentResults()
+        lastDelivery = delivery
+    }
+}

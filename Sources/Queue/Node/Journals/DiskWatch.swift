@@ -1,0 +1,65 @@
+internal import Primitives
+
+/// Measures how long writes wait for this node's disk (`protocol.md`, 'Slow and stalled disks').
+///
+/// It samples at each tick, so a write costs no more than setting a flag.
+struct DiskWatch: Sendable {
+    /// A disk is slow while `slowCount` waits of at least `longWait` ended within `slowWindow`.
+    private static let longWait = Duration.milliseconds(500)
+    private static let slowCount = 3
+    private static let slowWindow = Duration.seconds(30)
+    /// How long a report of a full disk stays valid. The disk thread repeats it every second.
+    private static let fullMemory = Duration.seconds(3)
+
+    /// The disk confirmed a write since the last sample.
+    var hasProgressed = false
+    /// Since the last sample, the disk thread has shown any other sign of life, as it does between the syncs of a slow operation.
+    var hasResponded = false
+    /// When the disk was last reported full. Writes that wait for space do not make it slow or stalled.
+    var lastFull: Instant?
+    /// How long writes have been pending without any of them completing.
+    private(set) var waited = Duration.zero
+    /// The part of `waited` that has passed since the disk thread last responded.
+    private(set) var silent = Duration.zero
+    /// The last sample that found the disk stalled.
+    private(set) var lastStalled: Instant?
+    private(set) var isStalled = false
+    /// The last sample, if it found writes pending.
+    private var pendingAt: Instant?
+    /// The latest `slowCount` long waits, oldest first.
+    private var longWaits: [(length: Duration, end: Instant)] = []
+
+    /// The wait after which a disk counts as stalled. A busy disk can take seconds per sync, and replacing a file needs two.
+    static func stallLimit(lease: Duration) -> Duration { max(.seconds(8), lease * 4) }
+
+    /// The median recent wait of a slow disk; nil if the disk is not slow.
+    var slowWait: Duration? {
+        longWaits.count == DiskWatch.slowCount ? longWaits.map(\.length).sorted()[DiskWatch.slowCount / 2] : nil
+    }
+
+    /// The disk delay to allow for when claiming journals. One very long wait sets it too, so that a node can start on a slow disk.
+    var expectedWait: Duration? {
+        slowWait ?? longWaits.map(\.length).last { $0 >= DiskWatch.longWait * DiskWatch.slowCount }
+    }
+
+    /// - Parameter interval: The longest time between two ticks. Beyond it the whole process was paused or starved of CPU,
+    ///   which says nothing about the disk.
+    mutating func sample(isPending: Bool, interval: Duration, limit: Duration, at now: Instant) {
+        let isPending = isPending && lastFull.map { now - $0 > DiskWatch.fullMemory } ?? true
+        if let pendingAt, isPending, !hasProgressed {
+            let elapsed = min(now - pendingAt, interval)
+            waited += elapsed
+            silent = hasResponded ? .zero : silent + elapsed
+        } else {
+            if waited >= DiskWatch.longWait, !isStalled {
+                longWaits = longWaits.suffix(DiskWatch.slowCount - 1) + [(min(waited, limit), now)]
+            }
+            (waited, silent) = (.zero, .zero)
+        }
+        if let oldest = longWaits.first, now - oldest.end > DiskWatch.slowWindow { longWaits.removeFirst() }
+        pendingAt = isPending ? now : nil
+        (hasProgressed, hasResponded) = (false, false)
+        isStalled = silent >= limit
+        if isStalled { lastStalled = now }
+    }
+}

@@ -1,0 +1,142 @@
+internal import Cluster
+internal import Journal
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// The action to take when a frame is committed.
+enum Pending: Sendable {
+    case opened
+    case tookOver
+    case accepted(MessageKey, since: Instant, Note.Accepted)
+    /// A piece of a stream has become durable.
+    case piece(StreamID, bytes: UInt64)
+    case attempt(ConnectionID, transaction: UInt64)
+    case outcome(MessageKey, OutcomeRecord, DeliveryFacts, notice: MessageKey?, Asker?)
+    indirect case command(MessageKey, Command.Verb, CommandRecord, Asker?)
+    case cursor(Ticket)
+    case nothing
+}
+
+/// A command's ticket, and the answer to give once the command's frame is committed.
+struct Asker: Sendable {
+    let ticket: Ticket
+    let answer: CommandAnswer
+}
+
+/// The details of a delivery that are logged, but not stored in its outcome frame.
+struct DeliveryFacts: Sendable {
+    var queued = Duration.zero
+    var transaction = Duration.zero
+    /// The mailbox provider of all recipients; nil if it has to be looked up.
+    var provider: ProviderID?
+}
+
+/// The queue's state for one journal: its messages and, on the owner, this turn's frames and the actions that await
+/// commits.
+///
+/// `ClusterNode` (the "core") keeps the owner's phase and the replicas' progress.
+struct HeldJournal: Sendable {
+    enum Role: Sendable {
+        case replica
+        /// This node owns the journal, from the cluster effect `won` until `lost`.
+        case owner
+        /// A damaged journal of a single node. It takes no frames, and its messages are accepted again into another
+        /// journal. It is removed once `moved` is committed.
+        case setAside(moved: MovedTo?)
+    }
+
+    struct MovedTo: Sendable {
+        let journal: JournalID
+        let end: UInt64
+    }
+
+    /// The progress of rebuilding the journal's index from its file.
+    struct Scan: Sendable {
+        let number: UInt64
+        let end: UInt64
+        /// The offset up to which frames have been read.
+        var reached: UInt64 = 0
+        /// The frames that were replicated during the scan. They are applied after it.
+        var later: [ScannedFrame] = []
+    }
+
+    let id: JournalID
+    /// The index in `RecentAccepts` of the node that opened the journal.
+    var accepter = 0
+    /// The offset up to which the journal's accepts are recorded in `RecentAccepts`.
+    var notedUpTo: UInt64 = 0
+    /// Whether this copy has the `retire` frame, which proves that all its accepts were committed.
+    var hasRetire = false
+    var role = Role.replica
+    /// The epoch of the frames that this node appends, and the offset of the next one (after `unwritten`).
+    var epoch: UInt64 = 0
+    var end: UInt64 = 0
+    /// The offset up to which this node has acted on commits as the owner (Raft's `lastApplied`). It is kept when
+    /// ownership ends.
+    var applied: UInt64 = 0
+    /// The frames appended in this turn, which are passed to the core in one batch.
+    var unwritten: [UInt8] = []
+    /// The messages whose accept frames are in `unwritten`.
+    var accepts: [MessageKey] = []
+    /// Whether `unwritten` contains a frame that the core must interpret too.
+    var hasClusterFrames = false
+    /// The end offsets of the uncommitted frames, and the action that awaits each.
+    var ends = Deque<UInt64>()
+    var pending = Deque<Pending>()
+    var unfinished = 0
+    var usage = JournalUsage()
+    var events = EventCollection()
+    var producer = Producer()
+    var openStreams = 0
+    /// Whether the journal is closed to new mail from clients.
+    var isSealed = false
+    /// The journal's messages in order of acceptance. Keys of finished ones are removed lazily.
+    var messages: [MessageKey] = []
+    var scan: Scan?
+    /// Whether this node has completed the takeover and scheduled the journal's messages.
+    var isTakenOver = false
+    /// When this node became the owner, and how the previous ownership ended.
+    var wonAt = Instant(nanoseconds: 0)
+    var predecessor = Predecessor.gone
+    /// The name of the node that wrote the journal's last epoch.
+    var lastWriter = ""
+    /// The messages that this node rejected when it lost the journal. They remain in its copy, but clients may have
+    /// resubmitted them.
+    var refused: Set<MessageID> = []
+    /// The previous owner's name, kept until the first delivery after the takeover is logged.
+    var reclaimedFrom: String?
+
+    init(_ id: JournalID) { self.id = id }
+
+    var isOwned: Bool { if case .owner = role { true } else { false } }
+
+    /// Accounts for a frame of `count` bytes that was just added to `unwritten`.
+    mutating func append(_ count: Int) {
+        precondition(isOwned, "only an owner appends")
+        end += UInt64(count)
+        ends.append(end)
+    }
+
+    mutating func takeUnwritten() -> Unwritten {
+        defer {
+            // Keep only a small buffer for a sealed journal: it gets only short frames, and there may be many such journals.
+            unwritten.removeAll(keepingCapacity: unwritten.capacity <= (isSealed ? 16 << 10 : 1 << 20))
+            accepts = []
+            hasClusterFrames = false
+        }
+        // Return an exact-size copy, because it may stay in memory for long. The buffer keeps its capacity.
+        return Unwritten(
+            bytes: unwritten.withUnsafeBytes { Array(copying: $0[...]) }, start: end - UInt64(unwritten.count),
+            accepts: accepts, hasClusterFrames: hasClusterFrames
+        )
+    }
+
+    struct Unwritten {
+        let bytes: [UInt8]
+        /// The journal offset of the first byte.
+        let start: UInt64
+        let accepts: [MessageKey]
+        let hasClusterFrames: Bool
+    }
+}

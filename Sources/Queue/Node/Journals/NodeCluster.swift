@@ -1,0 +1,197 @@
+internal import Cluster
+internal import Journal
+package import Primitives
+internal import SMTP
+
+/// The peers that gossip last reported alive, and those whose processes were proved dead.
+struct SeenPeers: Sendable {
+    var alive: Set<ReplicaID> = []
+    var dead: Set<ReplicaID> = []
+}
+
+/// Connects the queue to the replication core (`ClusterNode`): ownership changes, retirement and peers.
+extension Node {
+    /// Passes an event to the core and handles its effects. Requests for I/O are forwarded to the shell.
+    mutating func run(_ event: ClusterEvent, _ now: Now, _ effects: inout [NodeEffect]) {
+        if !journals.unwritten.isEmpty { writeAppended(now, &effects) }
+        carryOut(cluster.handle(event, at: now.instant), now, &effects)
+    }
+
+    mutating func carryOut(_ clusterEffects: [ClusterEffect], _ now: Now, _ effects: inout [NodeEffect]) {
+        for effect in clusterEffects { carryOut(effect, now, &effects) }
+    }
+
+    private mutating func carryOut(_ effect: ClusterEffect, _ now: Now, _ effects: inout [NodeEffect]) {
+        switch effect {
+        case .request(let request): effects.append(.cluster(request))
+        case .won(let journal, let epoch, _, let predecessor): won(journal, epoch, predecessor, now, &effects)
+        case .committed(let journal, _, let offset): committed(journal, upTo: offset, now, &effects)
+        case .lost(let journal, let epoch, let reason): lost(journal, epoch, reason, now, &effects)
+        case .replicated(let journal, _, let bytes, let frames): replicated(journal, bytes, frames, now, &effects)
+        case .unwound(let journal, let end): scanAgain(journal, upTo: end, now, &effects)
+        case .retired(let journal): retired(journal, &effects)
+        case .lateOutcome(let outcome): lateOutcomeReceived(outcome, now, &effects)
+        case .died(let peer): died(peer, now, &effects)
+        case .asked(let peer, let ask): effects.append(.asked(peer, ask))
+        case .answered(let peer, let answer): effects.append(.answered(peer, answer))
+        }
+    }
+
+    /// Flushes the frames appended in this turn, in one message to each replica.
+    package mutating func endTurn(at now: Now, into effects: inout [NodeEffect]) {
+        guard journals.hasWritten || !journals.unwritten.isEmpty else { return }
+        outbound.signatures = 0
+        run(.flush, now, &effects)
+        journals.hasWritten = false
+    }
+
+    // MARK: Owning
+
+    /// Whether this node owns the journal, the first frame of its epoch is committed, and `retire` is not appended.
+    func isActive(_ id: JournalID) -> Bool { cluster.phase(of: id) == .active }
+
+    private mutating func won(
+        _ id: JournalID, _ epoch: UInt64, _ predecessor: Predecessor, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        if !journals.contains(id) { journals[id] = HeldJournal(id) }
+        guard let replica = cluster.journals[id] else { return }
+        journals[id]?.role = .owner
+        journals[id]?.epoch = epoch
+        journals[id]?.end = replica.copy.end
+        journals[id]?.applied = 0
+        // Forget the event collection barrier of an earlier epoch: it would miss the messages that finished under other owners.
+        journals[id]?.events.barrier = nil
+        journals[id]?.wonAt = now.instant
+        journals[id]?.predecessor = predecessor
+        if replica.copy.isEmpty {
+            journals[id]?.accepter = inbound.repeats.accepts.number(of: configuration.replica)
+            let open = OpenRecord(
+                cluster: configuration.cluster, origin: configuration.replica, replicas: replica.replicas,
+                time: now.wall)
+            append(.open(open), to: id, then: .opened, now, &effects)
+        } else {
+            // A takeover seals the journal.
+            journals[id]?.isSealed = true
+            if let set = replica.owner?.replicas, set != replica.replicas {
+                append(.replicas(set), to: id, then: .nothing, now, &effects)
+            }
+            append(
+                .takeover(TakeoverRecord(owner: configuration.replica, time: now.wall)), to: id, then: .tookOver, now,
+                &effects)
+        }
+    }
+
+    /// Handles the loss of a journal: rejects its uncommitted submissions, stops its transactions, and rebuilds its
+    /// index from the copy.
+    private mutating func lost(
+        _ id: JournalID, _ epoch: UInt64, _ reason: LossReason, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        guard journals.isOwned(id), journals[id]?.epoch == epoch else { return }
+        if reason == .released {
+            effects.append(.note(.handedOver(id, epoch: epoch)))
+        } else if reason != .buried {
+            effects.append(.note(.ownershipLost(id, epoch: epoch, reason)))
+        }
+        let isTransferred = egress.transfers.removeValue(forKey: id) != nil && reason == .released
+        // Expect resubmissions, unless the journal was retired (`buried`) or transferred: then all its clients were answered.
+        if reason != .buried, !isTransferred {
+            inbound.repeats.accepts.doubt(configuration.replica)
+            if reason != .released { reportLastAccepts(in: id, now, &effects) }
+        }
+        // Discard the frames that never reached the core. They exist on no disk.
+        if let unwritten = journals.takeUnwritten(of: id) { journals[id]?.end = unwritten.start }
+        journals[id]?.unwritten = []
+        for stream in inbound.arrivals.end(in: id) { effects.append(.streamLost(stream)) }
+        while let pending = journals[id]?.pending.popFirst() { void(pending, in: id, epoch, now, &effects) }
+        _ = journals[id]?.ends.drain()
+        orphanTransactions(of: id, epoch, now, &effects)
+        journals[id]?.role = .replica
+        journals[id]?.openStreams = 0
+        journals[id]?.reclaimedFrom = nil
+        if journals.current == id {
+            journals.current = nil
+            checkReplicaSpace()
+        }
+        if journals.upcoming == id { journals.dropUpcoming() }
+        if reason != .buried, let end = journals[id]?.end { scanAgain(id, upTo: end, now, &effects) }
+        moveOn(now, &effects)
+    }
+
+    /// Cancels an action whose commit this node will not see, and responds to whoever waits for it.
+    private mutating func void(
+        _ pending: Pending, in id: JournalID, _ epoch: UInt64, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        switch pending {
+        case .accepted(let key, _, _):
+            guard queue.contains(key), let ticket = queue[key].ticket.take() else { return }
+            if has(.acceptWhenLost) { return effects.append(.answer(ticket, .queued(queue[key].id))) }
+            let reply = Reply(451, 4, 3, 2, "The message could not be stored on enough cluster nodes, send it again")
+            effects.append(.answer(ticket, .refused(reply)))
+            let message = queue[key].id
+            journals[id]?.refused.insert(message)
+        case .outcome(_, let record, _, _, let asker):
+            sendLateOutcomes(record, in: id, epoch, now, &effects)
+            if let asker { effects.append(.commandAnswer(asker.ticket, .undecided)) }
+        case .command(_, _, _, let asker):
+            if let asker { effects.append(.commandAnswer(asker.ticket, .undecided)) }
+        case .cursor(let ticket): effects.append(.recorded(ticket, refused: "The journal has changed its owner"))
+        case .opened, .tookOver, .piece, .attempt, .nothing: break
+        }
+    }
+
+    private mutating func retired(_ id: JournalID, _ effects: inout [NodeEffect]) {
+        forgetMessages(of: id)
+        // A copy without the `retire` frame may have had accepts that were never committed.
+        if journals[id]?.hasRetire == false { inbound.repeats.accepts.cut(id, to: 0) }
+        journals[id] = nil
+        egress.forget(id)
+        effects.append(.note(.retired(id)))
+    }
+
+    // MARK: Peers
+
+    private mutating func died(_ peer: ReplicaID, _ now: Now, _ effects: inout [NodeEffect]) {
+        if !peers.dead.contains(peer) { effects.append(.note(.peerDown(peer, isProved: true))) }
+        peers.dead.insert(peer)
+        peers.alive.remove(peer)
+        // A dead process sends no late outcomes, so stop waiting for them.
+        for id in journals.all where journals[id]?.predecessor == .released(peer) {
+            journals[id]?.predecessor = .gone
+            guard isActive(id) else { continue }
+            for key in unfinished(in: id) where queue.contains(key) && queue.hasOpenAttempt(key) {
+                for position in queue.undecided(key) {
+                    queue[key].recipients[position].state = .waiting(until: now.instant)
+                }
+                if state == .serving { beginTry(key, now, &effects) }
+            }
+        }
+    }
+
+    /// Updates the set of live peers from gossip, and logs the changes.
+    mutating func watchPeers(_ now: Now, _ effects: inout [NodeEffect]) {
+        // A former disk of this node is not a peer.
+        let live = Set(cluster.live(at: now.instant).filter { $0.node != configuration.replica.node })
+        guard live != peers.alive else { return }
+        for peer in live.subtracting(peers.alive).sorted() {
+            peers.dead.remove(peer)
+            effects.append(.note(.peerUp(peer)))
+        }
+        for peer in peers.alive.subtracting(live).sorted() { effects.append(.note(.peerDown(peer, isProved: false))) }
+        peers.alive = live
+    }
+
+    /// The nodes that gossip reports alive, including this one.
+    package func live(at now: Now) -> [ReplicaID] { cluster.live(at: now.instant) }
+
+    package func address(of peer: ReplicaID) -> String? {
+        says("address", of: peer).map { String(decoding: $0, as: UTF8.self) }
+    }
+
+    /// The value that a peer has published by gossip under this key.
+    package func says(_ key: String, of peer: ReplicaID) -> [UInt8]? { cluster.gossip.value(key, of: peer) }
+
+    /// Whether an operator has declared this disk permanently gone.
+    package func isForgotten(_ disk: ReplicaID, at now: Now) -> Bool {
+        shared.records.value(RecordKey.forgotten(disk), at: now.wall) != nil
+    }
+}

@@ -1,0 +1,173 @@
+internal import Crashes
+internal import Cluster
+internal import Journal
+internal import Primitives
+internal import SMTP
+
+/// Applies ("folds") frames to the index of unfinished messages, at start-up and on each replica as they arrive.
+extension Node {
+    /// The cap on counts of attempts and tries read from a file, so that incrementing them cannot overflow.
+    static let maximumCount: UInt32 = 1 << 31
+
+    mutating func fold(_ frame: ScannedFrame, of id: JournalID) {
+        let mark = frame.record.message.map { Activity.begin("index", of: $0) }
+        defer { mark?.end() }
+        switch frame.record {
+        case .accept(let accept):
+            fold(accept, in: id, frame: frame.offset)
+            if !accept.cursor.isEmpty { journals.setCursor(CursorRecord(accept.cursor), of: id) }
+            // A former owner may have died before it sent the 250.
+            let isFormer = frame.header.epoch < cluster.promisedEpoch(of: id)
+            noteAccept(accept, endingAt: frame.end, in: id, isDoubted: isFormer)
+        case .attempt(let attempt):
+            guard let key = queue.key(of: attempt.message), queue[key].journal == id else { return }
+            queue[key].attempts = max(queue[key].attempts, min(attempt.number, Node.maximumCount))
+            queue[key].isScheduled = false
+            for recipient in attempt.recipients.lazy.map(Int.init) where recipient < queue[key].recipients.count {
+                queue[key].recipients[recipient].openAttempt = attempt.number
+                queue[key].recipients[recipient].upstream = attempt.upstream
+            }
+        case .outcome(let outcome):
+            for result in outcome.results where cluster.lateOutcomes.count > 0 {
+                cluster.dropLateOutcome(
+                    of: outcome.message, recipient: result.recipient, in: id, before: frame.header.epoch)
+            }
+            if let key = queue.key(of: outcome.message), queue[key].journal == id, !has(.outcomesForgotten) {
+                fold(outcome, of: key)
+            }
+            if let notice = outcome.notice { fold(notice, in: id) }
+            if !egress.turnover.isEmpty, outcome.results.contains(where: { $0.status == .delivered }) {
+                egress.turnover[id] = nil
+            }
+        case .hold(let command): if !has(.holdsForgotten) { fold(command, .hold, in: id) }
+        case .release(let command): fold(command, .release, in: id)
+        case .cancel(let command):
+            fold(command, .cancel, in: id)
+            if command.by == Node.ownName { inbound.repeats.accepts.forget(command.message) }
+        case .takeover(let takeover):
+            egress.noteTakeover(of: id, from: journals[id]?.lastWriter ?? "", at: present.instant)
+            journals[id]?.lastWriter = takeover.owner.node
+            journals[id]?.usage.discardLooseBodies()
+            // A takeover seals the journal.
+            journals[id]?.isSealed = true
+            for key in unfinished(in: id) where queue.hasOpenAttempt(key) {
+                queue[key].isUncertain = !has(.uncertainUnlisted)
+            }
+        case .seal: journals[id]?.isSealed = true
+        case .open(let open):
+            egress.turnover[id] = nil
+            journals[id]?.lastWriter = open.origin.node
+            journals[id]?.accepter = inbound.repeats.accepts.number(of: open.origin)
+        case .redirect(let command, let upstream): fold(command, .redirect, in: id, upstream: upstream)
+        case .retire: journals[id]?.hasRetire = true
+        case .checkpoint(let retained): fold(checkpoint: frame, retained: retained, of: id)
+        case .cursor(let cursor): journals.setCursor(cursor, of: id)
+        case .gap: journals[id]?.usage.hasGaps = true
+        case .body: journals[id]?.usage.looseBodies += 1
+        case .abort: journals[id]?.usage.discardStream()
+        case .replicas, .position, .unknown: break
+        }
+    }
+
+    private mutating func fold(_ accept: AcceptRecord, in id: JournalID, frame: UInt64? = nil) {
+        identifiers.raise(to: accept.id.ulid)
+        if case .pieces(_, let pieces) = accept.content { journals[id]?.usage.looseBodies -= pieces.count }
+        // A second accept of an id can only be a copy that was moved out of a damaged journal.
+        if let known = queue.key(of: accept.id) { forget(known) }
+        var message = Message(accept, in: id, runs: Node.runs(of: accept.content), frame: frame, at: present)
+        message.isCommitted = true
+        if accept.isUncertain {
+            // It is unknown whether `delivery.uncertain` was applied before the process ended, so apply it again.
+            for position in message.recipients.indices { message.recipients[position].openAttempt = 1 }
+        }
+        _ = insert(message, accept)
+    }
+
+    static func runs(of content: AcceptRecord.Content) -> [ContentPiece] {
+        switch content {
+        case .range(let offset, let count): [ContentPiece(offset: offset, count: UInt32(count))]
+        case .pieces(_, let pieces): pieces
+        case .inline: preconditionFailure("recovery reads where contents are, not the contents")
+        }
+    }
+
+    private mutating func fold(_ outcome: OutcomeRecord, of key: MessageKey) {
+        for result in outcome.results where Int(result.recipient) < queue[key].recipients.count {
+            let position = Int(result.recipient)
+            queue[key].recipients[position].openAttempt = 0
+            queue[key].recipients[position].redirect = ""
+            queue[key].recipients[position].tries = has(.triesForgotten) ? 0 : min(result.tries, Node.maximumCount)
+            queue[key].recipients[position].upstream = outcome.upstream
+            switch result.status {
+            case .delivered:
+                recallDelivery(to: queue[key].recipients.read(position) { $0.address }.bytes, at: outcome.time)
+                queue[key].finish(position, .delivered)
+            case .failed: queue[key].finish(position, .failed)
+            case .expired: queue[key].finish(position, .expired)
+            case .deferred, .notSent, .unanswered:
+                queue[key].recipients[position].lastReply = String(
+                    decoding: Array("\(result.code) \(result.enhanced) ".utf8) + result.reply.characterSafePrefix(256),
+                    as: UTF8.self)
+                if result.status == .deferred, let lane = outbound.lanes.index(of: outcome.upstream) {
+                    let greylisting = result.greylistedSource.map {
+                        Greylisting(lane: lane, source: outbound.lanes[lane].sourceIndex(of: $0))
+                    }
+                    queue[key].recipients[position].greylisting = greylisting
+                }
+                if result.status == .unanswered { queue[key].isUncertain = true }
+                if result.isHeld {
+                    queue[key].recipients[position].state = .held
+                } else if !queue[key].recipients[position].isFinished {
+                    queue[key].recipients[position].state = .waiting(
+                        until: dueInstant(result.due, decidedAt: outcome.time))
+                }
+            }
+        }
+        if outcome.notice != nil, outcome.results.contains(where: { $0.status == .deferred || $0.status == .notSent }) {
+            queue[key].hasWarned = true
+        }
+        if queue[key].unfinished == 0 { forget(key) }
+    }
+
+    /// Converts a retry time to this process's clock. The writer's wall clock may differ from this one, so the wait is limited to
+    /// the one that the writer chose, and to the longest retry interval.
+    func dueInstant(_ due: WallTime?, decidedAt: WallTime? = nil) -> Instant {
+        guard let due else { return present.instant }
+        let longest = (configuration.retry.max() ?? .hours(1)) * 1.1
+        return present.instant + max(.zero, min(due - max(present.wall, decidedAt ?? present.wall), longest))
+    }
+
+    private mutating func fold(
+        _ command: CommandRecord, _ verb: Command.Verb, in id: JournalID, upstream: String = ""
+    ) {
+        guard let key = queue.key(of: command.message), queue[key].journal == id else { return }
+        // A step of the wall clock must not extend the grace period.
+        let removal = command.removal.map { present.instant + min(max(.zero, $0 - present.wall), $0 - command.time) }
+        if removal != nil { queue.cancelled.append(key) }
+        let named =
+            command.recipients.isEmpty ? Array(queue[key].recipients.indices) : known(command.recipients, of: key)
+        for recipient in named where !queue[key].recipients[recipient].isFinished {
+            switch verb {
+            case .hold:
+                queue[key].hold(recipient, removingAt: removal)
+                // A hold settles an uncertain attempt.
+                queue[key].recipients[recipient].openAttempt = 0
+            case .cancel: queue[key].finish(recipient, .cancelled)
+            case .redirect: queue[key].recipients[recipient].redirect = upstream
+            default: queue[key].release(recipient, command.time, present)
+            }
+        }
+        if queue[key].unfinished == 0 { forget(key) }
+    }
+
+    private func known(_ recipients: [UInt32], of key: MessageKey) -> [Int] {
+        recipients.map { Int($0) }.filter { $0 < queue[key].recipients.count }
+    }
+
+    mutating func forget(_ key: MessageKey) {
+        unpark(key, present)
+        let journal = queue[key].journal
+        journals.countFinished(size: queue[key].size, in: journal)
+        _ = queue.remove(key)
+    }
+}

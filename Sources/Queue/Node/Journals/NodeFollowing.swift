@@ -1,0 +1,83 @@
+internal import Cluster
+internal import Journal
+internal import Primitives
+
+/// Keeps the index up to date for journals that other nodes own, so that a takeover needs no scan (`protocol.md`, 'What
+/// a replica keeps').
+///
+/// In two rare cases the index is rebuilt from the file: when applied frames are truncated, and when an owner loses its
+/// journal, since its index then reflects its own tries and uncommitted frames.
+extension Node {
+    mutating func replicated(
+        _ id: JournalID, _ bytes: [UInt8], _ frames: [FrameSummary], _ now: Now,
+        _ effects: inout [NodeEffect]
+    ) {
+        if !journals.contains(id) { journals[id] = HeldJournal(id) }
+        var range = 0..<0
+        for frame in frames {
+            range = range.upperBound..<range.upperBound + frame.storedLength
+            guard let scanned = Frame.located(bytes, in: range, of: id, at: frame.offset) else {
+                effects.append(
+                    .cluster(.stop("journal \(id): the frame at \(frame.offset) is complete but cannot be decoded")))
+                return
+            }
+            if journals.isScanned(id) {
+                journals[id]?.scan?.later.append(scanned)
+            } else {
+                fold(scanned, of: id)
+            }
+        }
+    }
+
+    // MARK: Rebuilding the index
+
+    /// Removes the journal's messages from the index, and asks the shell to read its file again.
+    ///
+    /// - Parameter end: The copy's end at this point in the effects. Frames that arrive later are applied after the
+    ///   scan.
+    mutating func scanAgain(_ id: JournalID, upTo end: UInt64, _ now: Now, _ effects: inout [NodeEffect]) {
+        forgetMessages(of: id)
+        forgetAccepts(of: id, beyond: end)
+        guard cluster.journals[id] != nil else { return }
+        if !journals.contains(id) { journals[id] = HeldJournal(id) }
+        journals[id]?.isSealed = false
+        journals[id]?.hasRetire = false
+        journals[id]?.isTakenOver = false
+        journals[id]?.usage.restart()
+        journals.forgetCursor(of: id)
+        effects.append(.cluster(.disk(.scan(id, scan: journals.beginScan(of: id, upTo: end), upTo: end))))
+    }
+
+    mutating func scanned(
+        _ id: JournalID, _ number: UInt64, _ frames: [ScannedFrame], isLast: Bool, _ now: Now,
+        _ effects: inout [NodeEffect]
+    ) {
+        guard journals[id]?.scan?.number == number else { return }
+        for frame in frames {
+            fold(frame, of: id)
+            journals[id]?.scan?.reached = frame.end
+        }
+        guard isLast, let scan = journals[id]?.scan else { return }
+        guard scan.reached == scan.end else {
+            effects.append(
+                .cluster(
+                    .stop(
+                        "journal \(id): only \(scan.reached) of \(scan.end) bytes on disk are readable"))
+            )
+            return
+        }
+        journals[id]?.scan = nil
+        for frame in scan.later { fold(frame, of: id) }
+        // The takeover may have been committed during the scan.
+        if isActive(id) { tookOver(id, now, &effects) }
+    }
+
+    // MARK: Messages of one journal
+
+    func unfinished(in id: JournalID) -> [MessageKey] { journals[id]?.messages.filter { queue.contains($0) } ?? [] }
+
+    mutating func forgetMessages(of id: JournalID) {
+        for key in unfinished(in: id) { forget(key) }
+        journals[id]?.messages = []
+    }
+}

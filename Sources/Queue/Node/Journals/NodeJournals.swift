@@ -1,0 +1,229 @@
+internal import Cluster
+internal import Journal
+internal import Primitives
+internal import SMTP
+
+/// Opens this node's own journals, appends to them, and acts on their commits.
+extension Node {
+    // MARK: Opening
+
+    /// Ensures that there is, or soon will be, a journal for new mail, by switching to the upcoming one or opening one.
+    mutating func moveOn(_ now: Now, _ effects: inout [NodeEffect]) {
+        guard state == .serving, storage.recovery.isOver else { return }
+        if journals.current == nil, let next = journals.upcoming, isActive(next) {
+            journals.moveOn()
+            checkReplicaSpace()
+            moveDamaged(now, &effects)
+        }
+        if let next = journals.upcoming, !journals.isOwned(next),
+            now.instant - journals.openedAt > Node.openingTimeout + cluster.settings.disks.allowance * 2
+        {
+            // Its replicas are not responding, so try other ones. If it opens later, it is retired.
+            journals.dropUpcoming()
+        }
+        guard journals.upcoming == nil else { return }
+        if let current = journals.current {
+            // Replace a journal that has permanently lost a copy, but only if a full set of live replicas is available.
+            guard isLacking(current), let replicas = replicasOfNext(now),
+                Set(cluster.live(at: now.instant)).isSuperset(of: replicas)
+            else { return }
+        }
+        openJournal(now, &effects)
+    }
+
+    /// Whether one of the journal's replicas is on a disk that was replaced or forgotten.
+    private func isLacking(_ id: JournalID) -> Bool {
+        let present = cluster.otherNodes + [configuration.replica]
+        return cluster.journals[id]?.replicas.contains { !present.contains($0) } ?? false
+    }
+
+    /// Opens the upcoming journal, if the disk has space and a majority of its replicas is alive.
+    private mutating func openJournal(_ now: Now, _ effects: inout [NodeEffect]) {
+        guard storage.disk.isKnown, !storage.disk.isLow, let replicas = replicasOfNext(now) else { return }
+        let id = JournalID(identifiers.next(at: now.wall))
+        journals.opened(id, at: now.instant)
+        run(.open(id, replicas), now, &effects)
+    }
+
+    /// The replica set for a journal opened now; nil while too few nodes are known or alive (`protocol.md`, 'Opening').
+    func replicasOfNext(_ now: Now) -> [ReplicaID]? {
+        let live = Set(cluster.live(at: now.instant))
+        // Check this first: without a majority this function runs after every event, and `journalLoads` visits every journal.
+        guard live.count > configuration.replicas / 2 else { return nil }
+        let loads = journalLoads
+        let replicas = Opening.replicas(
+            count: configuration.replicas, me: configuration.replica, known: cluster.otherNodes,
+            isAlive: { live.contains($0) && !isLeaving($0) }, load: { loads[$0] ?? 0 },
+            zone: { text("zone", of: $0) ?? "" })
+        guard let replicas, replicas.count(where: { live.contains($0) }) > replicas.count / 2 else { return nil }
+        return replicas
+    }
+
+    /// How many journals each disk has a copy of, as far as this node knows.
+    var journalLoads: [ReplicaID: UInt64] {
+        var loads: [ReplicaID: UInt64] = [:]
+        for replica in cluster.journals.values {
+            for member in replica.replicas { loads[member, default: 0] += 1 }
+        }
+        return loads
+    }
+
+    func isLeaving(_ peer: ReplicaID) -> Bool {
+        if storage.stalledSince[peer] != nil { return true }
+        guard let state = text("state", of: peer) else { return false }
+        return [.draining, .drained, .stalled].contains(NodeStatus.State(rawValue: state))
+    }
+
+    func text(_ key: String, of peer: ReplicaID) -> String? {
+        cluster.gossip.value(key, of: peer).map { String(decoding: $0, as: UTF8.self) }
+    }
+
+    /// Publishes this node's state and features by gossip. Peers use them to choose replicas.
+    mutating func describeSelf() {
+        announceVersions()
+        cluster.describe("state", Array(state.rawValue.utf8))
+        cluster.describe("disk", Array((storage.disk.isLow ? "low" : "ok").utf8))
+        cluster.describe("zone", Array(configuration.zone.utf8))
+        // Version 0.1 offers REQUIRETLS and FUTURERELEASE only while all nodes announce this key.
+        cluster.describe("envelope", Array("1".utf8))
+        cluster.describe(Node.lastAcceptsKey, Array("1".utf8))
+    }
+
+    // MARK: Appending
+
+    /// Appends a frame and returns its end offset. `pending` is carried out when the frame is committed.
+    @discardableResult
+    mutating func append(
+        _ record: Record, to id: JournalID, then pending: Pending, _ now: Now, _ effects: inout [NodeEffect]
+    ) -> UInt64 {
+        let end = journals.append(record, to: id)
+        journals.follow(id, by: pending)
+        switch record {
+        case .open, .takeover, .replicas, .seal, .retire:
+            // These frames change the core's state, which the caller may query next, so pass them on at once.
+            journals.noteClusterFrame(in: id)
+            writeAppended(now, &effects)
+        default: break
+        }
+        return end
+    }
+
+    /// Passes the unwritten frames to the core, so that a turn's frames go to the disk and the replicas in one batch.
+    mutating func writeAppended(_ now: Now, _ effects: inout [NodeEffect]) {
+        while let id = journals.popUnwritten() {
+            guard let new = journals.takeUnwritten(of: id), !new.bytes.isEmpty else { continue }
+            let accepted = new.accepts.filter { queue.contains($0) }
+            let segment = queue.segments.add(new.bytes, at: new.start, messages: accepted.count)
+            for key in accepted { queue[key].segment = segment }
+            journals.hasWritten = true
+            carryOut(
+                cluster.handle(.append(id, new.bytes, hasClusterFrames: new.hasClusterFrames), at: now.instant), now,
+                &effects)
+        }
+    }
+
+    // MARK: Committing
+
+    mutating func committed(_ id: JournalID, upTo offset: UInt64, _ now: Now, _ effects: inout [NodeEffect]) {
+        guard journals.isOwned(id) else { return }
+        journals.committed(id, upTo: offset)
+        while let pending = journals.popCommitted(of: id) { follow(pending, in: id, now, &effects) }
+        retireIfFinished(id, now, &effects)
+        for damaged in storage.damage.journals { setAsideIfMoved(damaged, &effects) }
+    }
+
+    private mutating func follow(_ pending: Pending, in id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
+        switch pending {
+        case .opened: opened(id, now, &effects)
+        case .tookOver: tookOver(id, now, &effects)
+        case .accepted(let key, let since, let note): acceptCommitted(key, since: since, note, now, &effects)
+        case .piece(let stream, let bytes): effects.append(.streamDurable(stream, bytes: bytes))
+        case .attempt(let connection, let transaction):
+            guard outbound.transactions.contains(SlabKey(number: transaction)) else { return }
+            outbound.transactions[SlabKey(number: transaction)].committed = now.instant
+            effects.append(.attemptCommitted(connection, transaction: transaction))
+        case .outcome(let key, let record, let facts, let notice, let ticket):
+            outcomeCommitted(key, record, facts, notice: notice, ticket, now, &effects)
+        case .command(let key, let verb, let record, let ticket):
+            commandCommitted(key, verb, record, ticket, now, &effects)
+        case .cursor(let ticket):
+            journals[id]?.producer.uncommitted -= 1
+            effects.append(.recorded(ticket, refused: nil))
+        case .nothing: break
+        }
+    }
+
+    private mutating func opened(_ id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
+        effects.append(.note(.opened(id)))
+        moveOn(now, &effects)
+        if let current = journals.current, current != id { rollIfFull(now, &effects) }
+        appendFirstCursor(to: id, now, &effects)
+        // A journal that is not for clients' mail: a producer's, or one that was opened too late or found empty at start-up.
+        sealIfUnused(id, now, &effects)
+    }
+
+    // MARK: Rolling and retiring
+
+    /// Opens the next journal in advance, and switches to it at the limit or when the current one is being handed over.
+    mutating func rollIfFull(_ now: Now, _ effects: inout [NodeEffect]) {
+        guard let id = journals.current, state == .serving else { return }
+        let limit = egress.transfers[id] == nil ? configuration.journalLimit.bytes : 0
+        // Rotate at half of what a checkpoint can list. The other half is left for open streams, bounces and delay warnings.
+        let mostUnfinished = configuration.compaction.capacity / 2
+        let (end, unfinished) = (journals.end(of: id), journals.unfinishedCount(in: id))
+        if journals.upcoming == nil, end >= limit / 4 * 3 || unfinished >= mostUnfinished / 4 * 3 {
+            openJournal(now, &effects)
+        }
+        guard let next = journals.upcoming, isActive(next),
+            end >= limit || unfinished >= mostUnfinished || isLacking(id)
+        else { return }
+        journals.moveOn()
+        checkReplicaSpace()
+        sealIfUnused(id, now, &effects)
+    }
+
+    /// Seals a journal that is no longer used for new mail, once its open streams have ended.
+    mutating func sealIfUnused(_ id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
+        guard id != journals.current, id != journals.upcoming, let journal = journals[id], !journal.isSealed,
+            journal.openStreams == 0,
+            isActive(id)
+        else { return }
+        journals[id]?.isSealed = true
+        append(.seal, to: id, then: .nothing, now, &effects)
+    }
+
+    mutating func retireIfFinished(_ id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
+        guard journals.isFinished(id) || (has(.retireUnfinished) && id != journals.current), isActive(id),
+            isCollected(id)
+        else {
+            return
+        }
+        append(.retire, to: id, then: .nothing, now, &effects)
+        journals[id]?.hasRetire = true
+    }
+
+    // MARK: Disk space
+
+    mutating func diskSpace(free: ByteCount, total: ByteCount, _ now: Now, _ effects: inout [NodeEffect]) {
+        storage.watch.hasResponded = true
+        storage.disk.measured(free: free, total: total)
+        setDiskLow(storage.disk.isBelowMark(configuration), &effects)
+        if storage.disk.isLow { removeCancelled(now, &effects) } else { moveOn(now, &effects) }
+    }
+
+    mutating func setDiskLow(_ isLow: Bool, _ effects: inout [NodeEffect]) {
+        if isLow != storage.disk.isLow { effects.append(.note(isLow ? .diskLow(free: storage.disk.free) : .diskOK)) }
+        storage.disk.isLow = isLow
+        describeSelf()
+    }
+
+    /// Updates whether a majority of the current journal's replicas has space for new mail (`architecture.md`, 'Storage
+    /// rules').
+    mutating func checkReplicaSpace() {
+        journals.hasRoom = true
+        guard let current = journals.current, let replicas = cluster.journals[current]?.replicas, replicas.count > 1
+        else { return }
+        let low = replicas.count { $0 != configuration.replica && text("disk", of: $0) == "low" }
+        journals.hasRoom = replicas.count - low > replicas.count / 2
+    }
+}

@@ -1,0 +1,215 @@
+package import Cluster
+package import Journal
+package import Primitives
+internal import SMTP
+
+/// What start-up must do with a journal's file before the node starts.
+package enum Repair: Hashable, Sendable {
+    case none
+    /// Truncate the file. If `isMarked`, first durably mark the copy as not whole (`protocol.md`, 'Damaged copy').
+    case cut(to: UInt64, isMarked: Bool)
+    /// Leave the damaged file as it is. A single node moves its messages to another journal, and then sets it aside.
+    case leave
+}
+
+/// The journals found at start-up, kept until `start` passes them to the core.
+struct Recovery: Sendable {
+    struct Found: Sendable {
+        var promise: Promise?
+        var copy = JournalCopy()
+        var isRetired = false
+        /// Whether this is a single node's journal with intact frames after the damage.
+        var isTorn = false
+    }
+
+    var journals: [JournalID: Found] = [:]
+    /// The effects that `start` emits.
+    var effects: [NodeEffect] = []
+    var isOver = false
+}
+
+/// Start-up: rebuilds the queue from the frames on disk, and claims each journal (`protocol.md`, 'Restart').
+extension Node {
+    /// Restores the disks that this node has been in contact with.
+    package mutating func recover(acquainted: [ReplicaID]) { cluster.recover(acquainted: acquainted) }
+
+    package mutating func recover(tombstone: Tombstone) { cluster.recover(tombstone) }
+
+    /// Registers a journal and its promise, before its frames are passed in. A promise may exist without frames.
+    package mutating func recover(journal id: JournalID, promise: Promise?, isMarkedDamaged: Bool, at now: Now) {
+        present = now
+        storage.recovery.journals[id] = Recovery.Found(promise: promise)
+        storage.recovery.journals[id]?.copy.isWhole = !isMarkedDamaged
+        journals[id] = HeldJournal(id)
+        identifiers.raise(to: id.ulid)
+    }
+
+    /// Applies one frame. Frames after damage are skipped here, and read again by `recovered`.
+    package mutating func recover(frame: ScannedFrame, of id: JournalID) {
+        guard let found = storage.recovery.journals[id] else { return }
+        guard frame.offset == found.copy.end else { return }
+        storage.recovery.journals[id]?.copy.append(frame)
+        if case .retire = frame.record { storage.recovery.journals[id]?.isRetired = true }
+        fold(frame, of: id)
+    }
+
+    /// Completes a journal's recovery after its file was read, and returns the repair that the file needs.
+    ///
+    /// - Parameter readAgain: Passes all frames once more, to salvage messages from a damaged file.
+    package mutating func recovered(
+        journal id: JournalID, scan: ScanResult, readAgain: ((ScannedFrame) -> Void) throws -> Void
+    ) rethrows -> Repair {
+        guard let damage = scan.damage else { return .none }
+        if has(.flipTakenForTorn), !scan.framesAfterDamage { return .cut(to: scan.end, isMarked: false) }
+        storage.recovery.effects.append(.note(.damage(id, at: damage.at, reason: damage.description)))
+        self.storage.damage.reports.append("journal \(id): \(damage.description)")
+        // Check the configuration too: a copy that has lost its `open` frame does not name its replicas.
+        let isAlone = configuration.replicas == 1 && storage.recovery.journals[id]?.copy.replicas?.count ?? 1 == 1
+        guard isAlone else {
+            storage.recovery.journals[id]?.copy.isWhole = false
+            return .cut(to: scan.end, isMarked: true)
+        }
+        // Do not truncate to nothing: no node would ever claim or retire the empty journal.
+        guard scan.framesAfterDamage || scan.end == 0 else { return .cut(to: scan.end, isMarked: false) }
+        var salvage = Salvage()
+        try readAgain { salvage.add($0) }
+        let report = salvage.finish(scan, tail: .torn)
+        // The file has frame kinds that this version does not know, so leave the salvage to a newer version.
+        guard report.unknownKinds.isEmpty else { return .leave }
+        storage.recovery.journals[id]?.isTorn = true
+        takeSalvaged(report, of: id)
+        return .leave
+    }
+
+    /// Passes the recovered journals to the core, which claims them. A journal for new mail is opened once the disk is
+    /// known to have space.
+    package mutating func start(at now: Now, into effects: inout [NodeEffect]) {
+        present = now
+        storage.recovery.isOver = true
+        effects.append(contentsOf: storage.recovery.effects)
+        storage.recovery.effects = []
+        for (id, found) in storage.recovery.journals.sorted(by: { $0.key < $1.key }) {
+            if found.isTorn, !found.isRetired {
+                journals[id]?.isSealed = true
+                journals[id]?.role = .setAside(moved: nil)
+                storage.damage.journals.append(id)
+            } else {
+                // A retired journal has no unfinished messages, even if damage hides their outcomes.
+                if found.isRetired { forgetMessages(of: id) }
+                cluster.recover(id, copy: found.copy, promise: found.promise, at: now.instant)
+                if journals[id]?.isSealed == false, found.copy.replicas?.count ?? 1 > 1 {
+                    inbound.repeats.unsettled.append(id)
+                }
+                if found.copy.isEmpty, configuration.replicas == 1, cluster.otherNodes.isEmpty {
+                    carryOut(cluster.abandon(id, at: now.instant), now, &effects)
+                }
+            }
+        }
+        storage.recovery.journals = [:]
+        // This process has restarted, and others may have, so any recent 250 may have been lost.
+        inbound.repeats.accepts.doubtAll()
+        state = .serving
+        describeSelf()
+        applyRecords(now, &effects)
+        tick(now, &effects)
+    }
+
+    // MARK: Taking over
+
+    /// Completes a committed takeover: schedules the journal's messages, and applies `delivery.uncertain` to the
+    /// uncertain ones.
+    mutating func tookOver(_ id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
+        guard let held = journals[id], held.scan == nil, !held.isTakenOver else { return }
+        journals[id]?.isTakenOver = true
+        journals[id]?.refused = []
+        journals[id]?.usage.discardLooseBodies()
+        let keys = unfinished(in: id)
+        if journals.hasProducer(id) { journals[id]?.producer.window = keys }
+        let uncertain = keys.filter { queue.hasOpenAttempt($0) }
+        takenOver(id, keys.count, uncertain: uncertain.count, now, &effects)
+        confirmAccepts(in: id, now, &effects)
+        for key in uncertain {
+            queue[key].isUncertain = !has(.uncertainUnlisted)
+        }
+        // Apply late outcomes to all messages, including those that a former owner has held as uncertain.
+        for key in keys where queue.contains(key) { useLateOutcomes(key, now, &effects) }
+        if case .released = held.predecessor, !has(.releasedResent) {
+            // The former owner's process is alive, and may still send late outcomes.
+            for key in uncertain where queue.contains(key) {
+                for position in queue.undecided(key) {
+                    queue[key].recipients[position].state = .waiting(until: now.instant + Node.lateOutcomeTimeout)
+                }
+            }
+        }
+        for key in keys
+        where queue.contains(key) && held.refused.contains(queue[key].id) && !queue.hasOpenAttempt(key) {
+            let unfinished = queue[key].recipients.indices.filter { !queue[key].recipients[$0].isFinished }
+            decideUncertain(
+                key, unfinished,
+                because: "it was rejected while this node was disconnected, and may have "
+                    + "been resubmitted through another node",
+                now, &effects)
+        }
+        retryStranded(now)
+        for key in keys where queue.contains(key) { queue.schedule(key) }
+        if state == .serving { beginDueTries(now, &effects) }
+        // If all messages are finished already, no later event would retire the journal.
+        retireIfFinished(id, now, &effects)
+    }
+
+    private mutating func takenOver(
+        _ id: JournalID, _ count: Int, uncertain: Int, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        guard let held = journals[id] else { return }
+        statistics.counters.takeovers += 1
+        let from = held.lastWriter
+        egress.noteTakeover(of: id, from: from, at: now.instant)
+        journals[id]?.lastWriter = configuration.replica.node
+        let took = now.instant - held.wonAt
+        effects.append(
+            .note(.takeover(id, epoch: held.epoch, from: from, messages: count, uncertain: uncertain, took: took)))
+        guard from != configuration.replica.node else { return }
+        journals[id]?.reclaimedFrom = from
+        statistics.add(
+            NodeStatus.Takeover(
+                journal: id, epoch: held.epoch, from: from, at: now.wall, messages: count, uncertain: uncertain))
+    }
+
+    /// Logs the first delivery after a takeover, which ends the outage from a user's point of view.
+    mutating func noteReclaimed(_ id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
+        guard let held = journals[id] else { return }
+        journals[id]?.reclaimedFrom = nil
+        egress.turnover[id] = nil
+        let after = now.instant - held.wonAt
+        effects.append(.note(.reclaimed(id, after: after)))
+        statistics.delivered(id, epoch: held.epoch, after: after)
+    }
+
+    /// Marks recipients that may have been delivered as uncertain, and holds them if configured (`queue.md`,
+    /// 'Uncertain').
+    mutating func decideUncertain(
+        _ key: MessageKey, _ recipients: [Int],
+        because reason: String = "the node stopped before this attempt's result was recorded", _ now: Now,
+        _ effects: inout [NodeEffect]
+    ) {
+        queue[key].isUncertain = !has(.uncertainUnlisted)
+        for position in recipients {
+            let recipient = queue[key].recipients[position]
+            statistics.counters.uncertain += 1
+            statistics.recent.add(.uncertain, at: now.instant)
+            effects.append(
+                .note(
+                    .result(
+                        Note.Result(
+                            id: queue[key].id, to: recipient.address.bytes, upstream: recipient.upstream, remote: "",
+                            status: .uncertain, code: 0, enhanced: "",
+                            reply: Array(reason.utf8),
+                            attempt: recipient.openAttempt, delay: now.wall - queue[key].accepted, queued: .zero,
+                            transaction: .zero, epoch: journals[queue[key].journal]?.epoch ?? 0, next: nil))))
+            queue[key].recipients[position].openAttempt = 0
+        }
+        if configuration.uncertain == .hold, !has(.uncertainNotHeld) {
+            appendHold(key, recipients, reason: "it may have been delivered already", now, &effects)
+        }
+    }
+}

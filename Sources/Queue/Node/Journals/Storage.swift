@@ -1,0 +1,17 @@
+internal import Primitives
+
+/// The condition of this node's disk: what start-up found, damage, free space, speed, and the pace of healing.
+struct Storage: Sendable {
+    var recovery = Recovery()
+    var damage = Damage()
+    var disk = DiskSpace()
+    var watch = DiskWatch()
+    /// The value of `Node.diskWaitKey` in this node's gossip.
+    var announcedWait = ""
+    /// When this node first learned of each stalled disk in the cluster.
+    var stalledSince: [ReplicaID: Instant] = [:]
+    var healingPace = HealingPace()
+    /// With many journals and nothing to copy, healing pauses until this time.
+    var nextHealing = Instant(nanoseconds: .min)
+    var compactor = Compactor()
+}

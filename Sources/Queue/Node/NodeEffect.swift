@@ -1,0 +1,245 @@
+package import Cluster
+package import Journal
+package import Primitives
+package import SMTP
+
+/// An action that the node asks the shell to perform. Effects must be carried out in order.
+package enum NodeEffect: Sendable {
+    // Peers and the disk.
+    case cluster(ClusterRequest)
+    /// Read up to `limit` bytes of a message's content.
+    indirect case readContent(Ticket, ContentReference, limit: Int)
+    /// Announce these cluster versions from now on. Send a new `Hello` to the given peers, and disconnect all others.
+    case versionActive(ClosedRange<UInt32>, with: Set<ReplicaID>)
+    /// A request to the store that holds the suppression list.
+    indirect case suppressions(SuppressionRequest)
+    /// The ids of all quarantined items, for the listeners and the readers of journals.
+    case quarantineChanged(Set<ULID>)
+
+    // Clients.
+    case answer(Ticket, SubmissionAnswer)
+    /// This many bytes of the stream are durable, so the session may read more from its client.
+    case streamDurable(StreamID, bytes: UInt64)
+    /// The node lost the stream's journal, so the session must reply `451 4.3.0`.
+    case streamLost(StreamID)
+
+    // Upstreams.
+    /// Open a connection. With direct delivery, `domain` is the recipient domain to connect to. `source` is the entry
+    /// of `sourceAddresses` to connect from, or nil for the next in rotation.
+    indirect case connect(ConnectionID, upstream: String, domain: DirectDomain?, source: String?)
+    /// Begin this transaction, or pipeline it behind the current transaction's final dot.
+    case transact(ConnectionID, Transaction)
+    /// The transaction's attempt frame is committed. Its final dot may be sent, subject to `Node.permitsFinalDot`.
+    case attemptCommitted(ConnectionID, transaction: UInt64)
+    /// Abort this transaction unless its final dot has been sent. An aborted transaction ends as `notSent`.
+    case interrupt(ConnectionID, transaction: UInt64)
+    /// Send QUIT and close the connection.
+    case close(ConnectionID)
+
+    // Operators.
+    case commandAnswer(Ticket, CommandAnswer)
+    /// A cluster record or a producer's request is durable on a majority, unless `refused` gives a reason for failure.
+    case recorded(Ticket, refused: String?)
+    /// An operator has removed this disk from the cluster.
+    case forgotten(ReplicaID)
+    /// A peer forwarded an operator's query or command (`asked`), or responded to one from this node (`answered`).
+    indirect case asked(ReplicaID, Ask)
+    indirect case answered(ReplicaID, Answer)
+    case note(Note)
+    /// An operator requested a drain with a cluster record that has this value. The shell sends `.drain` once the
+    /// clients have left.
+    case drainRequested([UInt8])
+    /// End client sessions with 421: idle ones at once, others after their message. Answered by `.sessionsEnded`.
+    case drainSessions
+    case admitSessions
+    /// The drain is complete: nothing is in flight, everything is committed, and the journals are handed over.
+    case drained
+}
+
+package enum SubmissionAnswer: Sendable {
+    case queued(MessageID)
+    case refused(Reply)
+}
+
+/// An SMTP transaction to run on an upstream connection. It is a class so that `NodeEffect` stays small.
+package final class Transaction: Sendable {
+    package let request: TransactionRequest
+    package let message: MessageID
+    package let attempt: UInt32
+    package let content: ContentReference
+    /// The recipients' positions in the message's envelope, in the order of `request.recipients`.
+    package let recipients: [UInt32]
+
+    init(
+        request: TransactionRequest, message: MessageID, attempt: UInt32, content: ContentReference,
+        recipients: [UInt32]
+    ) {
+        self.request = request
+        self.message = message
+        self.attempt = attempt
+        self.content = content
+        self.recipients = recipients
+    }
+
+    /// A copy of the transaction with another reverse-path.
+    package func sent(by sender: Address) -> Transaction {
+        var request = request
+        request.reversePath = sender
+        return Transaction(
+            request: request, message: message, attempt: attempt, content: content, recipients: recipients)
+    }
+}
+
+/// The location of a message's content (added header fields first) in its journal, in dot-stuffed wire form.
+package struct ContentReference: Sendable {
+    package var journal: JournalID
+    /// The bytes of the journal from `frameOffset` on that contain the accept frame, if they are still in memory.
+    package var frame: [UInt8]?
+    package var frameOffset: UInt64
+    /// The content's byte ranges in the journal, in order. Those inside `frame` need no disk read.
+    package var runs: [ContentPiece]
+
+    /// The content's length in bytes, in wire form.
+    package var count: UInt64 { runs.reduce(0) { $0 + UInt64($1.count) } }
+}
+
+/// An occurrence that the shell logs (`logs.md`, 'Log lines').
+package enum Note: Sendable {
+    case accepted(Accepted, took: Duration)
+    /// A client resubmitted an accepted message, and got the original id in the reply.
+    case repeated(MessageID, client: String)
+    case result(Result)
+    case done(message: MessageID, sent: Int, bounced: Int, age: Duration)
+    indirect case upstreamDown(String, reason: String, next: Duration)
+    case upstreamUp(String)
+    /// The upstream accepts connections, but has rejected many transactions in a row.
+    case upstreamRefusing(String, reply: String)
+    /// For this period, the described mail uses other upstreams because this one has failed it.
+    indirect case upstreamEjected(String, mail: String, period: Duration, reply: String)
+    /// A mailbox provider blocks this upstream. Except for probes, mail to the provider uses other upstreams.
+    indirect case upstreamBlocked(String, provider: String, reply: String)
+    /// After a block, the upstream has regained this percentage of its share of mail to the provider.
+    case upstreamReturning(String, provider: String, percent: Int)
+    case upstreamUnblocked(String, provider: String)
+    /// The upstream rejects nearly all mail, so the rejected messages are held instead of bounced.
+    case bounceStorm(String, results: String)
+    indirect case takeover(JournalID, epoch: UInt64, from: String, messages: Int, uncertain: Int, took: Duration)
+    /// The first message of a journal was delivered after its takeover.
+    case reclaimed(JournalID, after: Duration)
+    case ownershipLost(JournalID, epoch: UInt64, LossReason)
+    case handedOver(JournalID, epoch: UInt64)
+    /// This node cannot use upstreams that the journal has mail for, and starts handing it to a peer that can.
+    indirect case mailStranded(JournalID, upstreams: [String], successor: String)
+    /// Healing has replaced a lost copy of the journal with a new one on this disk.
+    indirect case copyMade(JournalID, on: ReplicaID, bytes: ByteCount)
+    case peerUp(ReplicaID)
+    /// `isProved` is true if the peer's closed port proved its death, and false if it only fell silent.
+    case peerDown(ReplicaID, isProved: Bool)
+    case lateOutcome(MessageID, isUsed: Bool)
+    case opened(JournalID)
+    case retired(JournalID)
+    case compactionFailed(JournalID, reason: String)
+    case damage(JournalID, at: UInt64, reason: String)
+    case clockStepped(by: Duration)
+    case bounceDropped(MessageID, reason: String)
+    /// The node added an address to the suppression list automatically.
+    indirect case suppressed(Suppression)
+    /// A provider rejects addresses that recently accepted mail.
+    indirect case providerOutage(String, reply: String)
+    /// Several suppressions were added or removed at once. `address` is empty unless exactly one changed.
+    indirect case suppressionsChanged(added: Int, removed: Int, address: String, by: String)
+    indirect case ruled(MailRule)
+    indirect case ruleEnded(MailRule)
+    case diskLow(free: ByteCount)
+    case diskOK
+    case diskStalled
+    case diskResumed
+
+    package final class Accepted: Sendable {
+        package let id: MessageID
+        package let client: String
+        package let helo: [UInt8]
+        package let user: String
+        package let tls: String
+        package let from: [UInt8]
+        package let messageIDField: [UInt8]
+        package let size: UInt64
+        package let recipients: Int
+        /// For a bounce or warning, the id of the original message.
+        package let concerns: MessageID?
+        /// The fingerprint of the client's idempotency key, if it sent one.
+        let key: Fingerprint?
+
+        init(_ record: borrowing AcceptRecord) {
+            id = record.id
+            client = record.clientAddress
+            helo = record.helo
+            user = record.user
+            tls = record.tls
+            from = record.reversePath ?? []
+            messageIDField = record.messageIDField
+            size = record.size
+            recipients = record.recipients.count
+            concerns = record.concerns
+            key = record.fingerprint?.kind == .key ? record.fingerprint : nil
+        }
+    }
+
+    package final class Result: Sendable {
+        package enum Status: String, Sendable {
+            case sent, deferred, bounced, expired, held, cancelled, suppressed, uncertain
+        }
+
+        package let id: MessageID
+        package let to: [UInt8]
+        package let upstream: String
+        package let remote: String
+        package let status: Status
+        package let code: UInt16
+        package let enhanced: String
+        package let reply: [UInt8]
+        package let attempt: UInt32
+        /// The time since the message was accepted.
+        package let delay: Duration
+        package let queued: Duration
+        package let transaction: Duration
+        package let epoch: UInt64
+        package let next: Duration?
+        /// The `ReplyClass` of a rejection; otherwise empty.
+        package let replyClass: String
+        /// The Message-ID, by which later feedback is matched to the message.
+        package let messageIDField: [UInt8]
+        package let recipient: UInt32
+        package let journal: JournalID?
+        /// The SMTP user or API key that submitted the message.
+        package let user: String
+
+        init(
+            id: MessageID, to: [UInt8], upstream: String, remote: String, status: Status, code: UInt16,
+            enhanced: String, reply: [UInt8], attempt: UInt32, delay: Duration, queued: Duration, transaction: Duration,
+            epoch: UInt64, next: Duration? = nil, replyClass: String = "", messageIDField: [UInt8] = [],
+            recipient: UInt32 = 0,
+            journal: JournalID? = nil, user: String = ""
+        ) {
+            self.id = id
+            self.to = to
+            self.upstream = upstream
+            self.remote = remote
+            self.status = status
+            self.code = code
+            self.enhanced = enhanced
+            self.reply = reply
+            self.attempt = attempt
+            self.delay = delay
+            self.queued = queued
+            self.transaction = transaction
+            self.epoch = epoch
+            self.next = next
+            self.replyClass = replyClass
+            self.messageIDField = messageIDField
+            self.recipient = recipient
+            self.journal = journal
+            self.user = user
+        }
+    }
+}

@@ -1,0 +1,276 @@
+package import Cluster
+package import Journal
+package import Primitives
+package import SMTP
+
+/// Correlates a request with its response. The requester chooses a number that no other pending request has.
+package struct Ticket: Hashable, Sendable {
+    package var number: UInt64
+    package init(_ number: UInt64) { self.number = number }
+
+    /// Whether the node issued the request itself, in which case the shell has nobody to respond to.
+    package var isNodesOwn: Bool { number >> 63 == 1 }
+}
+
+package struct ConnectionID: Hashable, Sendable {
+    package var number: UInt64
+    package init(_ number: UInt64) { self.number = number }
+}
+
+/// What the shell observed while opening a connection to an upstream.
+package struct ConnectionFacts: Hashable, Sendable {
+    /// The time taken to establish TCP, including the handshake of implicit TLS.
+    package var connect: Duration?
+    /// The time from then until the session was ready for MAIL.
+    package var greeting: Duration?
+    /// When the upstream's certificate expires; nil if it presented none.
+    package var certificateExpiry: WallTime?
+    /// Whether the connection uses TLS with a verified certificate (RFC 8689 §4.2.1).
+    package var isVerified: Bool
+    /// The entry of `sourceAddresses` that was used, if any.
+    package var source: String?
+
+    package init(
+        connect: Duration? = nil, greeting: Duration? = nil, certificateExpiry: WallTime? = nil,
+        isVerified: Bool = false, source: String? = nil
+    ) {
+        self.connect = connect
+        self.greeting = greeting
+        self.certificateExpiry = certificateExpiry
+        self.isVerified = isVerified
+        self.source = source
+    }
+}
+
+/// An input to `Node.handle`, which takes it with a time that was read after the event occurred. Large cases are
+/// `indirect` to keep the enum small.
+package enum NodeEvent: Sendable {
+    // Peers and the disk.
+    /// A peer's message, a change of a peer connection, or a completed journal operation (`.stored`, `.read`). The
+    /// other cases of `ClusterEvent` are produced only by the node itself.
+    indirect case cluster(ClusterEvent)
+    /// One batch of the response to `.scan`, in file order. If the last batch ends before the requested offset, the
+    /// file is unreadable.
+    case scanned(JournalID, scan: UInt64, [ScannedFrame], isLast: Bool)
+    /// Answers `.compact`: the copy is compacted up to this offset, which is 0 if nothing was done.
+    indirect case compacted(JournalID, upTo: UInt64, failure: String?)
+    /// The events of the journal's frames up to this offset are stored on a majority of the nodes.
+    case eventsCollected(JournalID, upTo: UInt64)
+    /// The file of cluster records is durable up to the `.storeRecords` request with this version.
+    case recordsStored(version: UInt64)
+    /// Answers `.markDisk`.
+    case diskMarked(version: UInt32)
+    /// The disk is full. No appended frame is lost: the shell writes it as soon as there is space.
+    case diskFull
+    case diskSpace(free: ByteCount, total: ByteCount)
+    /// Answers `.readContent`; nil when the file could not be read.
+    case contentRead(Ticket, [UInt8]?)
+
+    // Clients.
+    /// A client submitted a complete message. Answered by `.answer` with the same ticket, after the commit.
+    case submitted(Ticket, Submission)
+    /// The next bytes of a large message, in dot-stuffed wire form. Acknowledged by `.streamDurable`.
+    case streamed(StreamID, [UInt8])
+    case streamAborted(StreamID)
+    /// The client disconnected before it got its reply, so it may resubmit the message to any node. A committed message
+    /// stays accepted.
+    case submitterGone(MessageID)
+    indirect case producer(Ticket, ProducerRequest)
+
+    // Upstreams.
+    /// `.connect` succeeded: greeting, EHLO and STARTTLS are done. `remote` is `host[address]:port`.
+    indirect case connected(
+        ConnectionID, Capabilities, remote: String, tls: String, ConnectionFacts = ConnectionFacts())
+    /// `.connect` failed at some stage before MAIL.
+    indirect case connectionFailed(ConnectionID, UpstreamFailure)
+    /// A direct `.connect` failed because of the recipient domain or its hosts. Local failures use `.connectionFailed`.
+    indirect case domainFailed(ConnectionID, DomainFailure)
+    /// The final dot of the connection's current transaction was sent, so the next transaction may be pipelined.
+    case dotSent(ConnectionID)
+    /// A transaction ended; `result.id` is `Transaction.id`. Unless `connectionUsable`, the connection is closed by now.
+    case transactionEnded(ConnectionID, TransactionResult)
+    /// The upstream closed an idle connection.
+    case connectionClosed(ConnectionID)
+    /// The upstream's host has acknowledged no packet on this connection for the connect timeout. The connection stays open.
+    case connectionSilent(ConnectionID)
+    /// The upstream has taken another piece of a large message, or answered part of a long list of recipients.
+    case transactionProgressed(ConnectionID)
+    /// The access token of the connection's login is about to expire, so it must take no further message.
+    case connectionExpired(ConnectionID)
+
+    /// Reading from a journal failed. The id is that of the message whose content was being read, if any.
+    indirect case unreadable(JournalID, MessageID?, reason: String)
+
+    /// A report about a message that arrived after the upstream's 250.
+    indirect case feedback(FeedbackEvent)
+    /// A response or notification from the store that holds the suppression list.
+    indirect case suppressions(SuppressionEvent)
+
+    // Operators.
+    indirect case command(Ticket, Command)
+    /// Writes a cluster record, such as `drain/NODE`. Answered by `.recorded` once a majority of the known nodes has
+    /// it.
+    indirect case record(Ticket, key: String, value: [UInt8]?, expiry: WallTime?)
+    /// Writes several cluster records, either all or none. `by` names the operator for the log.
+    case records(Ticket, [RecordWrite], by: String)
+    /// Drop the messages that are finished now from the journals without the usual delay. Only a journal's owner can start this,
+    /// so every node should get the event. `Node.isCompactionPending` tells when a node's disk is done.
+    case compactJournals
+    /// Like `compactJournals`, but only for the journals that this node owns. Sent on behalf of a peer that waits for
+    /// their checkpoints.
+    case compactOwnedJournals
+    /// `baton node forget`: the named node is permanently gone. Answered by `.recorded`.
+    case forget(Ticket, String)
+    /// `baton journal salvage`: these disks are permanently lost, and their journals continue with whatever copies
+    /// remain. Answered by `.recorded`.
+    case giveUp(Ticket, [ReplicaID])
+    /// `baton cluster finalize`: all nodes are to write this version. `reason` is stored with it. Answered by
+    /// `.recorded`.
+    case finalize(Ticket, version: UInt32, reason: [UInt8])
+    /// Publishes a key and value in this node's gossip.
+    case describe(String, [UInt8])
+    /// `baton upstreams reset`: clears the upstream's reputation at the provider. Nil means all upstreams, or all
+    /// providers.
+    case resetTrust(upstream: String?, provider: String?)
+    indirect case reconfigured(NodeConfiguration)
+    /// Stop accepting mail and starting transactions, finish those in flight, and hand the journals over. `.drained`
+    /// follows.
+    case drain
+    /// During a drain: no client is still sending a message.
+    case sessionsEnded
+    /// `drainTimeout` has passed, so the remaining journals are handed over without further waiting.
+    case drainTimedOut
+    /// Cancels a drain.
+    case resume
+    case tick
+}
+
+/// A message submitted by a client. It is a class so that it is not copied on its way to the node.
+package final class Submission: Sendable {
+    package enum Content: Sendable {
+        /// Dot-stuffed wire form; at most `Node.inlineLimit` bytes.
+        case inline([UInt8])
+        /// The content was already passed to the node in `.streamed` events.
+        case streamed(StreamID)
+    }
+
+    /// A hold that is committed together with the acceptance.
+    package struct Hold: Sendable {
+        package var reason: String
+        /// The message may have been delivered already.
+        package var isUncertain: Bool
+
+        package init(reason: String, isUncertain: Bool = false) {
+            self.reason = reason
+            self.isUncertain = isUncertain
+        }
+    }
+
+    /// Allocated beforehand by `Node.allotMessageID`, so that the `Received` field can contain it.
+    package let id: MessageID
+    package let envelope: Envelope
+    package let prefix: [UInt8]
+    package let content: Content
+    /// The size in octets as the client sent it, without dot-stuffing.
+    package let size: UInt64
+    package let hasEightBit: Bool
+    package let messageIDField: [UInt8]
+    /// The header fields that routes match on (`Route.headerFields`), as `name:value` with the name in lower case.
+    package let headerFields: [[UInt8]]
+    /// Identifies a resubmission of this message. If nil, a resubmission counts as a new message.
+    package let fingerprint: Fingerprint?
+    package let clientAddress: String
+    package let helo: [UInt8]
+    package let user: String
+    package let tls: String
+    /// A hash of the `From` address; 0 without one.
+    package let author: UInt32
+    /// The result of looking up `Node.keysToCheck(atAcceptanceOf:)`.
+    package let suppressions: StoredSuppressions
+    /// The recipients to bounce at acceptance, if the submitter has checked the suppression list itself.
+    package let suppressedRecipients: [Address: Reply]?
+    package let hold: Hold?
+
+    package init(
+        id: MessageID, envelope: Envelope, prefix: [UInt8], content: Content, size: UInt64, hasEightBit: Bool,
+        messageIDField: [UInt8] = [], headerFields: [[UInt8]] = [], fingerprint: Fingerprint? = nil,
+        clientAddress: String = "", helo: [UInt8] = [], user: String = "",
+        tls: String = "", author: UInt32 = 0, suppressions: StoredSuppressions = StoredSuppressions(),
+        suppressedRecipients: [Address: Reply]? = nil, hold: Hold? = nil
+    ) {
+        self.id = id
+        self.envelope = envelope
+        self.prefix = prefix
+        self.content = content
+        self.size = size
+        self.hasEightBit = hasEightBit
+        self.messageIDField = messageIDField
+        self.clientAddress = clientAddress
+        self.headerFields = headerFields
+        self.fingerprint = fingerprint
+        self.helo = helo
+        self.user = user
+        self.tls = tls
+        self.author = author
+        self.suppressions = suppressions
+        self.suppressedRecipients = suppressedRecipients
+        self.hold = hold
+    }
+
+    package func replacing(
+        prefix: [UInt8]? = nil, content: Content? = nil, suppressions: StoredSuppressions? = nil
+    ) -> Submission {
+        Submission(
+            id: id, envelope: envelope, prefix: prefix ?? self.prefix, content: content ?? self.content, size: size,
+            hasEightBit: hasEightBit,
+            messageIDField: messageIDField, headerFields: headerFields, fingerprint: fingerprint,
+            clientAddress: clientAddress, helo: helo, user: user, tls: tls, author: author,
+            suppressions: suppressions ?? self.suppressions, suppressedRecipients: suppressedRecipients, hold: hold)
+    }
+}
+
+/// An operator's command on one message (`queue.md`, 'Commands').
+package struct Command: Sendable {
+    package enum Verb: String, Sendable, CaseIterable { case retry, hold, release, cancel, restore, bounce, redirect }
+
+    package var verb: Verb
+    package var message: MessageID
+    package var by: String
+    package var reason: String
+    /// For `redirect`: the upstream to use instead of the route.
+    package var upstream = ""
+    /// For `cancel`: how long the message can be restored. If nil, it is removed at once.
+    package var keptFor: Duration?
+    /// The envelope positions of the recipients to act on; nil means all.
+    package var recipients: Set<Int>?
+
+    package init(_ verb: Verb, _ message: MessageID, by: String, reason: String = "", upstream: String = "") {
+        self.upstream = upstream
+        self.verb = verb
+        self.message = message
+        self.by = by
+        self.reason = reason
+    }
+}
+
+package enum CommandAnswer: String, Hashable, Sendable {
+    /// The frame is committed (or, for `retry`, the message is due).
+    case done
+    /// Too late: the final dot had been sent, and the upstream accepted the message.
+    case sent
+    /// The final dot had already been sent, and the upstream never replied.
+    case unanswered
+    /// No unfinished message has this id.
+    case notFound
+    /// The command does not apply in the message's state, such as `release` when not held or `retry` when held.
+    case nothingToDo
+    /// Nothing was done: a scheduled message has one send time, so it cannot go early to only some recipients.
+    case scheduled
+    /// Nothing was done: the message is quarantined, so it can only be held or cancelled.
+    case quarantined
+    /// Nothing was done: the node is draining, or the journal currently has no owner.
+    case tryAgain
+    /// The frame was written, but the journal changed owners before the commit. The command takes effect if the next
+    /// owner has the frame.
+    case undecided
+}

@@ -1,0 +1,74 @@
+internal import Primitives
+internal import Routing
+package import SMTP
+
+/// Applies a reloaded configuration to the running node.
+extension Node {
+    /// Whether the new upstreams and routes can be applied without a restart.
+    package func canTake(_ new: NodeConfiguration) -> Bool {
+        router.canTake(upstreams: new.upstreams, routes: new.routes)
+    }
+
+    /// Replaces the keys that sign delivery reports.
+    package mutating func sign(with keys: DomainKeys) { configuration.domainKeys = keys }
+
+    mutating func reconfigure(_ new: NodeConfiguration, _ now: Now, _ effects: inout [NodeEffect]) {
+        let before = configuration
+        configuration = new
+        configuration.replica = before.replica
+        configuration.incarnation = before.incarnation
+        if new.lease != before.lease || new.isFastFailover != before.isFastFailover {
+            run(.failover(lease: new.lease, isFast: new.isFastFailover), now, &effects)
+        }
+        router.change(settings: new.routing)
+        if configuration.replyRules != before.replyRules { router.classifier = configuration.classifier }
+        waits.lifetimes = Lifetimes(configuration, expiryAllowedFrom: waits.lifetimes.expiryAllowedFrom)
+        if new.upstreams != before.upstreams || new.routes != before.routes
+            || new.bounces.upstreams != before.bounces.upstreams
+            || new.recipients.isRestricted && new.recipients != before.recipients
+        {
+            applyRoutingChange(now, &effects)
+        }
+    }
+
+    /// Applies changed upstreams or routes. Running transactions finish, and all waiting mail is routed again.
+    private mutating func applyRoutingChange(_ now: Now, _ effects: inout [NodeEffect]) {
+        router.reconfigure(
+            upstreams: configuration.upstreams, routes: configuration.routes,
+            bounceUpstreams: configuration.bounces.upstreams, at: now.instant)
+        if router.upstreams.count > outbound.lanes.count {
+            for upstream in router.upstreams.dropFirst(outbound.lanes.count) { addLane(upstream) }
+            // Read all gossip again, because peers may already have reported on the new upstreams.
+            shared.routing.heard = [:]
+        }
+        for lane in outbound.lanes.indices where outbound.lanes[lane].upstream != router.upstreams[lane] {
+            outbound.lanes[lane].reconfigure(router.upstreams[lane])
+            renewConnections(of: lane, now, &effects)
+            // Earlier rejections may have been caused by the old settings.
+            forgetFailures(of: lane)
+            router.health[lane].probeNow(at: now.instant)
+        }
+        // Read the cluster records again, because some may concern new upstreams and limits.
+        shared.routing.recordsRead = [:]
+        applyRecords(now, &effects)
+        for lane in outbound.lanes.indices { waits.upstreams.endWaits(for: lane, now) }
+        waits.review.generation += 1
+        waits.review.routesChanged = waits.review.generation
+        waits.review.jobs = 0..<queue.jobs.places
+        waits.review.messages = 0..<queue.places
+        waits.stalled.look(returned: .max)
+    }
+
+    private mutating func addLane(_ upstream: Upstream) {
+        outbound.lanes.append(upstream)
+        waits.stalled.addUpstream()
+    }
+
+    /// Retires the connections that were opened with the previous settings.
+    private mutating func renewConnections(of lane: Int, _ now: Now, _ effects: inout [NodeEffect]) {
+        var all: [SlabKey] = []
+        outbound.connections.forEach { key, connection in if connection.lane == lane { all.append(key) } }
+        for key in all { retire(ConnectionID(key), now, &effects) }
+        outbound.takeBackAhead(lane, &effects)
+    }
+}

@@ -1,0 +1,358 @@
+internal import Primitives
+internal import SMTP
+
+typealias DestinationKey = SlabKey
+typealias ParkedKey = SlabKey
+
+/// Recipient domains that defer mail, and the messages that wait for them.
+///
+/// A domain that defers `threshold` transactions in a row is *backed off*. It is **closed**, and its due recipients are
+/// *parked*: they have no job and occupy no lane. After a wait, one message is sent as a *probe*. If that is deferred,
+/// the domain closes for twice as long. If it succeeds, the domain **opens** with a window of two concurrent jobs,
+/// which doubles with each success until the domain is forgotten, and halves with each failure. Parked messages leave
+/// oldest first, fairly by user.
+///
+/// At most `limit` domains are tracked. At that limit, those that were never backed off are evicted.
+struct Destinations: Sendable {
+    /// The number of consecutive deferred transactions that closes a domain.
+    static let threshold = 5
+    /// The first wait before a probe, and the longest, whatever the retry schedule.
+    static let firstWait = Duration.seconds(5)
+    static let longestWait = Duration.minutes(15)
+    /// The largest window. A domain that reaches it is no longer restricted.
+    static let widest = 1024
+    /// The most domains that are tracked. Further ones are not backed off.
+    static let limit = 100_000
+    /// An idle domain is forgotten this long after its last result.
+    static let memory = Duration.hours(1)
+
+    enum Phase: Hashable, Sendable {
+        /// The domain has deferred mail, but fewer than `threshold` times.
+        case counting
+        case closed(until: Instant)
+        /// The domain may have this many jobs in progress. With 1, that job is the probe.
+        case open(Int)
+    }
+
+    struct Destination: Sendable {
+        /// In lower case.
+        let domain: [UInt8]
+        let name: UInt64
+        var phase = Phase.counting
+        /// The number of consecutive failures, and the time of the first.
+        var failures = 0
+        var since: Instant
+        var lastHeard: Instant
+        var lastReply: Reply
+        /// The current wait between probes. It doubles with each failed probe.
+        var wait = Duration.zero
+        /// The number of jobs in progress that count against the window.
+        var inProgress = 0
+        var isReady = false
+        /// The parked messages, and heaps of them by age for expiry and delay warnings.
+        var parked = FairQueue<ParkedKey>()
+        var oldest: [MinimumHeap<Age>] = []
+    }
+
+    /// Selects one of a destination's heaps by age. Mail with the null sender has a separate lifetime.
+    enum Waiting: Int, CaseIterable { case withSender, withoutSender, unwarned }
+
+    /// One message that waits for one destination.
+    struct Parked: Sendable {
+        let message: MessageKey
+        let destination: DestinationKey
+        var handle: FairQueue<ParkedKey>.Handle?
+    }
+
+    struct Age: Comparable, Sendable {
+        let accepted: WallTime
+        let key: ParkedKey
+
+        static func < (a: Age, b: Age) -> Bool {
+            a.accepted == b.accepted ? a.key.number < b.key.number : a.accepted < b.accepted
+        }
+    }
+
+    private struct Probe: Comparable, Sendable {
+        let at: Instant
+        let key: DestinationKey
+
+        static func < (a: Probe, b: Probe) -> Bool {
+            a.at == b.at ? a.key.number < b.key.number : a.at < b.at
+        }
+    }
+
+    /// Failed probes that are still to be applied to the messages parked for their destinations.
+    var failedProbes: [FailedProbe] = []
+    private(set) var all = Slab<Destination>()
+    private(set) var parked = Slab<Parked>()
+    private var index: [UInt64: DestinationKey] = [:]
+    /// The probe times of closed destinations with parked mail. Outdated entries are skipped.
+    private var probes = MinimumHeap<Probe>()
+    /// Open destinations that may have both parked mail and room in their window.
+    private var ready = Deque<DestinationKey>()
+    /// All destinations, in the order in which `makeRoom` checks them. Keys of forgotten ones are removed lazily.
+    private var known = Deque<DestinationKey>()
+
+    var isEmpty: Bool { index.isEmpty }
+    var count: Int { index.count }
+    var parkedCount: Int { parked.count }
+
+    // MARK: Queries
+
+    func known(_ address: Address) -> DestinationKey? {
+        // If two domains have the same hash, only the first is tracked.
+        guard let key = index[address.destinationKey], all[key].isFor(address.domain) else { return nil }
+        return key
+    }
+
+    func limited(_ address: Address) -> DestinationKey? {
+        guard let key = known(address), all[key].phase != .counting else { return nil }
+        return key
+    }
+
+    /// The time until the next probe of this entry's destination; nil unless the destination is closed.
+    func wait(of entry: ParkedKey, at now: Instant) -> Duration? {
+        guard parked.contains(entry), all.contains(parked[entry].destination),
+            case .closed(let until) = all[parked[entry].destination].phase
+        else { return nil }
+        return max(.zero, until - now)
+    }
+
+    var waitedFor: [DestinationKey] {
+        var keys: [DestinationKey] = []
+        all.forEach { key, destination in if !destination.parked.isEmpty { keys.append(key) } }
+        return keys
+    }
+
+    // MARK: Results
+
+    /// Records a transaction that the destination deferred.
+    ///
+    /// - Parameters:
+    ///   - isProbe: Whether the job counted against the destination's window.
+    ///   - longest: The longest retry interval. Probes are no further apart, so parking never delays a lone message.
+    ///   - spread: A random number from 0 to 1, for jitter.
+    mutating func failed(
+        _ address: Address, _ reply: Reply, isProbe: Bool, longest: Duration, spread: Double, at now: Instant
+    ) {
+        guard let key = known(address) ?? begin(address, reply, at: now) else { return }
+        if all[key].phase == .counting, now - all[key].lastHeard > Destinations.memory { all[key].failures = 0 }
+        if all[key].failures == 0 { all[key].since = now }
+        all[key].failures += 1
+        all[key].lastHeard = now
+        all[key].lastReply = reply.shortened
+        switch all[key].phase {
+        case .counting where all[key].failures >= Destinations.threshold:
+            close(key, longest: longest, spread: spread, at: now)
+        case .open(let window) where isProbe:
+            if window > 1 {
+                all[key].phase = .open(window / 2)
+            } else {
+                close(key, longest: longest, spread: spread, at: now)
+            }
+        // A job that started before the domain was closed gives no new information.
+        case .counting, .closed, .open: break
+        }
+    }
+
+    private mutating func close(_ key: DestinationKey, longest: Duration, spread: Double, at now: Instant) {
+        let most = min(longest, Destinations.longestWait) * 0.8
+        all[key].wait = min(max(all[key].wait * 2, Destinations.firstWait), most)
+        // Even with jitter, the wait stays below the shortest jittered value of the longest retry interval.
+        all[key].phase = .closed(until: now + all[key].wait * (0.9 + 0.2 * spread))
+        awaitProbe(key)
+    }
+
+    /// Records that the destination accepted or permanently rejected a message. Either proves that it works.
+    mutating func succeeded(_ address: Address, at now: Instant) {
+        guard let key = known(address) else { return }
+        all[key].failures = 0
+        all[key].lastHeard = now
+        switch all[key].phase {
+        case .counting: return forget(key)
+        case .closed: all[key].phase = .open(2)
+        case .open(let window):
+            if window >= Destinations.widest, all[key].parked.isEmpty { return forget(key) }
+            all[key].phase = .open(min(window * 2, Destinations.widest))
+        }
+        all[key].wait = .zero
+        makeReady(key)
+    }
+
+    // MARK: Parking
+
+    /// Parks a due message. `isWarned` is true if its sender needs no further delay warning.
+    mutating func park(
+        _ message: MessageKey, for fairKey: FairKey, accepted: WallTime, hasSender: Bool, isWarned: Bool,
+        at key: DestinationKey, _ now: Instant
+    ) -> ParkedKey {
+        let entry = parked.insert(Parked(message: message, destination: key, handle: nil))
+        parked[entry].handle = all[key].parked.append(entry, for: fairKey)
+        if all[key].oldest.isEmpty { all[key].oldest = Waiting.allCases.map { _ in MinimumHeap() } }
+        let age = Age(accepted: accepted, key: entry)
+        all[key].oldest[hasSender ? Waiting.withSender.rawValue : Waiting.withoutSender.rawValue].insert(age)
+        if hasSender, !isWarned { all[key].oldest[Waiting.unwarned.rawValue].insert(age) }
+        if case .closed(let until) = all[key].phase, until <= now { all[key].phase = .open(1) }
+        if all[key].parked.count == 1 { awaitProbe(key) }
+        makeReady(key)
+        compact(key)
+        return entry
+    }
+
+    mutating func unpark(_ entry: ParkedKey) {
+        guard let waiting = parked.remove(entry), all.contains(waiting.destination), let handle = waiting.handle else {
+            return
+        }
+        all[waiting.destination].parked.remove(handle)
+    }
+
+    /// The oldest message of this kind that is still parked for the destination.
+    mutating func oldest(_ waiting: Waiting, of key: DestinationKey) -> ParkedKey? {
+        guard all.contains(key), !all[key].oldest.isEmpty else { return nil }
+        while let first = all[key].oldest[waiting.rawValue].first {
+            if parked.contains(first.key) { return first.key }
+            _ = all[key].oldest[waiting.rawValue].popFirst()
+        }
+        return nil
+    }
+
+    /// Drops the heaps' entries of unparked messages once they are the majority.
+    private mutating func compact(_ key: DestinationKey) {
+        for waiting in all[key].oldest.indices
+        where all[key].oldest[waiting].count > 2 * all[key].parked.count + 64 {
+            var kept = MinimumHeap<Age>()
+            while let age = all[key].oldest[waiting].popFirst() {
+                if parked.contains(age.key) { kept.insert(age) }
+            }
+            all[key].oldest[waiting] = kept
+        }
+    }
+
+    // MARK: Releasing
+
+    /// Lets every closed destination have its next probe now.
+    mutating func probeAll() {
+        var closed: [DestinationKey] = []
+        all.forEach { key, destination in if case .closed = destination.phase { closed.append(key) } }
+        for key in closed {
+            (all[key].phase, all[key].wait) = (.open(1), .zero)
+            makeReady(key)
+        }
+    }
+
+    /// When `release` may next return a message.
+    var nextProbe: Instant? {
+        // With no destinations, leftover heap entries need no timer. `release` skips them once there are destinations again.
+        if isEmpty { return nil }
+        return ready.isEmpty ? probes.first?.at : Instant(nanoseconds: 0)
+    }
+
+    /// Unparks the next message that may be tried now. It counts as in progress until `ended` is called.
+    mutating func release(at now: Instant) -> Parked? {
+        while let probe = probes.first, probe.at <= now {
+            _ = probes.popFirst()
+            guard all.contains(probe.key), case .closed(let until) = all[probe.key].phase, until <= now,
+                !all[probe.key].parked.isEmpty
+            else { continue }
+            all[probe.key].phase = .open(1)
+            makeReady(probe.key)
+        }
+        while let key = ready.first {
+            if all.contains(key), case .open(let window) = all[key].phase, all[key].inProgress < window,
+                let entry = all[key].parked.popFirst(), let waiting = parked.remove(entry)
+            {
+                all[key].inProgress += 1
+                return waiting
+            }
+            _ = ready.popFirst()
+            if all.contains(key) { all[key].isReady = false }
+        }
+        return nil
+    }
+
+    /// Counts a job that `release` has not counted against the window: a forced one, or a further job of a released message.
+    mutating func began(_ key: DestinationKey) {
+        if all.contains(key) { all[key].inProgress += 1 }
+    }
+
+    /// Ends a job that counted as in progress. If it was a probe with an inconclusive result, the next is due after the same wait.
+    mutating func ended(_ key: DestinationKey, hadEvidence: Bool, at now: Instant) {
+        guard all.contains(key) else { return }
+        all[key].inProgress -= 1
+        if !hadEvidence, all[key].phase == .open(1), all[key].inProgress == 0 {
+            all[key].phase = .closed(until: now + max(all[key].wait, Destinations.firstWait))
+            awaitProbe(key)
+        }
+        makeReady(key)
+    }
+
+    private mutating func awaitProbe(_ key: DestinationKey) {
+        guard case .closed(let until) = all[key].phase, !all[key].parked.isEmpty else { return }
+        probes.insert(Probe(at: until, key: key))
+    }
+
+    private mutating func makeReady(_ key: DestinationKey) {
+        guard case .open(let window) = all[key].phase, all[key].inProgress < window, !all[key].parked.isEmpty,
+            !all[key].isReady
+        else { return }
+        all[key].isReady = true
+        ready.append(key)
+    }
+
+    // MARK: Tracking domains
+
+    private mutating func begin(_ address: Address, _ reply: Reply, at now: Instant) -> DestinationKey? {
+        makeRoom(at: now)
+        let name = address.destinationKey
+        guard index.count < Destinations.limit, index[name] == nil else { return nil }
+        let domain = address.domain.map { $0 >= 0x41 && $0 <= 0x5a ? $0 | 0x20 : $0 }
+        let key = all.insert(
+            Destination(domain: domain, name: name, since: now, lastHeard: now, lastReply: reply.shortened))
+        index[name] = key
+        known.append(key)
+        return key
+    }
+
+    /// Checks a few idle destinations and forgets the expired ones. At the limit, also forgets those never backed off.
+    private mutating func makeRoom(at now: Instant) {
+        var looks = index.count < Destinations.limit ? 2 : 8
+        while looks > 0, let key = known.popFirst() {
+            guard all.contains(key) else { continue }
+            looks -= 1
+            let isIdle = all[key].parked.isEmpty && all[key].inProgress == 0
+            let isOld = now - all[key].lastHeard > Destinations.memory
+            let makesWay = index.count >= Destinations.limit && all[key].phase == .counting
+            if isIdle, isOld || makesWay { forget(key) } else { known.append(key) }
+        }
+    }
+
+    private mutating func forget(_ key: DestinationKey) {
+        guard let destination = all.remove(key) else { return }
+        index[destination.name] = nil
+    }
+}
+
+extension Reply {
+    /// The reply with at most 256 bytes of text, because one is kept for each destination.
+    fileprivate var shortened: Reply { Reply(code, enhanced, text: Array(text.prefix(256))) }
+}
+
+extension Destinations.Destination {
+    fileprivate func isFor(_ other: ArraySlice<UInt8>) -> Bool {
+        guard other.count == domain.count else { return false }
+        for (a, b) in zip(domain, other) where a != (b >= 0x41 && b <= 0x5a ? b | 0x20 : b) { return false }
+        return true
+    }
+}
+
+/// A deferred probe, which counts as a failed try for all messages parked for its destination.
+struct FailedProbe: Sendable {
+    let destination: DestinationKey
+    let reply: Reply
+    /// When the probe's try began.
+    let begun: WallTime
+    /// Whether the failure was an unreachable upstream. It then applies only to messages without another usable
+    /// upstream.
+    var isOfUpstream = false
+}

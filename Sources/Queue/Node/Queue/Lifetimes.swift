@@ -1,0 +1,47 @@
+internal import Primitives
+
+/// Decides when messages expire and when their senders get a delay warning (`queue.md`, 'Tries and transactions').
+///
+/// It is a separate value so that querying it copies no other state of the node.
+struct Lifetimes: Sendable {
+    private var lifetime: Duration
+    private var nullSenderLifetime: Duration
+    /// Nil if no delay warnings are sent.
+    private var delayWarning: Duration?
+    /// No message expires before this time. It is moved forward after a step of the wall clock.
+    var expiryAllowedFrom: Instant
+    /// The shortest of all lifetimes and the time until a delay warning.
+    private var shortest: Duration
+
+    init(_ configuration: NodeConfiguration, expiryAllowedFrom: Instant) {
+        lifetime = configuration.lifetime
+        nullSenderLifetime = configuration.nullSenderLifetime
+        delayWarning = configuration.bounces.send ? configuration.delayWarning : nil
+        self.expiryAllowedFrom = expiryAllowedFrom
+        shortest = configuration.routes.compactMap(\.lifetime).reduce(min(lifetime, nullSenderLifetime), min)
+        if let delayWarning { shortest = min(shortest, delayWarning) }
+    }
+
+    /// False while the message is too young to expire or need a warning on any route.
+    func mayBeOver(_ message: borrowing Message, _ now: Now) -> Bool { now.wall - message.start >= shortest }
+
+    /// - Parameter route: The route's own lifetime, if any. It can shorten that of null-sender mail, but not extend it.
+    func lifetime(of message: borrowing Message, route: Duration?) -> Duration {
+        guard message.reversePath == nil else { return route ?? lifetime }
+        return min(nullSenderLifetime, route ?? nullSenderLifetime)
+    }
+
+    /// Whether the message expires if the try that began at `begun` fails.
+    func isOver(_ message: borrowing Message, route: Duration?, begun: WallTime, _ now: Now) -> Bool {
+        if now.instant < expiryAllowedFrom { return false }
+        // Use the earlier time, because the wall clock may have been wrong when the try began.
+        return min(begun, now.wall) - message.start >= lifetime(of: message, route: route)
+    }
+
+    func isWarningDue(_ message: borrowing Message, _ now: Now) -> Bool {
+        guard let delayWarning, now.instant >= expiryAllowedFrom, !message.hasWarned, message.reversePath != nil else {
+            return false
+        }
+        return now.wall - message.start >= delayWarning
+    }
+}

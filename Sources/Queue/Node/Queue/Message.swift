@@ -1,0 +1,395 @@
+internal import Journal
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+typealias MessageKey = SlabKey
+typealias JobKey = SlabKey
+
+/// One unfinished message: the index entry that every replica holds in memory.
+struct Message: ~Copyable, Sendable {
+    // The properties are ordered to avoid padding: a queue can have a million messages.
+    let id: MessageID
+    let journal: JournalID
+    /// The authenticated user's name, or else the client's address and port.
+    private let origin: String
+    let messageIDField: [UInt8]
+    let accepted: WallTime
+    private let storedSize: UInt32
+    /// The distance from the content's first run to the accept frame; 0 unless that frame has header fields.
+    private var acceptDistance: Int32 = 0
+    /// The routes whose message-level conditions this message satisfies.
+    var marks: Router.Marks = 0
+    /// The upstreams whose rejection or block made the message wait for its next try.
+    var awaited: Router.Mask = 0
+    /// The upstreams of its stalled recipients' routes.
+    var stalledBy: Router.Mask = 0
+    private var exception: Exception?
+    var recipients: Recipients
+    var isCommitted = false
+    var isUncertain = false
+    /// Whether a delay warning was sent, or none is wanted.
+    var hasWarned: Bool
+    /// Whether the message is listed in `UpstreamWaits`, and in `StalledMessages`.
+    var isInUpstreamWaits = false
+    var isInStalledMessages = false
+    /// Whether a recipient waits for its route's delivery window to open.
+    var awaitsOpening = false
+    /// Whether the message has been stalled. Its jobs then queue with the retries.
+    var isBacklog = false
+    let reversePath: Address?
+    /// The number of transactions started.
+    var attempts: UInt32 = 0
+    /// A hash of its `From` address; 0 if that is unknown.
+    let author: UInt32
+    private let firstRun: ContentPiece
+    var unfinished: Int32
+    var jobs: Int32 = 0
+    /// Outcome and command frames that are appended and not committed.
+    var uncommitted: Int32 = 0
+    /// The submission that still waits for its 250.
+    var ticket: Ticket?
+    let isEightBit: Bool
+    let isInternationalized: Bool
+    private let hasUser: Bool
+    /// The cached segment that holds the accept frame, if any.
+    var segment: RecentSegments.Key?
+    /// Whether the message waits for the send time that its sender chose.
+    var isScheduled: Bool
+    /// Whether this node has started a transaction for the message in this epoch. Losing the journal rebuilds the
+    /// index, which resets it.
+    var hasBegun = false
+    /// Kept apart from `options`, so that a campaign with a priority needs no `Exception` per message.
+    let priority: Int8?
+
+    init(
+        _ accept: borrowing AcceptRecord, in journal: JournalID, runs: [ContentPiece], frame: UInt64? = nil, at now: Now
+    ) {
+        id = accept.id
+        self.journal = journal
+        accepted = accept.time
+        reversePath = accept.reversePath.map { Address(parsed: $0) }
+        recipients = Recipients(accept.recipients, until: now.instant)
+        // Cap the size, which may come from a file, so that sums of sizes cannot overflow.
+        storedSize = UInt32(clamping: accept.size)
+        isEightBit = accept.isEightBit
+        isInternationalized = accept.isInternationalized
+        messageIDField = accept.messageIDField
+        hasUser = !accept.user.isEmpty
+        origin = hasUser ? accept.user : accept.clientAddress
+        // Copy the options first: capturing `accept` in a closure would copy the whole record.
+        var options = accept.options
+        priority = options.priority
+        if priority != nil { options.priority = nil }
+        author = accept.author
+        hasWarned = !accept.recipients.indices.contains { options.recipient($0).wants(.delay) }
+        isScheduled = options.hold != nil
+        firstRun = runs.first ?? ContentPiece(offset: 0, count: 0)
+        isUncertain = accept.isUncertain
+        unfinished = Int32(clamping: accept.recipients.count)
+        if runs.count > 1 || accept.concerns != nil || !options.isEmpty {
+            exception = Exception()
+            exception?.laterRuns = Array(runs.dropFirst())
+            exception?.concerns = accept.concerns
+            exception?.options = options
+            exception?.start = options.release(accepted: accept.time)
+        }
+        if !accept.headerFields.isEmpty {
+            if let frame { acceptDistance = Int32(exactly: Int64(bitPattern: frame &- firstRun.offset)) ?? 0 }
+            // Applications assign scheduled mail to a batch with the label `batch_id`.
+            let labels = isScheduled ? StoredField.label.values(in: accept.headerFields) : []
+            let batches =
+                StoredField.batch.values(in: accept.headerFields)
+                + labels.compactMap { $0.removing(prefix: "batch_id=") }
+            if !batches.isEmpty {
+                if exception == nil { exception = Exception() }
+                exception?.batches = batches
+            }
+        }
+        if isScheduled { scheduleStart(now) }
+        if !accept.headerFields.isEmpty, let list = StoredField.list.values(in: accept.headerFields).first {
+            if exception == nil { exception = Exception() }
+            exception?.list = list
+        }
+    }
+
+    var size: UInt64 { UInt64(storedSize) }
+
+    /// The offset of the accept frame, if it may have stored fields. Most of them are not kept in memory.
+    var acceptFrame: UInt64? {
+        acceptDistance == 0 ? nil : firstRun.offset &+ UInt64(truncatingIfNeeded: acceptDistance)
+    }
+
+    var list: String? { exception?.list }
+
+    func isInBatch(_ id: String) -> Bool { exception?.batches.contains(id) == true }
+
+    /// Makes the waiting recipients due at the send time. A wrong clock cannot extend the wait beyond what the sender
+    /// asked for.
+    mutating func scheduleStart(_ now: Now) {
+        let due = startInstant(now)
+        for index in recipients.indices {
+            if case .waiting = recipients[index].state { recipients[index].state = .waiting(until: due) }
+        }
+    }
+
+    private func startInstant(_ now: Now) -> Instant {
+        now.instant + min(max(.zero, start - now.wall), start - accepted)
+    }
+
+    /// The content's byte ranges in the journal, added header fields first.
+    var runs: [ContentPiece] { exception.map { [firstRun] + $0.laterRuns } ?? [firstRun] }
+
+    /// The content's length in bytes, in wire form.
+    var contentCount: UInt64 { (exception?.laterRuns ?? []).reduce(UInt64(firstRun.count)) { $0 + UInt64($1.count) } }
+
+    /// The authenticated user's name; empty if there is none.
+    var userName: String { hasUser ? origin : "" }
+
+    /// The client's IP address; empty if the client authenticated.
+    var clientName: String { hasUser ? "" : IPAddress(client: origin)?.description ?? origin }
+
+    /// The `FairKey.user`: a hash of the authenticated user, or else the sender's domain, or else the client.
+    var user: UInt64 {
+        if hasUser { return nameKey(origin.utf8, kind: 1) }
+        return reversePath.map { nameKey($0.domain, kind: 2) } ?? nameKey(origin.utf8, kind: 3)
+    }
+
+    /// - Parameter destination: An `Address.destinationKey`, or 0 in a queue that has one destination.
+    func fairKey(to destination: UInt64) -> FairKey { FairKey(user: user, destination: destination, author: author) }
+
+    /// Identifies the sender in `RecentRefusals` and `OutlierDetector`.
+    var senderKey: UInt64 { reversePath?.senderKey(user: userName) ?? user }
+
+    /// Whether the message was delivered to at least one recipient.
+    var isSent: Bool { recipients.contains { $0.state == .finished(.delivered) } }
+
+    /// Builds the SMTP transaction for the chosen recipients.
+    ///
+    /// - Parameter senderOfReports: The address to use in MAIL instead of a null reverse-path; nil to keep the null path.
+    func transaction(
+        _ id: UInt64, attempt: UInt32, to chosen: [UInt32], content: ContentReference, senderOfReports: Address? = nil
+    ) -> Transaction {
+        let options = envelopeOptions
+        let request = TransactionRequest(
+            id: id, reversePath: reversePath ?? senderOfReports,
+            recipients: chosen.map { recipients.read(Int($0)) { $0.address } },
+            size: contentCount,
+            body: isEightBit ? .eightBit : .sevenBit, smtputf8: isInternationalized,
+            options: options.recipients.isEmpty ? options : options.choosing(chosen.lazy.map { Int($0) }))
+        return Transaction(
+            request: request, message: self.id, attempt: attempt, content: content, recipients: chosen)
+    }
+
+    /// Applies an operator's release to a recipient. It ends a hold, or else the wait for the send time.
+    mutating func release(_ recipient: Int, _ time: WallTime, _ now: Now) {
+        let wasHeld = recipients[recipient].state == .held
+        recipients[recipient].state = .waiting(until: now.instant)
+        recipients[recipient].released = time
+        exception?.removals[recipient] = nil
+        guard isScheduled else { return }
+        if wasHeld {
+            recipients[recipient].state = .waiting(until: startInstant(now))
+        } else {
+            isScheduled = false
+            start = min(start, max(time, accepted))
+        }
+    }
+
+    mutating func finish(_ recipient: Int, _ finish: Recipient.Finish) {
+        guard !recipients.state(recipient).isFinished else { return }
+        recipients[recipient].state = .finished(finish)
+        recipients[recipient].openAttempt = 0
+        unfinished -= 1
+    }
+
+    /// A message with more recipients keeps an index of its parked entries, so that parking need not search them.
+    private static let mostSearchedRecipients = 32
+
+    /// The entry under which recipients at this domain (an `Address.destinationKey`) are already parked, if any.
+    ///
+    /// - Parameter fits: Whether an entry still exists and belongs to the domain's destination.
+    func parkedEntry(at domain: UInt64, where fits: (ParkedKey) -> Bool) -> ParkedKey? {
+        guard recipients.count <= Message.mostSearchedRecipients else {
+            return exception?.parkedEntries[domain].flatMap { fits($0) ? $0 : nil }
+        }
+        for index in recipients.indices {
+            if case .parked(let entry) = recipients.state(index), fits(entry) { return entry }
+        }
+        return nil
+    }
+
+    mutating func park(_ recipient: Int, at domain: UInt64, under entry: ParkedKey) {
+        recipients[recipient].state = .parked(entry)
+        if recipients.count > Message.mostSearchedRecipients { except().parkedEntries[domain] = entry }
+    }
+
+    /// When the next recipient is due or a cancelled one is removed, whichever comes first.
+    var nextDue: Instant? {
+        guard hasRemovals else { return nextTry }
+        return (restorable.map { removal(of: $0)?.at } + [nextTry]).compactMap { $0 }.min()
+    }
+
+    /// When the next recipient is due; nil while none waits.
+    var nextTry: Instant? {
+        var earliest: Instant?
+        for index in recipients.indices {
+            if case .waiting(let due) = recipients.state(index), earliest.map({ due < $0 }) ?? true { earliest = due }
+        }
+        return earliest
+    }
+}
+
+extension Message {
+    /// Rarely needed state, allocated on demand. Its message is its only owner, and is never copied.
+    // Sendable: it is reachable only through its message.
+    private final class Exception: @unchecked Sendable {
+        var laterRuns: [ContentPiece] = []
+        var concerns: MessageID?
+        var options = EnvelopeOptions()
+        var start: WallTime?
+        var pendingCommand: PendingCommand?
+        var removals: [Int: Removal] = [:]
+        /// The ids of the batches with which the message can be cancelled.
+        var batches: [String] = []
+        var list: String?
+        /// The latest parked entry of each recipient domain. It may have been released since.
+        var parkedEntries: [UInt64: ParkedKey] = [:]
+    }
+
+    private mutating func except() -> Exception {
+        let known = exception ?? Exception()
+        exception = known
+        return known
+    }
+
+    /// For a bounce or warning, the id of the original message.
+    var concerns: MessageID? { exception?.concerns }
+
+    /// The envelope options that the client requested, except for `priority`.
+    var options: EnvelopeOptions { exception?.options ?? EnvelopeOptions() }
+
+    var envelopeOptions: EnvelopeOptions {
+        var all = options
+        if priority != nil { all.priority = priority }
+        return all
+    }
+
+    /// The earliest time of delivery: acceptance, or the send time that the sender chose (RFC 4865). The lifetime
+    /// starts here.
+    var start: WallTime {
+        get { exception?.start ?? accepted }
+        set { except().start = newValue }
+    }
+
+    /// A command that waits for the message's running transactions to end.
+    var pendingCommand: PendingCommand? {
+        get { exception?.pendingCommand }
+        set { if newValue != nil || exception != nil { except().pendingCommand = newValue } }
+    }
+
+    var hasRemovals: Bool { exception?.removals.isEmpty == false }
+
+    /// Non-nil for a recipient that was cancelled with a grace period, also after that period has ended.
+    func removal(of recipient: Int) -> Removal? { exception?.removals[recipient] }
+
+    /// The cancelled recipients that can still be restored.
+    var restorable: [Int] { (exception?.removals.keys.sorted() ?? []).filter { !recipients.state($0).isFinished } }
+
+    /// Every unfinished recipient is cancelled.
+    var isCancelled: Bool { hasRemovals && restorable.count == Int(unfinished) }
+
+    /// Holds a recipient. With a time, the recipient counts as cancelled and is removed then.
+    mutating func hold(_ recipient: Int, removingAt time: Instant?) {
+        if let time {
+            let removal = Removal(at: time, wasHeld: recipients.state(recipient) == .held)
+            except().removals[recipient] = removal
+        } else {
+            exception?.removals[recipient] = nil
+        }
+        recipients[recipient].state = .held
+    }
+}
+
+extension Address {
+    /// A hash of the domain, which identifies it in `FairKey` and `Destinations`.
+    var destinationKey: UInt64 { nameKey(domain) }
+
+    /// A hash of a user and this sender's address. It leaves out any `+extension`, with which VERP makes each address unique.
+    func senderKey(user: String) -> UInt64 {
+        nameKey(localPart.prefix { $0 != UInt8(ascii: "+") }, kind: 4) ^ destinationKey ^ nameKey(user.utf8, kind: 5)
+    }
+}
+
+struct PendingCommand: Sendable {
+    let ticket: Ticket
+    let command: Command
+    /// The recipients that the command applies to.
+    let targets: [Int]
+    /// Whether a transaction that the command waited for sent its final dot but got no reply.
+    var wasUnanswered = false
+}
+
+/// The recipients of one message that share a route and a mailbox provider within one try.
+struct Job: Sendable {
+    enum Place: Hashable, Sendable {
+        case ready(upstream: Int)
+        case running(ConnectionID)
+        /// The job's outcome waits for a read of the message, which a report quotes.
+        case settling
+        case unplaced
+    }
+
+    let message: MessageKey
+    var recipients: [UInt32]
+    let route: Int
+    /// The `QueueReview.generation` of upstreams, routes and rules in which the job was created.
+    var generation: UInt32 = 0
+    let provider: ProviderID
+    /// The upstreams that rejected the job in this try.
+    var tried: Router.Mask = 0
+    /// Upstreams that lack what the message needs.
+    var lacking: Router.Mask = 0
+    /// Whether the job queues with the retries: it is not a first try, or it has had to wait.
+    var isRetry: Bool
+    /// When the try began.
+    let begun: WallTime
+    var queued: Instant
+    /// The job's groups in the fair queue. The destination is the domain of its first recipient.
+    var fairKey: FairKey
+    var priority: Int8 = 0
+    var place = Place.unplaced
+    /// The backed-off destination whose window the job counts against, and whether the job has produced a result for
+    /// it.
+    var countedBy: DestinationKey?
+    var hasEvidence = false
+    /// The job's position in its lane, while it is ready.
+    var standing = Lane.Standing.none
+    /// Whether the job has had a transaction. The remainder of such a job goes ahead of other jobs.
+    var hasBegun = false
+    /// Whether this job has found a reused connection dead and was retried. A second dead connection counts as a rejection.
+    var hadStaleConnection = false
+    var needsFreshConnection = false
+    /// No upstream of the route offers SMTPUTF8, so the message may be converted to ASCII, which can break signatures.
+    var mayDowngrade = false
+    /// The failures that made the job fail over in this try.
+    @Rare var failures: [Failure]? = nil
+    /// The upstreams that the job has left because they stalled.
+    var stalledAt: Router.Mask = 0
+    /// Whether all rejections in this try were permanent.
+    var isRefusedPermanently = true
+    /// Whether the job holds a reservation of its upstream's limits.
+    var hasToken = false
+    /// The upstream and source address that this try prefers.
+    var greylisting: Greylisting?
+    /// How often the job was repeated in this try because of a concurrency limit.
+    var concurrencyRetries: UInt8 = 0
+    /// The reply for the last upstream that lacked a needed capability. It is reported if no upstream can carry the message.
+    @Rare var lack: Reply? = nil
+}
+
+struct Removal: Sendable {
+    var at: Instant
+    /// The recipient was held before, and is held again when restored.
+    var wasHeld: Bool
+}

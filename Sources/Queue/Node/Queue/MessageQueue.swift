@@ -1,0 +1,136 @@
+internal import Primitives
+
+/// The unfinished messages, the jobs of their current tries, and the times at which they are due.
+struct MessageQueue: ~Copyable, Sendable {
+    private var messages = Slab<Message>()
+    private var index = MessageIndex()
+    var jobs = Slab<Job>()
+    private var due = MinimumHeap<DueEntry>()
+    /// Cancelled messages that can be restored, oldest first. Some may have left the queue already.
+    var cancelled = Deque<MessageKey>()
+    /// The cached content of recently accepted messages.
+    var segments = RecentSegments()
+
+    var count: Int { messages.count }
+    /// The number of slots, including empty ones.
+    var places: Int { messages.places }
+
+    func key(of id: MessageID) -> MessageKey? { index.key(of: id, in: messages) }
+
+    func contains(_ key: MessageKey) -> Bool { messages.contains(key) }
+
+    /// Accesses a message in place. The key must be valid.
+    subscript(key: MessageKey) -> Message {
+        @inline(__always) unsafeAddress { UnsafePointer(messages.address(key)) }
+        @inline(__always) unsafeMutableAddress { messages.address(key) }
+    }
+
+    func forEach(in places: Range<Int>, _ body: (MessageKey, borrowing Message) -> Void) {
+        messages.forEach(in: places, body)
+    }
+
+    mutating func insert(_ message: consuming Message) -> MessageKey {
+        let key = messages.insert(message)
+        index.insert(key, in: messages)
+        return key
+    }
+
+    mutating func remove(_ key: MessageKey) -> Message? {
+        guard messages.contains(key) else { return nil }
+        index.remove(key, in: messages)
+        segments.release(messages[key].segment)
+        return messages.remove(key)
+    }
+
+    // MARK: Scheduling
+
+    /// Starting a try visits all of a message's recipients. A message with more recipients than this becomes due only at whole
+    /// seconds, so that it is scanned once a second instead of once per transaction.
+    private static let manyRecipients = 1000
+
+    /// Schedules the message for the time when its next recipient is due.
+    mutating func schedule(_ key: MessageKey) {
+        if let at = messages[key].nextDue { schedule(key, at: at) }
+    }
+
+    /// Schedules the message after one of its jobs has ended, without visiting the recipients of a large one.
+    mutating func scheduleAfterJob(_ key: MessageKey, at now: Instant) {
+        if messages[key].recipients.count > MessageQueue.manyRecipients {
+            schedule(key, at: now)
+        } else {
+            schedule(key)
+        }
+    }
+
+    private mutating func schedule(_ key: MessageKey, at time: Instant) {
+        var at = time
+        if messages[key].recipients.count > MessageQueue.manyRecipients {
+            at = time + .nanoseconds(1_000_000_000 - time.nanoseconds % 1_000_000_000)
+        }
+        due.insert(DueEntry(at: at, id: messages[key].id, key: key))
+    }
+
+    var nextDue: Instant? { due.first?.at }
+
+    mutating func popDue(at now: Instant) -> MessageKey? {
+        while let entry = due.first, entry.at <= now {
+            // Drop duplicate entries. Each would schedule the message again, so they would never go away.
+            repeat { _ = due.popFirst() } while due.first == entry
+            if messages.contains(entry.key) { return entry.key }
+        }
+        return nil
+    }
+
+    /// Whether a scheduled message must still wait. Rechecks the wall clock, which may have changed since the due time
+    /// was computed.
+    mutating func isHeldBack(_ key: MessageKey, _ now: Now) -> Bool {
+        guard let due = self[key].nextDue, due <= now.instant else { return true }
+        if case .until = self[key].options.hold, self[key].start > now.wall {
+            self[key].scheduleStart(now)
+            return true
+        }
+        self[key].isScheduled = false
+        return false
+    }
+
+    /// Makes the message's waiting recipients due, so that their delivery windows are checked again.
+    mutating func endWaitForOpening(of key: MessageKey, _ now: Now) {
+        self[key].awaitsOpening = false
+        for position in self[key].recipients.indices {
+            guard case .waiting = self[key].recipients[position].state else { continue }
+            self[key].recipients[position].state = .waiting(until: now.instant)
+        }
+        schedule(key)
+    }
+
+    // MARK: Jobs
+
+    /// Marks a job's recipients as busy with that job.
+    mutating func claim(_ job: JobKey) {
+        for recipient in jobs[job].recipients {
+            messages[jobs[job].message].recipients[Int(recipient)].state = .busy(job)
+        }
+    }
+
+    /// Whether an unfinished recipient has an attempt without an outcome.
+    func hasOpenAttempt(_ key: MessageKey) -> Bool {
+        messages[key].recipients.contains { $0.openAttempt != 0 && !$0.isFinished }
+    }
+
+    /// The waiting recipients that have an attempt of a former epoch without an outcome.
+    func undecided(_ key: MessageKey) -> [Int] {
+        messages[key].recipients.indices.filter { position in
+            let recipient = messages[key].recipients[position]
+            guard recipient.openAttempt != 0, case .waiting = recipient.state else { return false }
+            return true
+        }
+    }
+}
+
+private struct DueEntry: Comparable, Sendable {
+    let at: Instant
+    let id: MessageID
+    let key: MessageKey
+
+    static func < (a: DueEntry, b: DueEntry) -> Bool { a.at == b.at ? a.id < b.id : a.at < b.at }
+}

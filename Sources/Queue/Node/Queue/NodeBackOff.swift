@@ -1,0 +1,312 @@
+internal import Journal
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// Backs off from domains that defer, and parks their mail so that it does not delay other mail (`Destinations`).
+extension Node {
+    /// The budget of one turn for parked messages. The rest waits for the next turn.
+    private static let parkedPerTurn = 1000
+
+    // MARK: Parking
+
+    /// Parks the due recipients whose destinations are backed off, and leaves the others in `due`.
+    mutating func park(_ due: inout [Int], of key: MessageKey, _ now: Now) {
+        var left: [Int] = []
+        let sender = queue[key].senderKey
+        for position in due {
+            let address = queue[key].recipients[position].address
+            // Park only mail of senders that this domain has deferred, because the cause may be specific to a sender.
+            guard let destination = waits.destinations.limited(address),
+                outbound.refusedSenders.contains(sender, at: .domain(address.destinationKey), now.instant)
+            else {
+                left.append(position)
+                continue
+            }
+            // All of a message's recipients at one destination share one entry.
+            let domain = address.destinationKey
+            let entry = queue[key].parkedEntry(at: domain) {
+                waits.destinations.parked.contains($0) && waits.destinations.parked[$0].destination == destination
+            }
+            let parked =
+                entry
+                ?? waits.destinations.park(
+                    key, for: queue[key].fairKey(to: 0), accepted: queue[key].accepted,
+                    hasSender: queue[key].reversePath != nil, isWarned: queue[key].hasWarned, at: destination,
+                    now.instant)
+            queue[key].park(position, at: domain, under: parked)
+            if egress.faulty != 0 { noteParked(key, for: address) }
+        }
+        due = left
+    }
+
+    /// Parks the recipients of an unstarted job whose destinations are backed off. Returns true if that ended the job.
+    mutating func parkLimited(of key: JobKey, _ now: Now) -> Bool {
+        guard queue.jobs[key].countedBy == nil, !queue.jobs[key].hasBegun else { return false }
+        let message = queue.jobs[key].message
+        var due = queue.jobs[key].recipients.map { Int($0) }
+        let before = due.count
+        park(&due, of: message, now)
+        guard due.count < before else { return false }
+        let left = Set(due)
+        for recipient in queue.jobs[key].recipients where !left.contains(Int(recipient)) {
+            queue[message].recipients[Int(recipient)].tries -= 1
+        }
+        if !due.isEmpty {
+            queue.jobs[key].recipients = due.map { UInt32($0) }
+            return false
+        }
+        removeJob(key)
+        queue[message].jobs -= 1
+        return true
+    }
+
+    // MARK: Unparking
+
+    /// Makes all parked and stalled recipients of the message due again.
+    mutating func unpark(_ key: MessageKey, _ now: Now) {
+        endStall(of: key, now)
+        if waits.destinations.parkedCount == 0 { return }
+        leaveParked(queue[key].recipients.indices, of: key, now)
+    }
+
+    /// Makes these recipients due if they are parked or stalled, and removes the entries that no other recipient uses.
+    mutating func leaveParked(_ positions: some Sequence<Int>, of key: MessageKey, _ now: Now) {
+        var unused: Set<ParkedKey> = []
+        for position in positions {
+            if queue[key].recipients.state(position) == .stalled { endStall(of: key, now) }
+            guard case .parked(let entry) = queue[key].recipients.state(position) else { continue }
+            queue[key].recipients[position].state = .waiting(until: now.instant)
+            unused.insert(entry)
+        }
+        guard !unused.isEmpty else { return }
+        for position in queue[key].recipients.indices {
+            if case .parked(let entry) = queue[key].recipients.state(position) { unused.remove(entry) }
+        }
+        for entry in unused.sorted(by: { $0.number < $1.number }) { waits.destinations.unpark(entry) }
+    }
+
+    /// Removes a parked entry, makes its recipients due, and returns their positions.
+    private mutating func takeParked(_ entry: ParkedKey, of key: MessageKey, _ now: Now) -> [Int] {
+        let taken = queue[key].recipients.indices.filter { queue[key].recipients[$0].state == .parked(entry) }
+        for position in taken { queue[key].recipients[position].state = .waiting(until: now.instant) }
+        waits.destinations.unpark(entry)
+        return taken
+    }
+
+    /// Removes a job and frees its place in its destination's window. Every job must end here.
+    mutating func removeJob(_ key: JobKey) {
+        guard let job = queue.jobs.remove(key), let destination = job.countedBy else { return }
+        waits.destinations.ended(destination, hadEvidence: job.hasEvidence, at: present.instant)
+    }
+
+    // MARK: Results
+
+    /// Records for each recipient domain of a transaction whether it responded normally or, if `mayBlame`, deferred.
+    mutating func recordDomainResults(
+        _ handed: LaneConnection.Handed, _ results: [SMTP.RecipientResult], isDirect: Bool, mayBlame: Bool, _ now: Now
+    ) {
+        // Fast path: everything was delivered, and no domain is being tracked.
+        if waits.destinations.isEmpty, results.allSatisfy({ if case .delivered = $0.outcome { true } else { false } }) {
+            return
+        }
+        let provider = queue.jobs[handed.job].provider
+        let message = queue.jobs[handed.job].message
+        let deferrals = zip(handed.recipients, results).map { recipient, result in
+            (isDirect ? result.directDeferral : nil)
+                ?? deferral(in: result, provider, message, recipient, isDirect: isDirect)
+        }
+        if waits.destinations.isEmpty, deferrals.allSatisfy({ $0 == nil }) { return }
+        var heard: [(recipient: Int, isGood: Bool, deferral: Reply?)] = []
+        var positions: [UInt64: Int] = [:]
+        for (recipient, (result, deferral)) in zip(handed.recipients, zip(results, deferrals)) {
+            let isGood = result.isHeardOf
+            guard isGood || deferral != nil && mayBlame else { continue }
+            let name = queue[message].recipients[Int(recipient)].address.destinationKey
+            if let known = positions[name] {
+                if isGood { heard[known].isGood = true }
+                if heard[known].deferral == nil { heard[known].deferral = deferral }
+            } else {
+                positions[name] = heard.count
+                heard.append((Int(recipient), isGood, deferral))
+            }
+        }
+        for domain in heard {
+            let address = queue[message].recipients[domain.recipient].address
+            recordDomainResult(address, deferral: domain.isGood ? nil : domain.deferral, handed.job, now)
+        }
+    }
+
+    /// Records a job's result for one domain. A nil `deferral` means that the domain works.
+    mutating func recordDomainResult(_ address: Address, deferral: Reply?, _ job: JobKey, _ now: Now) {
+        let isProbe = queue.jobs[job].countedBy != nil && waits.destinations.known(address) == queue.jobs[job].countedBy
+        if isProbe { queue.jobs[job].hasEvidence = true }
+        guard let deferral else { return waits.destinations.succeeded(address, at: now.instant) }
+        outbound.refusedSenders.add(
+            queue[queue.jobs[job].message].senderKey, at: .domain(address.destinationKey), now.instant)
+        waits.destinations.failed(
+            address, deferral, isProbe: isProbe, longest: configuration.retry.max() ?? .minutes(5),
+            spread: random.fraction(), at: now.instant)
+        if isProbe, let destination = queue.jobs[job].countedBy {
+            waits.destinations.failedProbes.append(
+                FailedProbe(destination: destination, reply: deferral, begun: queue.jobs[job].begun))
+        }
+    }
+
+    // MARK: Releasing and expiring
+
+    /// Applies failed probes to the parked messages, and starts those that may be tried now.
+    mutating func attendDestinations(_ now: Now, _ effects: inout [NodeEffect]) {
+        guard state == .serving else { return }
+        var turns = Node.parkedPerTurn
+        while let probe = waits.destinations.failedProbes.first, turns > 0 {
+            turns -= 1
+            if !giveUpOldest(probe, budget: &turns, now, &effects) { waits.destinations.failedProbes.removeFirst() }
+        }
+        while turns > 0, let parked = waits.destinations.release(at: now.instant) {
+            let key = parked.message
+            turns -= 1 + searchCost(of: key)
+            var due = queue[key].recipients.indices.filter {
+                guard case .parked(let entry) = queue[key].recipients[$0].state else { return false }
+                return !waits.destinations.parked.contains(entry)
+            }
+            for position in due { queue[key].recipients[position].state = .waiting(until: now.instant) }
+            let isActive = isActive(queue[key].journal)
+            // Rules may hold or fail some of the released recipients.
+            if isActive { applyRules(to: key, now, &effects) }
+            due.removeAll { queue[key].recipients[$0].state != .waiting(until: now.instant) }
+            if isActive, router.hasWindows {
+                waitForOpening(&due, of: key, now)
+                queue.schedule(key)
+            }
+            // If a suppression lookup delays the try, it resumes with these recipients forced, or they would be parked again.
+            guard isActive, !due.isEmpty, !awaitsLookup(key, forcing: due, &effects) else {
+                waits.destinations.ended(parked.destination, hadEvidence: true, at: now.instant)
+                continue
+            }
+            makeJobs(of: due, key, releasedBy: parked.destination, now, &effects)
+        }
+    }
+
+    /// Finding the recipients of a parked entry visits all recipients of its message, so large messages use more budget.
+    private func searchCost(of key: MessageKey) -> Int { queue[key].recipients.count / 10 }
+
+    /// Counts a failed probe as a try of the parked messages: expires the next one whose lifetime had ended, or sends
+    /// its delay warning. Returns false if there is none.
+    private mutating func giveUpOldest(
+        _ probe: FailedProbe, budget: inout Int, _ now: Now, _ effects: inout [NodeEffect]
+    ) -> Bool {
+        for waiting in Destinations.Waiting.allCases {
+            guard let entry = waits.destinations.oldest(waiting, of: probe.destination) else { continue }
+            let key = waits.destinations.parked[entry].message
+            budget -= searchCost(of: key)
+            guard isActive(queue[key].journal) else {
+                unpark(key, now)
+                return true
+            }
+            if probe.isOfUpstream, hasUsableUpstream(key, entry) { continue }
+            let isOver = waits.lifetimes.isOver(
+                queue[key], route: lifetimeOfRoute(key, entry), begun: probe.begun, now)
+            guard isOver || waits.lifetimes.isWarningDue(queue[key], now) else { continue }
+            for job in claimJobs(of: takeParked(entry, of: key, now), key, begun: probe.begun, now) {
+                // This job only reports the expiry or warning, so it is no probe. After a warning the mail is parked again.
+                uncount(job)
+                let verdict = isOver ? Verdict.expired(probe.reply) : .stillWaiting(probe.reply)
+                end(job, with: queue.jobs[job].recipients.map { ($0, verdict) }, now, &effects)
+            }
+            return true
+        }
+        return false
+    }
+
+    /// Stops counting a job against its destination's window, because its result says nothing about the destination.
+    mutating func uncount(_ job: JobKey) {
+        if let destination = queue.jobs[job].countedBy.take() {
+            waits.destinations.ended(destination, hadEvidence: true, at: present.instant)
+        }
+    }
+
+    /// Counts a failed connection to an upstream as a try of the parked messages that have no other upstream.
+    mutating func reviewParked(after lane: Int, _ now: Now, _ effects: inout [NodeEffect]) {
+        let reason = router.health[lane].lastFailure ?? "unreachable"
+        let reply = Reply(
+            451, 4, 4, 1, "No upstream could be reached: \(outbound.lanes[lane].upstream.name): \(reason)")
+        for destination in waits.destinations.waitedFor {
+            waits.destinations.failedProbes.append(
+                FailedProbe(destination: destination, reply: reply, begun: now.wall, isOfUpstream: true))
+        }
+    }
+
+    /// The result's reply if it is a deferral caused by the recipient's domain. Throttling counts only for domains
+    /// without a known provider, because providers have rate limits of their own.
+    private func deferral(
+        in result: SMTP.RecipientResult, _ provider: ProviderID, _ message: MessageKey, _ recipient: UInt32,
+        isDirect: Bool
+    ) -> Reply? {
+        guard case .deferred(let reply) = result.outcome,
+            result.stage == .rcpt || result.stage == .data || result.stage == .finalDot
+        else { return nil }
+        switch classify(reply, at: result.stage, provider, message, recipient).against {
+        case .destination, .domain: return reply
+        case .pace: return provider == .other ? reply : nil
+        case .concurrency: return isDirect && provider == .other ? reply : nil
+        case .nothing: return concernsDestination(reply, at: result.stage) ? reply : nil
+        default: return nil
+        }
+    }
+
+    /// The lifetime configured on the route of the entry's first recipient, if any.
+    private func lifetimeOfRoute(_ key: MessageKey, _ entry: ParkedKey) -> Duration? {
+        for recipient in queue[key].recipients where recipient.state == .parked(entry) {
+            let route = router.route(
+                sender: queue[key].reversePath, recipient: recipient.address, marks: queue[key].marks)
+            return router.lifetime(route: route)
+        }
+        return nil
+    }
+
+    private func hasUsableUpstream(_ key: MessageKey, _ entry: ParkedKey) -> Bool {
+        let sender = queue[key].reversePath
+        return queue[key].recipients.contains {
+            guard $0.state == .parked(entry) else { return false }
+            let route = router.route(sender: sender, recipient: $0.address, marks: queue[key].marks)
+            let ways = router.mask(route: route, isNullSender: sender == nil)
+            return outbound.lanes.indices.contains { ways & (1 << Router.Mask($0)) != 0 && router.health[$0].isUsable }
+        }
+    }
+}
+
+extension SMTP.RecipientResult {
+    /// With direct delivery, the deferral to attribute to the domain when its host fails or drops the session.
+    fileprivate var directDeferral: Reply? {
+        switch outcome {
+        case .notSent(.tooManyRecipients, _), .notSent(.notPermitted, _), .notSent(.undecided, _): nil
+        case .notSent(let reason, let reply): reply ?? Reply(451, 4, 4, 2, reason.description)
+        case .deferred(let reply) where stage == .mail: reply
+        case .delivered, .deferred, .failed, .unanswered: nil
+        }
+    }
+
+    /// Whether the domain responded: it accepted the message, or permanently rejected only this recipient or message.
+    fileprivate var isHeardOf: Bool {
+        switch outcome {
+        case .delivered: true
+        case .failed(let reply): !reply.speaksOfUpstream(at: stage)
+        case .deferred, .notSent, .unanswered: false
+        }
+    }
+}
+
+/// Whether the codes of an otherwise unclassified 4xx reply indicate a problem of the recipient's domain.
+func concernsDestination(_ reply: Reply, at stage: Stage) -> Bool {
+    guard reply.isTransient, stage == .rcpt || stage == .data || stage == .finalDot else { return false }
+    // RFC 3463 §3: X.3 is the mail system, and X.4 is network and routing. X.7.28 is a rate limit.
+    if let enhanced = reply.enhanced {
+        switch (enhanced.subject, enhanced.detail) {
+        case (4, _), (7, 28): return true
+        case (3, let detail): return detail != 1
+        default: return false
+        }
+    }
+    return reply.code == 421 || reply.code == 450 || reply.code == 451
+}

@@ -1,0 +1,324 @@
+internal import Journal
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// Operator commands on messages and upstreams (`queue.md`, 'Commands').
+extension Node {
+    /// The most bytes of an operator's name, and of a reason, that frames and bounces keep.
+    private static let commandTextLimit = 1024
+
+    mutating func command(_ ticket: Ticket, _ command: Command, _ now: Now, _ effects: inout [NodeEffect]) {
+        guard let key = queue.key(of: command.message), queue[key].isCommitted else {
+            // The message may only seem to be missing while an index is being rebuilt.
+            let isUnsure = state != .serving || journals.values.contains { $0.scan != nil }
+            effects.append(.commandAnswer(ticket, isUnsure ? .tryAgain : .notFound))
+            return
+        }
+        // All recipients are finished, and the last outcome is waiting for its commit.
+        guard queue[key].unfinished > 0 else {
+            effects.append(.commandAnswer(ticket, queue[key].isSent ? .sent : .nothingToDo))
+            return
+        }
+        // Only the journal's active owner can write the command's frame.
+        guard state == .serving, isActive(queue[key].journal),
+            queue[key].pendingCommand == nil, !outbound.isSettlingLate(key)
+        else {
+            effects.append(.commandAnswer(ticket, .tryAgain))
+            return
+        }
+        guard !isQuarantined(key) || command.verb == .hold || command.verb == .cancel else {
+            effects.append(.commandAnswer(ticket, .quarantined))
+            return
+        }
+        let targets = targets(of: command, in: key)
+        guard !targets.isEmpty else {
+            effects.append(.commandAnswer(ticket, .nothingToDo))
+            return
+        }
+        let pending = PendingCommand(ticket: ticket, command: command, targets: targets)
+        switch command.verb {
+        // Sending early must survive a restart, so it needs a frame.
+        case .retry where queue[key].isScheduled: release(key, pending, now, &effects)
+        case .retry: effects.append(.commandAnswer(ticket, retry(targets, of: key, now, &effects)))
+        case .release: release(key, pending, now, &effects)
+        case .restore: restore(key, pending, now, &effects)
+        case .redirect where router.upstream(named: command.upstream) == nil:
+            effects.append(.commandAnswer(ticket, .nothingToDo))
+        case .hold, .cancel, .bounce, .redirect:
+            queue[key].pendingCommand = pending
+            stopJobs(of: key, now, &effects)
+            if queue[key].jobs == 0 { carryOutPending(key, now, &effects) }
+        }
+    }
+
+    /// The selected, unfinished recipients. Cancelled ones can only be restored or removed permanently.
+    private func targets(of command: Command, in key: MessageKey) -> [Int] {
+        let isPermanent = command.verb == .cancel && command.keptFor == nil
+        return queue[key].recipients.indices.filter { position in
+            if queue[key].recipients[position].isFinished || command.recipients?.contains(position) == false {
+                return false
+            }
+            let isCancelled = queue[key].removal(of: position) != nil
+            return isPermanent || isCancelled == (command.verb == .restore)
+        }
+    }
+
+    private mutating func retry(
+        _ targets: [Int], of key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]
+    ) -> CommandAnswer {
+        guard targets.contains(where: { queue[key].recipients.state($0) != .held }) else { return .nothingToDo }
+        makeDue(targets, of: key, now)
+        // Forcing sends a parked recipient as a probe of its destination.
+        beginTry(key, forcing: targets, now, &effects)
+        for lane in outbound.lanes.indices where waits.stalled.count(for: lane) > 0 {
+            router.health[lane].probeNow(at: now.instant)
+            probe(lane, now, &effects)
+        }
+        return .done
+    }
+
+    private mutating func makeDue(_ targets: [Int], of key: MessageKey, _ now: Now) {
+        leaveParked(targets, of: key, now)
+        for position in targets {
+            guard case .waiting = queue[key].recipients[position].state else { continue }
+            queue[key].recipients[position].state = .waiting(until: now.instant)
+        }
+    }
+
+    private mutating func release(
+        _ key: MessageKey, _ pending: PendingCommand, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        var released = pending.targets.filter { queue[key].recipients[$0].state == .held }
+        if released.isEmpty || pending.command.verb == .retry, queue[key].isScheduled {
+            let waiting = queue[key].recipients.indices.filter {
+                if case .waiting = queue[key].recipients[$0].state { true } else { false }
+            }
+            released = Set(waiting).intersection(pending.targets).sorted()
+            guard released.isEmpty || released == waiting else {
+                effects.append(.commandAnswer(pending.ticket, .scheduled))
+                return
+            }
+        }
+        guard !released.isEmpty else {
+            effects.append(.commandAnswer(pending.ticket, .nothingToDo))
+            return
+        }
+        let asker = Asker(ticket: pending.ticket, answer: .done)
+        append(.release, pending.command, to: released, of: key, asker, now, &effects)
+        beginTry(key, now, &effects)
+    }
+
+    /// Undoes a cancellation. Recipients that were held before it are held again.
+    private mutating func restore(
+        _ key: MessageKey, _ pending: PendingCommand, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        let held = pending.targets.filter { queue[key].removal(of: $0)?.wasHeld == true }
+        let free = pending.targets.filter { queue[key].removal(of: $0)?.wasHeld == false }
+        let (command, asker) = (pending.command, Asker(ticket: pending.ticket, answer: .done))
+        if !held.isEmpty { append(.hold, command, to: held, of: key, free.isEmpty ? asker : nil, now, &effects) }
+        guard !free.isEmpty else { return }
+        append(.release, command, to: free, of: key, asker, now, &effects)
+        beginTry(key, now, &effects)
+    }
+
+    /// Removes the cancelled recipients whose grace period is over, or all of them when the disk is low.
+    mutating func removeUnrestored(of key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]) {
+        let expired = queue[key].restorable.filter { position in
+            storage.disk.isLow || queue[key].removal(of: position).map { $0.at <= now.instant } == true
+        }
+        guard !expired.isEmpty else { return }
+        let command = Command(.cancel, queue[key].id, by: "queue", reason: "not restored in time")
+        append(.cancel, command, to: expired, of: key, nil, now, &effects)
+    }
+
+    /// Withdraws the message's queued jobs and aborts its transactions. Those that have sent the final dot run to their
+    /// outcome.
+    private mutating func stopJobs(of key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]) {
+        unpark(key, now)
+        for recipient in queue[key].recipients.indices {
+            guard case .busy(let job) = queue[key].recipients[recipient].state else { continue }
+            if withdraw(job) {
+                for recipient in queue.jobs[job].recipients {
+                    queue[key].recipients[Int(recipient)].tries -= 1
+                    queue[key].recipients[Int(recipient)].state = .waiting(until: now.instant)
+                }
+                removeJob(job)
+                queue[key].jobs -= 1
+            } else if case .running(let id) = queue.jobs[job].place, let connection = outbound.connection(id) {
+                for handed in [connection.present, connection.next].compactMap({ $0 }) where handed.job == job {
+                    if !handed.isDotSent { effects.append(.interrupt(id, transaction: handed.id)) }
+                }
+            }
+        }
+    }
+
+    /// Applies the pending command to its remaining targets, once all transactions have ended.
+    mutating func carryOutPending(_ key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]) {
+        guard queue.contains(key), let pending = queue[key].pendingCommand else { return }
+        let command = pending.command
+        let asker = Asker(ticket: pending.ticket, answer: pending.wasUnanswered ? .unanswered : .done)
+        queue[key].pendingCommand = nil
+        // `stopJobs` also stopped the recipients that the command does not apply to.
+        defer { if queue.contains(key) { queue.schedule(key) } }
+        let left = pending.targets.filter { !queue[key].recipients[$0].isFinished }
+        guard !left.isEmpty else {
+            let isSent = pending.targets.contains { queue[key].recipients.state($0) == .finished(.delivered) }
+            effects.append(.commandAnswer(asker.ticket, isSent ? .sent : .nothingToDo))
+            return
+        }
+        switch command.verb {
+        case .hold:
+            let free = left.filter { queue[key].recipients[$0].state != .held }
+            guard !free.isEmpty else {
+                effects.append(.commandAnswer(asker.ticket, pending.wasUnanswered ? .unanswered : .nothingToDo))
+                return
+            }
+            append(.hold, command, to: free, of: key, asker, now, &effects)
+        case .cancel: append(.cancel, command, to: left, of: key, asker, now, &effects)
+        case .redirect: append(.redirect, command, to: left, of: key, asker, now, &effects)
+        case .bounce:
+            // Keep the command pending until the outcome is written, so that no try begins while the header is read.
+            queue[key].pendingCommand = pending
+            let reason =
+                command.reason.isEmpty
+                ? "Returned by the postmaster" : command.reason.truncated(toBytes: Node.commandTextLimit)
+            var settlement = Settlement(
+                message: key, job: nil, verdicts: left.map { (UInt32($0), .givenUp(reason)) }, asker: asker)
+            finish(&settlement, now, &effects)
+        case .retry, .release, .restore: break
+        }
+    }
+
+    /// Appends a command's frame and applies it in memory without waiting for the commit, so that no try contradicts it and an
+    /// earlier command's commit cannot undo it. An attempt that it allows follows it in the journal, and so commits later.
+    private mutating func append(
+        _ verb: Command.Verb, _ command: Command, to recipients: [Int], of key: MessageKey, _ asker: Asker?,
+        _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        // Split a list that is too long for one frame: older versions imported messages with any number of recipients.
+        let most = RecipientPolicy.maximumRecipients
+        guard recipients.count <= most else {
+            append(verb, command, to: Array(recipients[..<most]), of: key, nil, now, &effects)
+            return append(verb, command, to: Array(recipients[most...]), of: key, asker, now, &effects)
+        }
+        var record = CommandRecord(
+            message: queue[key].id, recipients: recipients.map { UInt32($0) }, time: now.wall,
+            by: command.by.truncated(toBytes: Node.commandTextLimit),
+            reason: command.reason.truncated(toBytes: Node.commandTextLimit))
+        let isKept = verb == .cancel && command.keptFor != nil
+        if isKept, let keptFor = command.keptFor {
+            record.removal = now.wall + keptFor
+            record.isPartial = recipients.count < Int(queue[key].unfinished)
+            queue.cancelled.append(key)
+        }
+        for recipient in recipients {
+            switch verb {
+            case .hold: queue[key].hold(recipient, removingAt: nil)
+            case .cancel where isKept: queue[key].hold(recipient, removingAt: command.keptFor.map { now.instant + $0 })
+            case .cancel: queue[key].finish(recipient, .cancelled)
+            case .redirect: queue[key].recipients[recipient].redirect = command.upstream
+            case .release, .restore, .retry, .bounce: queue[key].release(recipient, record.time, now)
+            }
+        }
+        queue[key].uncommitted += 1
+        let frame: Record
+        switch verb {
+        case .hold: frame = .hold(record)
+        case .cancel: frame = isKept ? .hold(record) : .cancel(record)
+        case .redirect: frame = .redirect(record, upstream: command.upstream)
+        default: frame = .release(record)
+        }
+        append(frame, to: queue[key].journal, then: .command(key, verb, record, asker), now, &effects)
+    }
+
+    /// The name recorded in place of an operator's when Baton acts by itself.
+    static let ownName = "baton"
+
+    mutating func appendCancel(
+        _ key: MessageKey, by: String, reason: String, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        let left = queue[key].recipients.indices.filter { !queue[key].recipients[$0].isFinished }
+        append(
+            .cancel, Command(.cancel, queue[key].id, by: by, reason: reason), to: left, of: key, nil, now, &effects)
+    }
+
+    mutating func appendHold(
+        _ key: MessageKey, _ recipients: [Int], reason: String, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        append(
+            .hold, Command(.hold, queue[key].id, by: Node.ownName, reason: reason), to: recipients, of: key, nil,
+            now,
+            &effects)
+    }
+
+    /// Holds the message whose `accept` frame was just appended. The submission is answered once both frames are committed.
+    mutating func holdAtAcceptance(
+        _ key: MessageKey, by: String, reason: String, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        let journal = queue[key].journal
+        let acceptEnd = journals.end(of: journal)
+        let command = Command(.hold, queue[key].id, by: by, reason: reason)
+        append(.hold, command, to: Array(queue[key].recipients.indices), of: key, nil, now, &effects)
+        journals.commitTogether(from: acceptEnd, in: journal)
+    }
+
+    /// Restores a redirect that was salvaged from a damaged journal.
+    mutating func appendRedirect(
+        _ key: MessageKey, _ recipients: [Int], upstream: String, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        let command = Command(
+            .redirect, queue[key].id, by: Node.ownName, reason: "redirected before the journal was damaged",
+            upstream: upstream)
+        append(.redirect, command, to: recipients, of: key, nil, now, &effects)
+    }
+
+    mutating func commandCommitted(
+        _ key: MessageKey, _ verb: Command.Verb, _ record: CommandRecord, _ asker: Asker?, _ now: Now,
+        _ effects: inout [NodeEffect]
+    ) {
+        queue[key].uncommitted -= 1
+        let targets = record.recipients.map { Int($0) }
+        switch verb {
+        case .release: break
+        // The retry time that was set for the former upstream no longer applies.
+        case .redirect: if !queue[key].isScheduled { makeDue(targets, of: key, now) }
+        default:
+            // A recipient cancelled with a grace period was logged then. Skip it when a second `cancel` removes it permanently.
+            let isRemoval = verb == .cancel && record.removal == nil
+            let text = Array("\(record.by): \(record.reason)".utf8)
+            for recipient in targets where !isRemoval || queue[key].removal(of: recipient) == nil {
+                effects.append(.note(.result(commandNote(key, recipient, verb, text, now))))
+            }
+        }
+        if let asker { effects.append(.commandAnswer(asker.ticket, asker.answer)) }
+        if verb == .redirect, state == .serving { beginTry(key, forcing: targets, now, &effects) }
+        removeIfFinished(key, now, &effects)
+    }
+
+    private func commandNote(
+        _ key: MessageKey, _ recipient: Int, _ verb: Command.Verb, _ text: [UInt8], _ now: Now
+    ) -> Note.Result {
+        Note.Result(
+            id: queue[key].id, to: queue[key].recipients[recipient].address.bytes, upstream: "", remote: "",
+            status: verb == .hold ? .held : .cancelled, code: 0, enhanced: "",
+            reply: text, attempt: 0, delay: now.wall - queue[key].accepted,
+            queued: .zero, transaction: .zero, epoch: journals[queue[key].journal]?.epoch ?? 0, next: nil)
+    }
+
+    mutating func enableUpstream(_ lane: Int, _ isEnabled: Bool, _ now: Now, _ effects: inout [NodeEffect]) {
+        if !isEnabled { outbound.takeBackAhead(lane, &effects) }
+        router.health[lane].isDisabled = !isEnabled
+        if isEnabled {
+            router.health[lane].probeNow(at: now.instant)
+            resumeMail(for: lane, now, &effects)
+            probe(lane, now, &effects)
+        } else {
+            for key in outbound.lanes[lane].idle { close(key, now, &effects) }
+            for key in outbound.lanes[lane].drain() {
+                leaveLane(key, lane)
+                place(key, now, &effects)
+            }
+        }
+    }
+}

@@ -1,0 +1,331 @@
+internal import Crashes
+internal import Journal
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// Starts tries, groups their recipients into jobs, and routes each job to an upstream.
+extension Node {
+    /// The retry interval for mail that no configured upstream can take. A reload also retries it.
+    private static let unroutableRetry = Duration.minutes(10)
+    private static let triesPerTurn = 1000
+
+    /// Starts the tries that are due, at most `triesPerTurn` of them.
+    mutating func beginDueTries(_ now: Now, _ effects: inout [NodeEffect]) {
+        var turns = Node.triesPerTurn
+        while turns > 0, let key = queue.popDue(at: now.instant) {
+            turns -= 1
+            beginTry(key, now, &effects)
+        }
+    }
+
+    /// Makes jobs of the due recipients; those in `forced` ignore delivery windows and the back-off of destinations.
+    ///
+    /// - Parameter stored: The result of the lookup for which this try has waited.
+    mutating func beginTry(
+        _ key: MessageKey, forcing forced: [Int] = [], stored: StoredSuppressions? = nil, _ now: Now,
+        _ effects: inout [NodeEffect]
+    ) {
+        guard queue[key].isCommitted, queue[key].pendingCommand == nil,
+            isActive(queue[key].journal), !isPaused(queue[key].journal)
+        else { return }
+        let mark = Activity.begin("delivery", of: queue[key].id)
+        defer { mark.end() }
+        if queue[key].hasRemovals {
+            removeUnrestored(of: key, now, &effects)
+            if queue[key].isCancelled { return queue.schedule(key) }
+        }
+        if queue[key].isScheduled, queue.isHeldBack(key, now) { return queue.schedule(key) }
+        decideOpenAttempts(key, now, &effects)
+        if isQuarantined(key) { return holdQuarantined(key, now, &effects) }
+        if stored == nil, awaitsLookup(key, forcing: forced, &effects) { return }
+        applyRules(to: key, stored: stored ?? StoredSuppressions(), now, &effects)
+        var due = queue[key].recipients.due(at: now.instant)
+        var urgent: [Int] = []
+        if !forced.isEmpty {
+            (urgent, due) = (Set(due).intersection(forced).sorted(), Set(due).subtracting(forced).sorted())
+        }
+        if router.hasWindows { waitForOpening(&due, of: key, now) }
+        // Keep waiting for the upstreams if no recipient is due yet.
+        if !due.isEmpty || !urgent.isEmpty { queue[key].awaited = 0 }
+        if !waits.destinations.isEmpty { park(&due, of: key, now) }
+        if !urgent.isEmpty { due += urgent }
+        makeJobs(of: due, key, now, &effects)
+        if queue.contains(key) { queue.schedule(key) }
+    }
+
+    /// Removes a batch of cancelled messages early, to free space on a low disk.
+    mutating func removeCancelled(_ now: Now, _ effects: inout [NodeEffect]) {
+        for _ in 0..<Node.triesPerTurn {
+            guard let key = queue.cancelled.popFirst() else { return }
+            if queue.contains(key), queue[key].hasRemovals { beginTry(key, now, &effects) }
+        }
+    }
+
+    /// Creates and routes the jobs of a try. Recipients share a job if they have the same route and provider (which
+    /// select the upstream), the same backed-off destination, and the same need for SMTPUTF8.
+    ///
+    /// - Parameter releasedBy: The backed-off destination that has just released these recipients.
+    mutating func makeJobs(
+        of recipients: [Int], _ key: MessageKey, releasedBy: DestinationKey? = nil, _ now: Now,
+        _ effects: inout [NodeEffect]
+    ) {
+        // Fast path: nearly every message has one recipient.
+        if recipients.count == 1 {
+            let only = recipients[0]
+            let isRetry = releasedBy != nil || queue[key].isBacklog || queue[key].recipients.read(only) { $0.tries > 0 }
+            let way = routeRecipient(only, key, releasedBy, now)
+            let job = claimJob(
+                way, only == 0 ? [0] : [UInt32(only)], key, isRetry: isRetry, isCounted: releasedBy != nil, now.wall,
+                now)
+            return place(job, now, &effects)
+        }
+        for job in claimJobs(of: recipients, key, releasedBy: releasedBy, begun: now.wall, now) {
+            if queue.jobs.contains(job) { place(job, now, &effects) }
+        }
+    }
+
+    /// Like `makeJobs`, but returns the jobs without routing them.
+    mutating func claimJobs(
+        of recipients: [Int], _ key: MessageKey, releasedBy: DestinationKey? = nil, begun: WallTime, _ now: Now
+    ) -> [JobKey] {
+        var isRetry = releasedBy != nil || queue[key].isBacklog
+        var groups: [(way: JobGrouping, recipients: [UInt32])] = []
+        var indices: [JobGrouping: Int] = [:]
+        for position in recipients {
+            if queue[key].recipients[position].tries > 0 { isRetry = true }
+            let way = routeRecipient(position, key, releasedBy, now)
+            if let known = groups.first?.way == way ? 0 : indices[way] {
+                groups[known].recipients.append(UInt32(position))
+            } else {
+                if !groups.isEmpty { indices[way] = groups.count }
+                groups.append((way, [UInt32(position)]))
+            }
+        }
+        return groups.enumerated().map { number, group in
+            // `Destinations.release` has already counted the first job against the window.
+            let isCounted = releasedBy != nil && number == 0
+            return claimJob(group.way, group.recipients, key, isRetry: isRetry, isCounted: isCounted, begun, now)
+        }
+    }
+
+    private struct JobGrouping: Hashable {
+        let route: Int
+        let provider: ProviderID
+        let counted: DestinationKey?
+        let isInternationalized: Bool
+        /// The address has no ASCII form.
+        let needsSMTPUTF8: Bool
+        let greylisting: Greylisting?
+    }
+
+    /// Routes one recipient, and increments its count of tries.
+    private mutating func routeRecipient(
+        _ position: Int, _ key: MessageKey, _ releasedBy: DestinationKey?, _ now: Now
+    ) -> JobGrouping {
+        let recipient = queue[key].recipients[position]
+        let address = recipient.address
+        let (sender, marks) = (queue[key].reversePath, queue[key].marks)
+        queue[key].recipients[position].tries += 1
+        return JobGrouping(
+            route: redirection(of: recipient, now) ?? router.route(sender: sender, recipient: address, marks: marks),
+            provider: router.providers.provider(of: address.domainKey),
+            counted: releasedBy ?? (waits.destinations.isEmpty ? nil : waits.destinations.limited(address)),
+            isInternationalized: address.isInternationalized,
+            needsSMTPUTF8: address.withASCIIDomain.isInternationalized, greylisting: recipient.greylisting)
+    }
+
+    private mutating func claimJob(
+        _ way: JobGrouping, _ recipients: [UInt32], _ key: MessageKey, isRetry: Bool, isCounted: Bool,
+        _ begun: WallTime,
+        _ now: Now
+    ) -> JobKey {
+        let first = Int(recipients[0])
+        let destination = queue[key].recipients.read(first) { $0.address }.destinationKey
+        let job = Job(
+            message: key, recipients: recipients, route: way.route, generation: waits.review.generation,
+            provider: way.provider,
+            isRetry: isRetry,
+            begun: begun, queued: now.instant, fairKey: queue[key].fairKey(to: destination),
+            priority: router.priority(route: way.route) ?? queue[key].priority ?? 0, countedBy: way.counted,
+            greylisting: way.greylisting)
+        if let counted = way.counted, !isCounted { waits.destinations.began(counted) }
+        queue[key].jobs += 1
+        let jobKey = queue.jobs.insert(job)
+        queue.claim(jobKey)
+        return jobKey
+    }
+
+    /// Applies `delivery.uncertain` to due recipients that a former owner may have delivered.
+    private mutating func decideOpenAttempts(_ key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]) {
+        let open = queue.undecided(key).filter {
+            guard case .waiting(let at) = queue[key].recipients[$0].state else { return false }
+            return at <= now.instant
+        }
+        if !open.isEmpty { decideUncertain(key, open, now, &effects) }
+    }
+
+    /// Chooses an upstream for a job and queues it there, or ends its try if there is none.
+    mutating func place(_ key: JobKey, _ now: Now, _ effects: inout [NodeEffect]) {
+        let mark = Activity.begin("delivery", of: queue[queue.jobs[key].message].id)
+        defer { mark.end() }
+        if !waits.destinations.isEmpty, parkLimited(of: key, now) { return }
+        let isNullSender = queue[queue.jobs[key].message].reversePath == nil
+        let withoutQuota = upstreamsWithoutQuota(for: key, isNullSender: isNullSender)
+        var choice = choose(for: key, excluding: withoutQuota, isNullSender: isNullSender, now)
+        if withoutQuota != 0, choice == .exhausted || choice == .noneUsable {
+            choice = .noneFree(until: now.instant + Node.quotaRetry)
+            noteWaitingForQuota(key, at: withoutQuota, now)
+        }
+        switch choice {
+        case .upstream(let lane), .probe(let lane):
+            if outbound.lanes[lane].domains == nil {
+                enqueue(key, lane, now, &effects)
+            } else {
+                for part in splitByDomain(key) { enqueue(part, lane, now, &effects) }
+            }
+            pump(lane, now, &effects)
+        case .noneTrusted, .noneFree, .noneUsable, .exhausted: endTry(of: key, choice, now, &effects)
+        }
+    }
+
+    private mutating func enqueue(_ key: JobKey, _ lane: Int, _ now: Now, _ effects: inout [NodeEffect]) {
+        queue.jobs[key].place = .ready(upstream: lane)
+        outbound.stalls.lastActivity = now.instant
+        outbound.lanes[lane].count(1, of: queue.jobs[key].provider)
+        enterLane(key, lane)
+        if queue.jobs[key].greylisting != nil { outbound.lanes[lane].lastGreylisted = key }
+        if queue.jobs[key].needsFreshConnection { closeIdle(lane, to: domain(of: key), now, &effects) }
+    }
+
+    /// Handles a job that no upstream can take now: it is stalled, postponed, deferred, bounced or downgraded to ASCII.
+    private mutating func endTry(
+        of key: JobKey, _ choice: Router.Choice, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        let job = queue.jobs[key]
+        switch choice {
+        case .upstream, .probe: break
+        case .noneUsable where job.tried == 0:
+            stall(key, now, &effects)
+        case .exhausted where job.tried == 0 && !job.mayDowngrade && queue[job.message].gainsByDowngrade(job):
+            queue.jobs[key].mayDowngrade = true
+            queue.jobs[key].lacking = 0
+            place(key, now, &effects)
+        case .exhausted where job.tried == 0 && job.lacking != 0:
+            refuseForLack(key, now, &effects)
+        case .exhausted where job.tried == 0:
+            // The configuration has no upstream for it, but that may change before the message expires.
+            let reply = Reply(451, 4, 4, 4, "No upstream on its route can accept this message")
+            postpone(key, until: now.instant + Node.unroutableRetry, reply, now, &effects)
+        case .noneTrusted(let probe) where job.tried == 0:
+            let text =
+                "\(router.providers.name(job.provider)) refuses, or recently "
+                + "refused, every upstream on this message's route"
+            postpone(key, until: probe, Reply(451, 4, 7, 1, text), now, &effects)
+        case .noneFree(let free) where job.tried == 0:
+            postpone(
+                key, until: free, Reply(451, 4, 4, 5, "Every upstream on this message's route has reached its limits"),
+                now,
+                &effects)
+        case .noneTrusted, .noneFree, .noneUsable, .exhausted:
+            let reply =
+                job.failures?.last?.reply ?? Reply(451, 4, 4, 4, "No upstream on its route can accept this message")
+            awaitUnusableUpstreams(for: key, now)
+            end(key, with: job.recipients.map { ($0, .deferred(reply)) }, now, &effects)
+        }
+    }
+
+    /// Ends a job without counting its try, and makes it due after `time`, with jitter so that postponed mail does not
+    /// return all at once. A message that is past its lifetime expires instead.
+    private mutating func postpone(
+        _ key: JobKey, until time: Instant, _ reply: Reply, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        let message = queue.jobs[key].message
+        let recipients = queue.jobs[key].recipients
+        let lifetime = router.lifetime(route: queue.jobs[key].route)
+        if waits.lifetimes.isOver(queue[message], route: lifetime, begun: queue.jobs[key].begun, now) {
+            return end(key, with: recipients.map { ($0, .expired(reply)) }, now, &effects)
+        }
+        if waits.lifetimes.isWarningDue(queue[message], now) {
+            return end(key, with: recipients.map { ($0, .stillWaiting(reply)) }, now, &effects)
+        }
+        let isNullSender = queue[message].reversePath == nil
+        let ways = router.mask(route: queue.jobs[key].route, isNullSender: isNullSender)
+        // If the route has no upstream, wait for any.
+        awaitUpstreams(message, ways == 0 ? .max : ways, isAccess: false, now)
+        if egress.faulty != 0 { noteWaiting(message, onRoute: queue.jobs[key].route) }
+        let again = max(time, now.instant) + .seconds(1) + .minutes(1) * random.fraction()
+        for recipient in recipients {
+            queue[message].recipients[Int(recipient)].tries -= 1
+            queue[message].recipients[Int(recipient)].state = .waiting(until: again)
+            queue[message].recipients[Int(recipient)].lastReply = reply.description
+        }
+        endJob(key, now, &effects)
+    }
+
+    private mutating func choose(for key: JobKey, excluding others: Router.Mask, isNullSender: Bool, _ now: Now)
+        -> Router.Choice
+    {
+        var idle: Router.Mask = 0
+        for lane in outbound.lanes.indices {
+            router.ready[lane] = outbound.lanes[lane].countWaiting()
+            if outbound.lanes[lane].idle.isEmpty || outbound.lanes[lane].domains != nil { continue }
+            idle |= 1 << Router.Mask(lane)
+        }
+        let (route, provider, excluded) = (
+            queue.jobs[key].route, queue.jobs[key].provider, queue.jobs[key].tried | queue.jobs[key].lacking | others
+        )
+        let avoided = avoidedUpstreams(for: key, now)
+        if let lane = queue.jobs[key].greylisting?.lane, !avoided.has(upstream: lane) {
+            let choice = router.choose(
+                route: route, provider: provider, excluding: excluded | ~(1 << Router.Mask(lane)),
+                isNullSender: isNullSender, random: &random, at: now.instant)
+            if choice == .upstream(lane) || choice == .probe(lane) { return choice }
+        }
+        if avoided != 0, let lane = chooseAlternative(for: key, to: avoided, idle: idle, now) { return .upstream(lane) }
+        let choice = router.choose(
+            route: route, provider: provider, excluding: excluded, isNullSender: isNullSender, idle: idle,
+            random: &random, at: now.instant)
+        switch choice {
+        case .noneTrusted where queue.jobs[key].tried == 0: break
+        case .noneFree where queue.jobs[key].tried == 0 && router.limits.hasPaces: break
+        default: return choice
+        }
+        // The block or throttling may be specific to other senders. Ignore it unless this sender was rejected too.
+        let message = queue.jobs[key].message
+        let place = place(of: message, queue.jobs[key].recipients[0], provider)
+        if outbound.refusedSenders.contains(queue[message].senderKey, at: place, now.instant) { return choice }
+        return router.choose(
+            route: route, provider: provider, excluding: excluded, isNullSender: isNullSender, idle: idle,
+            heedsOthers: false, random: &random, at: now.instant)
+    }
+
+    /// Removes a job from its lane. Returns false if it is running, or its outcome is being written.
+    mutating func withdraw(_ key: JobKey) -> Bool {
+        switch queue.jobs[key].place {
+        case .ready(let lane):
+            let standing = queue.jobs[key].standing
+            outbound.lanes[lane].remove(key, at: standing)
+            leaveLane(key, lane)
+            // Later jobs for the same domain may have used up their turns to open a connection, so give the first a new turn.
+            if case .domain(let line, _, _, _) = standing { renewTurn(at: line, lane) }
+        case .unplaced: break
+        case .running, .settling: return false
+        }
+        return true
+    }
+
+    /// The retry interval after this many tries on a route, with ±10 % jitter.
+    ///
+    /// - Parameter age: Limits the step, so that early tries, as after a reload, do not advance the schedule.
+    mutating func retryWait(tries: UInt32, age: Duration, route: Int?) -> Duration {
+        let steps = route.flatMap { router.retry(route: $0) } ?? configuration.retry
+        var (step, earliest) = (steps.first ?? .minutes(5), Duration.zero)
+        for next in steps.prefix(Int(tries)).dropFirst() {
+            earliest += step * 0.9
+            if age < earliest { break }
+            step = next
+        }
+        return step * (0.9 + 0.2 * random.fraction())
+    }
+}

@@ -1,0 +1,83 @@
+internal import Primitives
+internal import SMTP
+
+/// A pass over the queue after a change that may concern any message. Each turn of the loop does a part of it.
+struct QueueReview: Sendable {
+    /// The most slots checked in one turn.
+    static let perTurn = 1000
+
+    /// Counts the changes of upstreams, routes and rules. Each job has the generation in which it was made.
+    var generation: UInt32 = 0
+    /// The generation of the last change of upstreams or routes, and of the last change of each recipient domain's
+    /// rules.
+    var routesChanged: UInt32 = 0
+    var rulesChanged: [String: UInt32] = [:]
+    /// The slots that remain to be checked.
+    var jobs = 0..<0
+    var messages = 0..<0
+    /// The job slots that remain to be checked for jobs waiting in a congested lane.
+    var congested = 0..<0
+
+    var isDone: Bool { jobs.isEmpty && messages.isEmpty && congested.isEmpty }
+}
+
+extension Node {
+    /// Checks the next batch of jobs, and restarts those whose route or rule may have changed.
+    mutating func reviewJobs(_ now: Now, _ effects: inout [NodeEffect]) {
+        let places = waits.review.jobs.prefix(QueueReview.perTurn)
+        waits.review.jobs.removeFirst(places.count)
+        var outdated: [(id: MessageID, job: JobKey)] = []
+        queue.jobs.forEach(in: places) { key, job in
+            if job.generation < waits.review.routesChanged || hasOtherRule(key) {
+                outdated.append((queue[job.message].id, key))
+            }
+        }
+        // Restart their tries, oldest message first. Running transactions continue.
+        for (_, job) in outdated.sorted(by: { $0.id < $1.id }) where queue.jobs.contains(job) {
+            let key = queue.jobs[job].message
+            guard queue[key].pendingCommand == nil, withdrawWhole(job, of: key, now) else { continue }
+            beginTry(key, now, &effects)
+        }
+        if queue.jobs.count == 0 { waits.review.rulesChanged = [:] }
+    }
+
+    private func hasOtherRule(_ key: JobKey) -> Bool {
+        let (generation, message) = (queue.jobs[key].generation, queue.jobs[key].message)
+        return generation != waits.review.generation
+            && queue.jobs[key].recipients.contains {
+                generation < waits.review.rulesChanged[queue[message].recipients[Int($0)].address.domainKey] ?? 0
+            }
+    }
+
+    /// Ends a job that was just taken from its lane, if a new rule or an unsubscription may apply to it, or its journal is
+    /// paused. False if the job may proceed.
+    mutating func takeBackForRule(_ key: JobKey, _ lane: Int, _ now: Now) -> Bool {
+        let message = queue.jobs[key].message
+        guard hasOtherRule(key) || isPaused(queue[message].journal) || mayHaveUnsubscribed(key),
+            queue[message].pendingCommand == nil
+        else { return false }
+        leaveLane(key, lane)
+        returnRecipients(of: key, to: message, now)
+        queue.scheduleAfterJob(message, at: now.instant)
+        return true
+    }
+
+    /// Recomputes the due times that depend on the time of day, after a step of the wall clock or a change of delivery
+    /// windows.
+    mutating func reviewMessages(_ now: Now) {
+        let places = waits.review.messages.prefix(QueueReview.perTurn)
+        waits.review.messages.removeFirst(places.count)
+        var (scheduled, awaitingOpening) = ([MessageKey](), [MessageKey]())
+        queue.forEach(in: places) { key, message in
+            if message.isScheduled, case .until = message.options.hold { scheduled.append(key) }
+            if message.awaitsOpening { awaitingOpening.append(key) }
+        }
+        for key in scheduled {
+            let before = queue[key].nextDue
+            queue[key].scheduleStart(now)
+            // Reschedule only if the message is now due earlier. Otherwise its old entry fires early and reschedules it.
+            if let before, let due = queue[key].nextDue, before - due > .seconds(1) { queue.schedule(key) }
+        }
+        for key in awaitingOpening { queue.endWaitForOpening(of: key, now) }
+    }
+}

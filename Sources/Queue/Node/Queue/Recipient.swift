@@ -1,0 +1,85 @@
+internal import Primitives
+internal import SMTP
+
+struct Recipient: Sendable {
+    enum State: Hashable, Sendable {
+        /// The recipient's next try begins at this time.
+        case waiting(until: Instant)
+        /// The recipient is part of a job.
+        case busy(JobKey)
+        /// Due, but its destination is backed off (`Destinations`).
+        case parked(ParkedKey)
+        /// Due, and no upstream of its route can be used (`StalledMessages`).
+        case stalled
+        /// Held until an operator releases it.
+        case held
+        case finished(Finish)
+
+        var isFinished: Bool { if case .finished = self { true } else { false } }
+    }
+
+    enum Finish: String, Hashable, Sendable { case delivered, failed, expired, cancelled }
+
+    // Ordered to avoid padding: a queue can have a million of these.
+    let address: Address
+    var tries: UInt32 = 0
+    var state: State
+    /// The attempt that is in flight or never got an outcome; 0 for none.
+    var openAttempt: UInt32 = 0
+    var upstream = ""
+    @Rare private var exception: Exception? = nil
+
+    init(_ address: Address, until due: Instant) {
+        self.address = address
+        state = .waiting(until: due)
+    }
+
+    var isFinished: Bool { state.isFinished }
+}
+
+extension Recipient {
+    /// State that only deferred or redirected recipients need.
+    private struct Exception: Sendable {
+        var lastReply = ""
+        var accessRefused: Instant?
+        var greylisting: Greylisting?
+        var redirect = ""
+        var released = WallTime(milliseconds: 0)
+    }
+
+    /// The last rejection, or the reason why the recipient was postponed.
+    var lastReply: String {
+        get { exception?.lastReply ?? "" }
+        set { if newValue != lastReply { change { $0.lastReply = newValue } } }
+    }
+
+    /// When an upstream first denied relaying to this recipient, or blocked it.
+    var accessRefused: Instant? {
+        get { exception?.accessRefused }
+        set { if newValue != accessRefused { change { $0.accessRefused = newValue } } }
+    }
+
+    /// Set if the last rejection was greylisting.
+    var greylisting: Greylisting? {
+        get { exception?.greylisting }
+        set { if newValue != greylisting { change { $0.greylisting = newValue } } }
+    }
+
+    /// The upstream that an operator chose instead of the route, until the next outcome; empty if there is none.
+    var redirect: String {
+        get { exception?.redirect ?? "" }
+        set { if newValue != redirect { change { $0.redirect = newValue } } }
+    }
+
+    /// When an operator last released the recipient. Rules that are older no longer hold it.
+    var released: WallTime {
+        get { exception?.released ?? WallTime(milliseconds: 0) }
+        set { if newValue != released { change { $0.released = newValue } } }
+    }
+
+    private mutating func change(_ body: (inout Exception) -> Void) {
+        var changed = exception ?? Exception()
+        body(&changed)
+        exception = changed
+    }
+}

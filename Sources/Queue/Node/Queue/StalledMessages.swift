@@ -1,0 +1,143 @@
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// Messages that are due while no upstream of their route can be used.
+///
+/// They have no jobs, which would double their memory. When an upstream recovers or fails again, all are checked, in
+/// batches over several turns because there may be a million.
+struct StalledMessages: Sendable {
+    /// The stalled messages in order of arrival. Some may have been finished or tried since.
+    private var messages = Deque<MessageKey>()
+    /// The number of messages that wait for each upstream.
+    private var counts: [Int]
+    /// The same counts per journal, without zeros.
+    private var countsByJournal: [JournalID: [Int: Int]] = [:]
+    /// The upstreams that have recovered, and those that have failed again, since the current pass began.
+    private(set) var returned: Router.Mask = 0
+    private(set) var failed: Router.Mask = 0
+    /// The number of messages that the current pass still has to check.
+    private(set) var left = 0
+
+    init(upstreams: Int) { counts = Array(repeating: 0, count: upstreams) }
+
+    mutating func addUpstream() { counts.append(0) }
+
+    func count(for upstream: Int) -> Int { counts[upstream] }
+
+    mutating func append(_ key: MessageKey) { messages.append(key) }
+
+    mutating func count(_ change: Int, for upstreams: Router.Mask, in journal: JournalID) {
+        var ofJournal = countsByJournal.removeValue(forKey: journal) ?? [:]
+        for upstream in counts.indices where upstreams.has(upstream: upstream) {
+            counts[upstream] += change
+            let count = ofJournal[upstream, default: 0] + change
+            ofJournal[upstream] = count == 0 ? nil : count
+        }
+        if !ofJournal.isEmpty { countsByJournal[journal] = ofJournal }
+    }
+
+    /// The upstreams that each journal's messages wait for.
+    var upstreamsByJournal: [JournalID: Router.Mask] {
+        countsByJournal.mapValues { $0.keys.reduce(0) { $0 | Router.Mask(upstream: $1) } }
+    }
+
+    mutating func look(returned: Router.Mask = 0, failed: Router.Mask = 0) {
+        self.returned |= returned
+        self.failed |= failed
+        left = messages.count
+    }
+
+    /// Removes and returns the next message to check; nil when the pass is complete.
+    mutating func next() -> MessageKey? {
+        guard left > 0, let key = messages.popFirst() else {
+            (returned, failed, left) = (0, 0, 0)
+            return nil
+        }
+        left -= 1
+        return key
+    }
+}
+
+extension Node {
+    /// The most messages checked in one turn.
+    private static let stalledPerTurn = 1000
+
+    /// Ends a job that has no usable upstream. Its recipients are stalled until one recovers.
+    mutating func stall(_ key: JobKey, _ now: Now, _ effects: inout [NodeEffect]) {
+        let message = queue.jobs[key].message
+        let isNullSender = queue[message].reversePath == nil
+        let upstreams = router.mask(route: queue.jobs[key].route, isNullSender: isNullSender) & ~queue.jobs[key].lacking
+        for lane in outbound.lanes.indices
+        where upstreams & 1 << Router.Mask(lane) != 0 && outbound.lanes[lane].domains != nil {
+            let domain = domain(of: key)
+            outbound.lanes[lane].domains?.want(domain)
+        }
+        for recipient in queue.jobs[key].recipients {
+            queue[message].recipients[Int(recipient)].state = .stalled
+        }
+        queue[message].isBacklog = true
+        waits.stalled.count(1, for: upstreams & ~queue[message].stalledBy, in: queue[message].journal)
+        queue[message].stalledBy |= upstreams
+        if !queue[message].isInStalledMessages { waits.stalled.append(message) }
+        queue[message].isInStalledMessages = true
+        endJob(key, now, &effects)
+    }
+
+    /// Makes the message's stalled recipients due again, without counting the try that stalled.
+    mutating func endStall(of key: MessageKey, _ now: Now) {
+        guard queue[key].stalledBy != 0 else { return }
+        waits.stalled.count(-1, for: queue[key].stalledBy, in: queue[key].journal)
+        queue[key].stalledBy = 0
+        for position in queue[key].recipients.indices where queue[key].recipients[position].state == .stalled {
+            queue[key].recipients[position].tries -= 1
+            queue[key].recipients[position].state = .waiting(until: now.instant)
+        }
+    }
+
+    /// Checks a batch of stalled messages. Those whose upstream has recovered are tried; those whose upstream failed
+    /// again may expire or get a delay warning.
+    mutating func attendStalled(_ now: Now, _ effects: inout [NodeEffect]) {
+        guard state == .serving else { return }
+        var turns = Node.stalledPerTurn
+        while turns > 0, let key = waits.stalled.next() {
+            turns -= 1
+            guard queue.contains(key) else { continue }
+            queue[key].isInStalledMessages = false
+            let upstreams = queue[key].stalledBy
+            if upstreams & waits.stalled.returned != 0 {
+                endStall(of: key, now)
+                beginTry(key, now, &effects)
+            } else if upstreams & waits.stalled.failed != 0, waits.lifetimes.mayBeOver(queue[key], now) {
+                giveUpStalled(key, after: upstreams & waits.stalled.failed, now, &effects)
+            } else if upstreams != 0 {
+                queue[key].isInStalledMessages = true
+                waits.stalled.append(key)
+            }
+        }
+    }
+
+    private mutating func giveUpStalled(
+        _ key: MessageKey, after failed: Router.Mask, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        let lane = failed.trailingZeroBitCount
+        let reason = router.health[lane].lastFailure ?? "unreachable"
+        let reply = Reply(
+            451, 4, 4, 1, "No upstream could be reached: \(outbound.lanes[lane].upstream.name): \(reason)")
+        let waiting = queue[key].recipients.indices.filter { queue[key].recipients[$0].state == .stalled }
+        endStall(of: key, now)
+        for job in claimJobs(of: waiting, key, begun: now.wall, now) {
+            uncount(job)
+            let recipients = queue.jobs[job].recipients
+            let lifetime = router.lifetime(route: queue.jobs[job].route)
+            if waits.lifetimes.isOver(queue[key], route: lifetime, begun: now.wall, now) {
+                end(job, with: recipients.map { ($0, .expired(reply)) }, now, &effects)
+            } else if waits.lifetimes.isWarningDue(queue[key], now) {
+                // Only the first job warns, because that sets `hasWarned` for the whole message.
+                end(job, with: recipients.map { ($0, .stillWaiting(reply)) }, now, &effects)
+            } else {
+                stall(job, now, &effects)
+            }
+        }
+    }
+}

@@ -1,0 +1,62 @@
+/// A Bloom filter that grows: it tells without reading the disk that most keys are not in the store.
+///
+/// It takes 2 to 4 bytes per key. Each layer wrongly contains about one key in a thousand. Keys cannot be removed.
+package struct KeyFilter: Sendable {
+    package struct Hash: Sendable {
+        fileprivate let first: UInt64
+        fileprivate let second: UInt64
+
+        /// FNV-1a, spread by multiplications. A collision costs only a lookup.
+        package init(_ key: String) {
+            var hash: UInt64 = 0xcbf2_9ce4_8422_2325
+            for byte in key.utf8 { hash = (hash ^ UInt64(byte)) &* 0x100_0000_01b3 }
+            func spread(_ value: UInt64) -> UInt64 {
+                let product = value.multipliedFullWidth(by: 0x9e37_79b9_7f4a_7c15)
+                return product.high ^ product.low
+            }
+            first = spread(hash)
+            second = spread(first)
+        }
+    }
+
+    private static let keysPerWord = 4
+    private static let smallestLayer = 1 << 16
+
+    private var layers: [[UInt64]] = []
+    private var capacity = 0
+    private var count = 0
+
+    var isEmpty: Bool { count == 0 }
+
+    func mayContain(_ hash: Hash) -> Bool {
+        let (first, second) = (KeyFilter.bits(hash.first), KeyFilter.bits(hash.second))
+        return layers.contains { words in
+            words[KeyFilter.word(hash.first, of: words.count)] & first == first
+                && words[KeyFilter.word(hash.second, of: words.count)] & second == second
+        }
+    }
+
+    mutating func insert(_ hash: Hash) {
+        guard !mayContain(hash) else { return }
+        if count == capacity {
+            let added = max(capacity, KeyFilter.smallestLayer)
+            layers.append([UInt64](repeating: 0, count: added / KeyFilter.keysPerWord))
+            capacity += added
+        }
+        count += 1
+        let (last, words) = (layers.count - 1, layers[layers.count - 1].count)
+        layers[last][KeyFilter.word(hash.first, of: words)] |= KeyFilter.bits(hash.first)
+        layers[last][KeyFilter.word(hash.second, of: words)] |= KeyFilter.bits(hash.second)
+    }
+
+    /// The word that a hash selects. `count` is a power of two.
+    private static func word(_ hash: UInt64, of count: Int) -> Int { Int(hash >> 24) & (count - 1) }
+
+    private static func bits(_ hash: UInt64) -> UInt64 {
+        var bits: UInt64 = 1 &<< hash
+        bits |= 1 &<< (hash >> 6)
+        bits |= 1 &<< (hash >> 12)
+        bits |= 1 &<< (hash >> 18)
+        return bits
+    }
+}

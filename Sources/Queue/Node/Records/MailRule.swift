@@ -1,0 +1,231 @@
+package import Cluster
+package import Primitives
+internal import SMTP
+
+/// Administrative rules for future mail: a cluster record `rule/…`.
+package struct MailRule: Hashable, Sendable {
+    /// The mail that a rule applies to. Addresses and domains are in lower case.
+    package enum Subject: Hashable, Sendable {
+        case user(String)
+        /// The sender: `ann@example.net`, `@example.net` for a whole domain, `<>` for bounces.
+        case from(String)
+        case toDomain(String)
+        /// An authenticated user's mail to one mailbox provider, or to a domain without a known provider.
+        case userAt(String, provider: String)
+        /// Like `userAt`, for an unauthenticated client's IP address.
+        case clientAt(String, provider: String)
+    }
+
+    package enum Action: Hashable, Sendable {
+        /// Reject the mail at MAIL, or at RCPT if the subject is a destination.
+        case reject
+        /// Accept the mail, and hold it before its first try. A rule for a destination holds it before any try.
+        case hold
+        /// Use this upstream instead of the route, at each try.
+        case redirect(upstream: String)
+    }
+
+    package static let prefix = "rule/"
+    /// The most rules in the cluster. Operators must be able to read through them.
+    package static let maximumCount = 1000
+
+    package var subject: Subject
+    package var action: Action
+    package var by: String
+    package var reason: String
+    package var at: WallTime
+    /// When the rule expires; nil if it never does.
+    package var until: WallTime?
+
+    package init(
+        _ subject: Subject, _ action: Action, by: String, reason: String, at: WallTime, until: WallTime? = nil
+    ) {
+        self.subject = subject
+        self.action = action
+        self.by = by
+        self.reason = reason
+        self.at = at
+        self.until = until
+    }
+
+    /// The record's key. A subject can have one suspension, and a destination also one redirection.
+    package var key: String {
+        if case .redirect = action { return MailRule.redirection + subject.key }
+        return MailRule.suspension + subject.key
+    }
+
+    private static let suspension = "rule/suspend/"
+    private static let redirection = "rule/redirect/"
+
+    package static func key(suspending subject: Subject) -> String { suspension + subject.key }
+    package static func key(redirecting subject: Subject) -> String { redirection + subject.key }
+
+    /// Nil for a record that this version does not understand.
+    package init?(_ record: ClusterRecord) {
+        guard let texts = RecordTexts(record.value) else { return nil }
+        let isRedirection = record.key.hasPrefix(bytes: MailRule.redirection)
+        guard isRedirection || record.key.hasPrefix(bytes: MailRule.suspension) else { return nil }
+        let prefix = isRedirection ? MailRule.redirection : MailRule.suspension
+        guard let subject = record.key.removing(prefix: prefix).flatMap(Subject.init(key:)) else { return nil }
+        switch texts[.action] {
+        case "reject" where !isRedirection: action = .reject
+        case "hold" where !isRedirection: action = .hold
+        case "redirect" where isRedirection && !texts[.upstream].isEmpty:
+            action = .redirect(upstream: texts[.upstream])
+        default: return nil
+        }
+        self.subject = subject
+        by = texts[.by]
+        reason = texts[.reason]
+        at = texts.at
+        until = record.expiry
+    }
+
+    package var write: RecordWrite {
+        var texts = RecordTexts()
+        texts[.action] = action.word
+        if case .redirect(let upstream) = action { texts[.upstream] = upstream }
+        texts[.by] = String(by.prefix(64))
+        texts[.reason] = String(reason.prefix(400))
+        texts.at = at
+        return RecordWrite(key: key, value: texts.bytes, expiry: until)
+    }
+
+    package func isInForce(at now: WallTime) -> Bool { until.map { now < $0 } ?? true }
+
+    /// The reply to a rejected client: temporary if the rule expires, otherwise permanent. It omits the reason, so that
+    /// an attacker with a stolen account does not learn what was noticed.
+    var refusal: Reply {
+        let what = "Mail \(subject.words) is suspended here"
+        if let until {
+            return Reply(450, 4, 7, 1, "\(what) until \(until.rfc3339); ask the administrator".printableASCII(400))
+        }
+        return Reply(550, 5, 7, 1, "\(what); ask the administrator".printableASCII(400))
+    }
+}
+
+extension MailRule.Action {
+    package var word: String {
+        switch self {
+        case .reject: "reject"
+        case .hold: "hold"
+        case .redirect: "redirect"
+        }
+    }
+}
+
+extension MailRule.Subject {
+    init?(key: String) {
+        let parts = key.split(bytes: "/", maxSplits: 1)
+        guard parts.count == 2 else { return nil }
+        let value = parts[1]
+        switch parts[0] {
+        case "user": self = .user(value)
+        case "from": self = .from(value)
+        case "to": self = .toDomain(value)
+        case "userat", "clientat":
+            let place = value.split(bytes: "/", maxSplits: 1)
+            guard place.count == 2 else { return nil }
+            self =
+                parts[0] == "userat" ? .userAt(place[1], provider: place[0]) : .clientAt(place[1], provider: place[0])
+        default: return nil
+        }
+    }
+
+    var key: String {
+        switch self {
+        case .user(let name): "user/" + name
+        case .from(let sender): "from/" + sender
+        case .toDomain(let domain): "to/" + domain
+        case .userAt(let name, let provider): "userat/\(provider)/\(name)"
+        case .clientAt(let address, let provider): "clientat/\(provider)/\(address)"
+        }
+    }
+
+    /// The subject as a phrase, such as `of user shop`, `from ann@example.net` or `to example.org`.
+    package var words: String {
+        switch self {
+        case .user(let name): "of user \(name)"
+        case .from(let sender): "from \(sender.removing(prefix: "@") ?? sender)"
+        case .toDomain(let domain): "to \(domain)"
+        case .userAt(let name, let provider): "of user \(name) to \(provider)"
+        case .clientAt(let address, let provider): "from client \(address) to \(provider)"
+        }
+    }
+}
+
+struct MailRules: Sendable {
+    private(set) var all: [String: MailRule] = [:]
+    private var suspensions: [MailRule.Subject: MailRule] = [:]
+    private var redirections: [MailRule.Subject: MailRule] = [:]
+    /// The earliest time at which a rule expires.
+    private(set) var nextEnd: WallTime?
+    /// The `ClusterRecords.changes(ofKind:)` at which the rules were read.
+    private(set) var changes: UInt64 = 0
+
+    init() {}
+
+    init(_ rules: [MailRule], changes: UInt64) {
+        self.changes = changes
+        for rule in rules {
+            all[rule.key] = rule
+            if case .redirect = rule.action {
+                redirections[rule.subject] = rule
+            } else {
+                suspensions[rule.subject] = rule
+            }
+            if let until = rule.until { nextEnd = nextEnd.map { min($0, until) } ?? until }
+        }
+    }
+
+    var isEmpty: Bool { all.isEmpty }
+
+    private func suspension(_ subject: MailRule.Subject, at now: WallTime) -> MailRule? {
+        suspensions[subject].flatMap { $0.isInForce(at: now) ? $0 : nil }
+    }
+
+    /// The suspension that applies to this user or sender. A rejection takes precedence over a hold.
+    func suspension(user: String, sender: Address?, at now: WallTime) -> MailRule? {
+        guard !suspensions.isEmpty else { return nil }
+        var found: [MailRule?] = []
+        if !user.isEmpty { found.append(suspension(.user(user), at: now)) }
+        if let sender {
+            found.append(suspension(.from(sender.description.lowercased()), at: now))
+            found.append(suspension(.from("@" + sender.domainKey), at: now))
+        } else {
+            found.append(suspension(.from("<>"), at: now))
+        }
+        let all = found.compactMap { $0 }
+        return all.first { $0.action == .reject } ?? all.first
+    }
+
+    /// The suspension of this user (or unauthenticated client) at `place`, which is a provider's name or a domain.
+    func suspension(user: String, client: @autoclosure () -> String, at place: String, at now: WallTime) -> MailRule? {
+        guard !suspensions.isEmpty else { return nil }
+        let subject: MailRule.Subject =
+            user.isEmpty ? .clientAt(client(), provider: place) : .userAt(user, provider: place)
+        return suspension(subject, at: now)
+    }
+
+    func suspension(to recipient: Address, at now: WallTime) -> MailRule? {
+        suspensions.isEmpty ? nil : suspension(.toDomain(recipient.domainKey), at: now)
+    }
+
+    /// The name of the upstream to use for this recipient instead of its route, if any.
+    func redirection(to recipient: Address, at now: WallTime) -> String? {
+        guard !redirections.isEmpty, let rule = redirections[.toDomain(recipient.domainKey)], rule.isInForce(at: now),
+            case .redirect(let upstream) = rule.action
+        else { return nil }
+        return upstream
+    }
+
+    func suspensionReply(user: String, sender: Address?, at now: WallTime) -> Reply? {
+        guard let rule = suspension(user: user, sender: sender, at: now), rule.action == .reject else { return nil }
+        return rule.refusal
+    }
+
+    func suspensionReply(to recipient: Address, at now: WallTime) -> Reply? {
+        guard let rule = suspension(to: recipient, at: now), rule.action == .reject else { return nil }
+        return rule.refusal
+    }
+}

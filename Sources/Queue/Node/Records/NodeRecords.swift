@@ -1,0 +1,198 @@
+package import Cluster
+package import Primitives
+
+/// The time of the next digest of cluster records, and the writes that wait for a majority.
+struct RecordsExchange: Sendable {
+    struct Asker: Sendable {
+        let ticket: Ticket
+        let version: RecordVersion
+    }
+
+    var next: Instant
+    var askers: [Asker] = []
+}
+
+/// Replicates, stores and applies cluster records (`queue.md`, 'What is not in a journal').
+extension Node {
+    /// The keys of cluster records. They must not change, because other versions read them.
+    enum RecordKey {
+        static func drain(_ node: String) -> String { "drain/\(node)" }
+        static let forgotten = "forgotten/"
+        static func forgotten(_ disk: ReplicaID) -> String { "forgotten/\(disk.node)/\(disk.disk.bits)" }
+        static let upstream = "upstream/"
+        static let version = "cluster/version/"
+        static func version(_ version: UInt32) -> String { "cluster/version/\(version)" }
+        static func off(_ upstream: String) -> String { "upstream/\(upstream)/off" }
+    }
+
+    /// Loads the file of cluster records, or nil if there is none yet. Call this before `start`.
+    package mutating func recover(records file: [UInt8]?) throws(RecordsError) {
+        if let file { shared.records = try ClusterRecords(me: configuration.replica, file: file) }
+    }
+
+    mutating func record(
+        _ ticket: Ticket, _ writes: [RecordWrite], by: String, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        do throws(RecordsError) {
+            let version = try shared.records.set(writes, at: now.wall)
+            shared.exchange.askers.append(RecordsExchange.Asker(ticket: ticket, version: version))
+            if let note = Note(suppressionsIn: writes, by: by) { effects.append(.note(note)) }
+            recordsChanged(now, &effects)
+        } catch {
+            effects.append(.recorded(ticket, refused: error.description))
+        }
+    }
+
+    // MARK: The exchange
+
+    /// Once per heartbeat: expires and applies records, and sends each peer a digest of those on this disk.
+    mutating func exchangeRecords(_ now: Now, _ effects: inout [NodeEffect]) {
+        guard now.instant >= shared.exchange.next else { return }
+        shared.exchange.next = now.instant + cluster.settings.pulseInterval
+        shared.records.expire(at: now.wall)
+        applyQuarantine(now, &effects)
+        readRules(now, &effects)
+        reviewOutages(now, &effects)
+        countSuppressions(now)
+        storeRecords(&effects)
+        sendRecordDigests(&effects)
+        followVersion(now, &effects)
+    }
+
+    private func sendRecordDigests(_ effects: inout [NodeEffect]) {
+        for peer in cluster.acquainted.sorted() {
+            effects.append(.cluster(.send(peer, .recordsDigest(shared.records.digest(for: peer)))))
+        }
+    }
+
+    mutating func recordsDigestReceived(
+        _ digest: RecordsDigest, from peer: ReplicaID, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        shared.records.acknowledged(by: peer, digest)
+        if let delta = shared.records.delta(for: digest) { effects.append(.cluster(.send(peer, .recordsDelta(delta)))) }
+        answerRecordAskers(&effects)
+    }
+
+    mutating func recordsDeltaReceived(
+        _ delta: RecordsDelta, from peer: ReplicaID, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        switch shared.records.merge(delta, from: peer) {
+        case .nothing: break
+        case .changed: recordsChanged(now, &effects)
+        case .wantsMore:
+            effects.append(.cluster(.send(peer, .recordsDigest(shared.records.digest(for: peer)))))
+            recordsChanged(now, &effects)
+        }
+    }
+
+    // MARK: The disk
+
+    private mutating func storeRecords(_ effects: inout [NodeEffect]) {
+        guard let writing = shared.records.fileToStore() else { return }
+        effects.append(.cluster(.disk(.storeRecords(writing.bytes, at: writing.offset, version: writing.mark.number))))
+    }
+
+    mutating func recordsStored(_ version: UInt64, _ now: Now, _ effects: inout [NodeEffect]) {
+        shared.records.stored(through: DiskMark(version))
+        storeRecords(&effects)
+        for peer in cluster.acquainted.sorted() {
+            effects.append(.cluster(.send(peer, .recordsDigest(shared.records.digest(for: peer)))))
+            if let delta = shared.records.delta(forPeer: peer) {
+                effects.append(.cluster(.send(peer, .recordsDelta(delta))))
+            }
+        }
+        answerRecordAskers(&effects)
+    }
+
+    private mutating func answerRecordAskers(_ effects: inout [NodeEffect]) {
+        guard !shared.exchange.askers.isEmpty else { return }
+        let known = cluster.acquainted
+        shared.exchange.askers.removeAll { asker in
+            guard shared.records.isHeld(asker.version, byMajorityOf: known) else { return false }
+            effects.append(.recorded(asker.ticket, refused: nil))
+            return true
+        }
+    }
+
+    // MARK: Applying records
+
+    mutating func recordsChanged(_ now: Now, _ effects: inout [NodeEffect]) {
+        storeRecords(&effects)
+        countSuppressions(now)
+        applyRecords(now, &effects)
+    }
+
+    /// Puts the cluster records into effect. It is idempotent, and called after every change.
+    mutating func applyRecords(_ now: Now, _ effects: inout [NodeEffect]) {
+        guard storage.recovery.isOver else { return }
+        followVersion(now, &effects)
+        applyRoutingRecords(now)
+        applyQuarantine(now, &effects)
+        readRules(now, &effects)
+        for lane in outbound.lanes.indices {
+            let isOff = shared.records.value(RecordKey.off(outbound.lanes[lane].upstream.name), at: now.wall) != nil
+            if router.health[lane].isDisabled != isOff { enableUpstream(lane, !isOff, now, &effects) }
+        }
+        applyGivenUpDisks(now, &effects)
+        for disk in cluster.acquainted where isForgotten(disk, at: now) {
+            carryOut(cluster.forget(disk, at: now.instant), now, &effects)
+            shared.records.forget(disk)
+            effects.append(.forgotten(disk))
+        }
+        followDrain(
+            record: shared.records.value(RecordKey.drain(configuration.replica.node), at: now.wall), now, &effects)
+    }
+
+    /// `baton node forget`: removes all disks of the named node from the cluster, except one that is alive.
+    mutating func forget(_ ticket: Ticket, _ node: String, _ now: Now, _ effects: inout [NodeEffect]) {
+        let known = cluster.acquainted.filter { $0.node == node }
+        guard !known.isEmpty else { return effects.append(.recorded(ticket, refused: "no such node: \(node)")) }
+        let disks = known.subtracting(cluster.live(at: now.instant)).sorted()
+        guard let last = disks.last else {
+            return effects.append(.recorded(ticket, refused: "\(node) is still running; drain and stop it first"))
+        }
+        for disk in disks {
+            // Only the last write needs the ticket: when a majority has it, that majority has the earlier ones too.
+            let value = Array("forgotten".utf8)
+            if disk == last {
+                record(ticket, [RecordWrite(key: RecordKey.forgotten(disk), value: value)], by: "", now, &effects)
+            } else if (try? shared.records.set(RecordKey.forgotten(disk), to: value, expiry: nil, at: now.wall)) == nil
+            {
+                return effects.append(.recorded(ticket, refused: RecordsError.full(.control).description))
+            }
+        }
+    }
+
+    var recordsProblems: [Problem] {
+        ClusterRecords.Budget.allCases.compactMap { budget in
+            let fullness = shared.records.fullness(of: budget)
+            guard fullness > 0.9 else { return nil }
+            let effect =
+                budget == .control
+                ? "no rule, key or ban can be added"
+                : "no suppression can be added, and hard bounces no longer suppress addresses"
+            return Problem(
+                .recordsFull, severity: .warning, subject: budget.name,
+                summary: "the cluster's \(budget.name) are \(Int(fullness * 100)) % full (the limit is "
+                    + "\(ClusterRecords.maximumRecords) records or \(ClusterRecords.maximumBytes >> 20) MiB)",
+                effect: fullness >= 1 ? effect : "once they are full, \(effect)",
+                baton: "deletes expired bans, counters and suppressions after 7 days",
+                you: budget == .control
+                    ? "find what creates so many, and reuse the names of removed rules and credentials: baton audit"
+                    : "once all nodes are upgraded, lift the limit: \(VersionGate.finalizeCommand)")
+        }
+    }
+
+    /// The parts between `prefix` and `suffix` of the matching keys, such as the NAME in `upstream/NAME/off`.
+    func recordedNames(prefix: String, suffix: String = "", at now: Now) -> [String] {
+        shared.records.records(prefix: prefix, at: now.wall).compactMap { record in
+            record.key.removing(prefix: prefix)?.removing(suffix: suffix)
+        }
+    }
+
+    /// The record with this key, including its writer and time; nil if it is missing, removed or expired.
+    package func recorded(_ key: String, at now: Now) -> ClusterRecord? {
+        guard shared.records.value(key, at: now.wall) != nil else { return nil }
+        return shared.records.record(key)
+    }
+}

@@ -1,0 +1,115 @@
+package import Cluster
+internal import Primitives
+package import SMTP
+
+/// What a lookup in the store found, including removed and expired entries.
+package struct StoredSuppressions: Sendable {
+    private(set) var records: [String: ClusterRecord] = [:]
+
+    package init() {}
+    package init(_ found: [ClusterRecord]) { for record in found { records[record.key] = record } }
+
+    package var isEmpty: Bool { records.isEmpty }
+}
+
+package enum SuppressionEvent: Sendable {
+    /// From now on the list is in the store. Until `keysLoaded`, every address needs a lookup.
+    case storeOpened
+    /// These keys are in the store.
+    case keys([KeyFilter.Hash])
+    case keysLoaded
+    /// Whether other nodes may have keys that this node's store lacks. Every address then needs a lookup.
+    case behind(Bool)
+    /// Some keys in the preceding `.keys` event belong to unsubscriptions.
+    case unsubscribed
+    /// These cluster records are now durable in the store, and can be dropped.
+    case moved([ClusterRecord])
+    case found(Ticket, StoredSuppressions)
+}
+
+package enum SuppressionRequest: Sendable {
+    /// Answered by `found`.
+    case find(Ticket, keys: [String])
+    case change(SuppressionChange)
+}
+
+/// What a node knows about the suppressions in the store without reading the disk.
+struct SuppressionIndex: Sendable {
+    enum State { case unused, loading, loaded }
+
+    var state = State.unused
+    var isBehind = false
+    var filter = KeyFilter()
+    var unsubscribedAt = Instant(nanoseconds: .min)
+    /// Tries that wait for a lookup.
+    var tries: [Ticket: (message: MessageKey, forced: [Int])] = [:]
+
+    var mayHaveEntries: Bool { state == .loading || isBehind || !filter.isEmpty }
+
+    func mayContain(_ key: String) -> Bool { state == .loading || isBehind || filter.mayContain(KeyFilter.Hash(key)) }
+}
+
+/// From cluster version 2 on, the suppression list is in the store (`store.md`). Before a check, the caller looks the address up
+/// there, unless the Bloom filter rules it out, and passes the result in.
+extension Node {
+    mutating func handle(_ event: SuppressionEvent, _ now: Now, _ effects: inout [NodeEffect]) {
+        switch event {
+        case .storeOpened: shared.suppressions.index.state = .loading
+        case .keys(let hashes): for hash in hashes { shared.suppressions.index.filter.insert(hash) }
+        case .keysLoaded: shared.suppressions.index.state = .loaded
+        case .behind(let isBehind): shared.suppressions.index.isBehind = isBehind
+        case .unsubscribed: shared.suppressions.index.unsubscribedAt = now.instant
+        case .moved(let records):
+            shared.records.drop(records)
+            recordsChanged(now, &effects)
+        case .found(let ticket, let stored):
+            guard let (key, forced) = shared.suppressions.index.tries.removeValue(forKey: ticket), queue.contains(key)
+            else { return }
+            guard state == .serving else { return queue.schedule(key) }
+            beginTry(key, forcing: forced, stored: stored, now, &effects)
+        }
+    }
+
+    /// The suppressions that are still in the cluster records, including removed and expired ones.
+    package mutating func suppressionRecords() -> [ClusterRecord] { shared.records.all(ofKind: Suppression.kind) }
+
+    /// The keys to look up for `blockedRecipientReply`; nearly always none.
+    package mutating func keysToCheck(atRCPT address: Address) -> [String] {
+        shared.suppressions.index.mayHaveEntries && checksAtSubmission ? storedKeys(of: address) : []
+    }
+
+    package mutating func keysToCheck(atAcceptanceOf submission: Submission) -> [String] {
+        guard shared.suppressions.index.mayHaveEntries, configuration.suppressions.check == .auto,
+            submission.suppressedRecipients == nil
+        else { return [] }
+        return submission.envelope.recipients.map { Suppression.key($0.description) }
+            .filter { shared.suppressions.index.mayContain($0) }
+    }
+
+    /// Starts the suppression lookup that a try needs, and returns true if there is one. The try restarts when the result arrives.
+    mutating func awaitsLookup(_ key: MessageKey, forcing forced: [Int], _ effects: inout [NodeEffect]) -> Bool {
+        let checksList = configuration.suppressions.check == .routing
+        guard checksList || queue[key].list != nil, shared.suppressions.index.mayHaveEntries else {
+            return false
+        }
+        var keys: [String] = []
+        // Look up all unfinished recipients, because more may be due by the time the result arrives.
+        for position in queue[key].recipients.indices where !queue[key].recipients[position].isFinished {
+            let address = queue[key].recipients[position].address
+            keys += (checksList ? storedKeys(of: address) : []) + unsubscriptionKeys(of: position, key)
+        }
+        guard !keys.isEmpty else { return false }
+        let ticket = ticket()
+        shared.suppressions.index.tries[ticket] = (key, forced)
+        effects.append(.suppressions(.find(ticket, keys: keys)))
+        return true
+    }
+
+    private mutating func storedKeys(of address: Address) -> [String] {
+        var keys: [String] = []
+        let (own, domain) = (Suppression.key(address.description), Suppression.key("@" + address.domainKey))
+        if shared.suppressions.index.mayContain(own) { keys.append(own) }
+        if shared.suppressions.index.mayContain(domain) { keys.append(domain) }
+        return keys
+    }
+}

@@ -1,0 +1,107 @@
+package import Cluster
+package import Primitives
+package import SMTP
+
+/// An address that gets no mail, or a whole domain: a cluster record `suppression/ADDRESS`.
+package struct Suppression: Hashable, Sendable {
+    package enum Cause: String, Hashable, Sendable, CaseIterable {
+        /// Added through the API, by an operator or a program.
+        case hand
+        /// An upstream reported that the mailbox does not exist.
+        case bounce
+        /// The recipient complained about a message.
+        case complaint
+    }
+
+    package static let kind = "suppression"
+    package static let prefix = "suppression/"
+    /// The longest address, in bytes, that fits into a record's key.
+    package static let maximumAddress = ClusterRecords.maximumKey - prefix.utf8.count
+
+    /// The address in its original case, or `@example.com` for a whole domain.
+    package var address: String
+    package var cause: Cause
+    package var reason: String
+    package var by: String
+    package var upstream: String
+    /// The SMTP user or API key whose mail caused the entry; empty if there is none or it is unknown.
+    package var user = ""
+    package var at: WallTime
+    /// When the entry expires; nil if it never does.
+    package var until: WallTime?
+
+    package init(
+        address: String, cause: Cause, reason: String, by: String, upstream: String = "", at: WallTime,
+        until: WallTime?
+    ) {
+        self.address = address
+        self.cause = cause
+        self.reason = reason
+        self.by = by
+        self.upstream = upstream
+        self.at = at
+        self.until = until
+    }
+
+    /// The record's key. It ignores case in the local part too: few systems distinguish it, and mailing someone who has
+    /// complained is the greater harm.
+    package static func key(_ address: String) -> String { prefix + address.lowercased() }
+
+    /// Nil for a record that this version does not understand.
+    package init?(_ record: ClusterRecord) {
+        guard let key = record.key.removing(prefix: Suppression.prefix), let texts = RecordTexts(record.value) else {
+            return nil
+        }
+        let spelled = texts[.address]
+        address = spelled.isEmpty ? key : spelled
+        cause = Cause(rawValue: texts[.cause]) ?? .hand
+        reason = texts[.reason]
+        by = texts[.by]
+        upstream = texts[.upstream]
+        user = texts[.user]
+        at = texts.at
+        until = record.expiry
+    }
+
+    package var write: RecordWrite {
+        var texts = RecordTexts()
+        if address != address.lowercased() { texts[.address] = address }
+        texts[.cause] = cause.rawValue
+        texts[.reason] = String(reason.prefix(Suppression.maximumReason))
+        texts[.by] = String(by.prefix(64))
+        texts[.upstream] = upstream
+        texts[.user] = user
+        texts.at = at
+        return RecordWrite(key: Suppression.key(address), value: texts.bytes, expiry: until)
+    }
+
+    /// Whether Baton added the entry. No one field proves it: imported entries have causes, and an operator may be named "baton".
+    package var isAutomatic: Bool { by == Node.ownName && cause != .hand && !upstream.isEmpty && until != nil }
+
+    /// Whether this user's mail caused the entry. An API key can see, delete and bypass only such entries.
+    package func isCaused(by user: String) -> Bool { isAutomatic && !user.isEmpty && self.user == user }
+
+    /// The longest reason that is stored, in characters.
+    package static let maximumReason = 400
+
+    /// The reply to RCPT, or the reason in the bounce, for a suppressed recipient.
+    package var refusal: Reply {
+        let why = reason.isEmpty ? "" : ": " + reason.printableASCII(160)
+        let what = address.removing(prefix: "@").map { "All of \($0)" } ?? "This address"
+        return Reply(
+            550, 5, 1, 1,
+            "\(what.printableASCII(280)) has been on the suppression list since "
+                + "\(at.rfc3339.prefix(10)) (\(cause.words))\(why)"
+        )
+    }
+}
+
+extension Suppression.Cause {
+    package var words: String {
+        switch self {
+        case .hand: "added manually"
+        case .bounce: "after a bounce"
+        case .complaint: "after a complaint"
+        }
+    }
+}

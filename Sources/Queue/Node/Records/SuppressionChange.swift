@@ -1,0 +1,50 @@
+package import Cluster
+internal import Primitives
+
+/// A change that Baton itself makes to the suppression list. Its effect depends on the existing entries, so it is evaluated
+/// where those are: in the cluster records, or in the store.
+package enum SuppressionChange: Sendable {
+    /// Adds the entry, unless the address is already suppressed for about as long.
+    case add(Suppression)
+    /// Removes the entries with these keys that bounces caused. Complaints and an operator's entries remain.
+    case withdraw([String])
+
+    package var keys: [String] {
+        switch self {
+        case .add(let entry): [Suppression.key(entry.address)]
+        case .withdraw(let keys): keys
+        }
+    }
+
+    /// What to write and to log, given the entries in force by key; nil if nothing changes.
+    package func effect(on existing: (String) -> Suppression?) -> (writes: [RecordWrite], note: Note)? {
+        switch self {
+        case .add(var entry):
+            if let old = existing(Suppression.key(entry.address)) {
+                // Extending the entry by a day or less is not worth a write to every disk of the cluster.
+                guard let end = old.until, let until = entry.until, end + .days(1) < until else { return nil }
+                // Extend an operator's entry instead of making it automatic, so that the address is still rejected at RCPT.
+                if !old.isAutomatic {
+                    entry = old
+                    entry.until = until
+                }
+            }
+            return ([entry.write], .suppressed(entry))
+        case .withdraw(let keys):
+            let writes = keys.filter { existing($0).map { $0.isAutomatic && $0.cause == .bounce } ?? false }
+                .map { RecordWrite(key: $0, value: nil) }
+            return Note(suppressionsIn: writes, by: Node.ownName).map { (writes, $0) }
+        }
+    }
+}
+
+extension Note {
+    /// One log entry for all suppressions among these writes; nil if there are none.
+    package init?(suppressionsIn writes: [RecordWrite], by: String) {
+        let mine = writes.filter { $0.key.hasPrefix(bytes: Suppression.prefix) }
+        guard let first = mine.first else { return nil }
+        let added = mine.count { !$0.value.isEmpty }
+        let address = mine.count == 1 ? first.key.removing(prefix: Suppression.prefix) ?? "" : ""
+        self = .suppressionsChanged(added: added, removed: mine.count - added, address: address, by: by)
+    }
+}

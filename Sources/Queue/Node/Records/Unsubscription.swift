@@ -1,0 +1,66 @@
+internal import Cluster
+internal import Primitives
+package import SMTP
+
+/// A recipient who has left one list of one user. Mail that belongs to no list is not affected.
+package struct Unsubscription: Hashable, Sendable {
+    /// Distinguishes the keys of unsubscriptions from those of suppressions in lookups.
+    package static let prefix = "unsubscribe/"
+    package static let refusal = Reply(550, 5, 7, 1, "The recipient has unsubscribed from this list")
+
+    package var user: String
+    package var list: String
+    /// In lower case.
+    package var address: String
+
+    package init(user: String, list: String, address: String) {
+        (self.user, self.list) = (user, list)
+        self.address = Address(parsed: Array(address.utf8)).withASCIIDomain.description.lowercased()
+    }
+
+    /// The key in the store. None of its parts can contain a tab.
+    package var key: String { listKey + address }
+
+    /// The prefix of all keys of this list. The Bloom filter has it in place of the key of an unsubscribed address that was erased.
+    package var listKey: String { "\(user)\t\(list)\t" }
+
+    package init?(key: String) {
+        let parts = key.split(bytes: "\t", maxSplits: 2, omittingEmptySubsequences: false)
+        guard parts.count == 3 else { return nil }
+        (user, list, address) = (parts[0], parts[1], parts[2])
+    }
+}
+
+extension Node {
+    /// The keys to look up before list mail goes to this recipient; nearly always none.
+    mutating func unsubscriptionKeys(of position: Int, _ key: MessageKey, includingErased: Bool = true) -> [String] {
+        guard let list = queue[key].list, shared.suppressions.index.mayHaveEntries else { return [] }
+        // Unsubscribe links name the recipient as it was submitted, which an alias may have replaced.
+        let original = queue[key].options.recipient(position).originalAddress
+        let addresses = [queue[key].recipients[position].address, original].compactMap { $0?.description }
+        let user = queue[key].userName
+        return [list, MailingList.all]
+            .flatMap { list in addresses.map { Unsubscription(user: user, list: list, address: $0) } }
+            .filter {
+                shared.suppressions.index.mayContain(Unsubscription.prefix + $0.key)
+                    || includingErased && shared.suppressions.index.mayContain(Unsubscription.prefix + $0.listKey)
+            }
+            .map { Unsubscription.prefix + $0.key }
+    }
+
+    mutating func isUnsubscribed(_ position: Int, _ key: MessageKey, _ stored: StoredSuppressions, _ now: Now) -> Bool {
+        !stored.isEmpty
+            && unsubscriptionKeys(of: position, key).contains { stored.records[$0]?.isVisible(at: now.wall) == true }
+    }
+
+    /// Whether a recipient may have unsubscribed while the job waited for a connection.
+    mutating func mayHaveUnsubscribed(_ job: JobKey) -> Bool {
+        let message = queue.jobs[job].message
+        guard queue[message].list != nil, shared.suppressions.index.unsubscribedAt >= queue.jobs[job].queued else {
+            return false
+        }
+        return queue.jobs[job].recipients.contains {
+            !unsubscriptionKeys(of: Int($0), message, includingErased: false).isEmpty
+        }
+    }
+}

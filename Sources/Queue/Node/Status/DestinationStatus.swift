@@ -1,0 +1,63 @@
+internal import Primitives
+
+/// Reports backed-off destinations for `status`.
+extension Destinations {
+    /// `status` reports a problem when at least this many messages are parked.
+    static let problematic = 100
+
+    /// The number of domains that are backed off. Most tracked domains are not.
+    var limitedCount: Int {
+        var count = 0
+        all.forEach { _, destination in if destination.phase != .counting { count += 1 } }
+        return count
+    }
+
+    /// The backed-off destinations with the most parked messages.
+    func worst(_ most: Int, at now: Now) -> [NodeStatus.DestinationStatus] {
+        var found: [(parked: Int, since: Instant, key: DestinationKey)] = []
+        all.forEach { key, destination in
+            if destination.phase != .counting { found.append((destination.parked.count, destination.since, key)) }
+        }
+        found.sort { ($1.parked, $0.since, $0.key.slot) < ($0.parked, $1.since, $1.key.slot) }
+        return found.prefix(most).map { status(of: $0.key, at: now) }
+    }
+
+    private func status(of key: DestinationKey, at now: Now) -> NodeStatus.DestinationStatus {
+        let destination = all[key]
+        var state = NodeStatus.DestinationStatus.State.opening
+        var nextProbe: Duration?
+        switch destination.phase {
+        case .counting: break
+        case .closed(let until):
+            state = .closed
+            nextProbe = max(.zero, until - now.instant)
+        case .open(let window): if window == 1 { state = .probing }
+        }
+        return NodeStatus.DestinationStatus(
+            domain: String(decoding: destination.domain, as: UTF8.self), state: state,
+            parked: destination.parked.count, failures: destination.failures,
+            since: now.wall + (destination.since - now.instant), nextProbe: nextProbe,
+            lastReply: destination.lastReply.description)
+    }
+
+    /// A single problem for all backed-off destinations, which names the worst and counts the others.
+    func problem(at now: Now) -> Problem? {
+        guard parkedCount >= Destinations.problematic, let worst = worst(1, at: now).first else { return nil }
+        let others = limitedCount - 1
+        let since = (now.wall - worst.since).short
+        let baton: String
+        switch worst.state {
+        case .closed:
+            let next = (worst.nextProbe ?? .zero).short
+            baton = "probes it with one message at a time, next in \(next); sends the rest as soon as it accepts mail"
+        case .probing: baton = "is probing it with one message; sends the rest as soon as it accepts mail"
+        case .opening: baton = "increases the sending rate with each message that it accepts"
+        }
+        return Problem(
+            .destinationDeferred, severity: .warning,
+            summary: "\(worst.domain) has been deferring mail since \(since): \(worst.lastReply)"
+                + (others > 0 ? " · \(others) other domain\(others == 1 ? "" : "s") too" : ""),
+            effect: "\(parkedCount) messages wait without delaying other mail; none bounces before its lifetime ends",
+            baton: baton, you: "list all destinations: baton queue summary --by destination")
+    }
+}

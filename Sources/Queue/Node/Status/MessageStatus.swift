@@ -1,0 +1,103 @@
+package import Primitives
+internal import SMTP
+
+/// A snapshot of an unfinished message, for operators.
+package struct MessageStatus: Sendable {
+    package enum State: String, Sendable, CaseIterable {
+        case due, sending, retrying, waitingForUpstream = "waiting for upstream", held, scheduled, cancelled
+    }
+
+    package struct RecipientStatus: Sendable {
+        package var address: String
+        /// `delivered`, `failed`, `due`, `sending`, `retrying`, `waiting for upstream`, `held`, `scheduled`,
+        /// `cancelled`, `expired`.
+        package var state: String
+        package var tries: Int
+        package var due: WallTime?
+        package var lastReply: String
+        package var upstream: String
+    }
+
+    package var id: MessageID
+    package var journal: JournalID
+    package var state: State
+    package var accepted: WallTime
+    package var sender: String
+    /// The authenticated user's name; empty if there is none.
+    package var user = ""
+    package var recipients: [RecipientStatus]
+    package var size: ByteCount
+    package var messageIDField: String
+    package var attempts: Int
+    package var isUncertain: Bool
+    package var due: WallTime?
+    package var content: ContentReference
+    /// Where `StoredField.read` finds the message's stored fields; nil if it has none.
+    package var acceptFrame: UInt64?
+    /// The positions of the unfinished recipients that match the filter; nil when no filter was applied.
+    package var selected: [Int]?
+}
+
+extension Node {
+    package func message(_ id: MessageID, at now: Now) -> MessageStatus? {
+        queue.key(of: id).map { describe(queue[$0], at: now) }
+    }
+
+    func describe(_ message: borrowing Message, at now: Now) -> MessageStatus {
+        MessageStatus(
+            id: message.id, journal: message.journal, state: state(of: message, at: now), accepted: message.accepted,
+            sender: message.reversePath?.description ?? "<>", user: message.userName,
+            recipients: message.recipients.enumerated().map { position, recipient in
+                MessageStatus.RecipientStatus(
+                    address: recipient.address.description, state: word(for: position, of: message, at: now),
+                    tries: Int(recipient.tries), due: due(of: recipient, at: now), lastReply: recipient.lastReply,
+                    upstream: recipient.upstream)
+            }, size: ByteCount(bytes: message.size),
+            messageIDField: String(decoding: message.messageIDField, as: UTF8.self), attempts: Int(message.attempts),
+            isUncertain: message.isUncertain,
+            due: (message.nextTry ?? message.nextDue).map { now.wall + ($0 - now.instant) },
+            content: content(of: message), acceptFrame: message.acceptFrame)
+    }
+
+    func state(of message: borrowing Message, at now: Now) -> MessageStatus.State {
+        if message.isCancelled { return .cancelled }
+        var state = MessageStatus.State.held
+        for recipient in message.recipients {
+            switch recipient.state {
+            case .busy(let job):
+                if queue.jobs.contains(job) { return .sending }
+            case .stalled: state = .waitingForUpstream
+            case .parked where state == .held || state == .retrying: state = .due
+            case .waiting(let at) where state == .held || state == .retrying:
+                state = at <= now.instant ? .due : message.isScheduled ? .scheduled : .retrying
+            case .parked, .waiting, .held, .finished: break
+            }
+        }
+        return state
+    }
+
+    /// Nil for a finished recipient.
+    func state(of recipient: Int, in message: borrowing Message, at now: Now) -> MessageStatus.State? {
+        switch message.recipients.state(recipient) {
+        case .waiting(let at): at <= now.instant ? .due : message.isScheduled ? .scheduled : .retrying
+        case .parked: .due
+        case .busy: .sending
+        case .stalled: .waitingForUpstream
+        case .held: message.removal(of: recipient) == nil ? .held : .cancelled
+        case .finished: nil
+        }
+    }
+
+    private func word(for recipient: Int, of message: borrowing Message, at now: Now) -> String {
+        if case .finished(let finish) = message.recipients.state(recipient) { return finish.rawValue }
+        return state(of: recipient, in: message, at: now)?.rawValue ?? ""
+    }
+
+    private func due(of recipient: Recipient, at now: Now) -> WallTime? {
+        switch recipient.state {
+        case .waiting(let at): now.wall + (at - now.instant)
+        case .parked(let entry): now.wall + (waits.destinations.wait(of: entry, at: now.instant) ?? .zero)
+        case .busy, .stalled, .held, .finished: nil
+        }
+    }
+}

@@ -1,0 +1,162 @@
+internal import Journal
+package import Primitives
+package import Routing
+internal import SMTP
+
+/// Explains to an operator which upstream a message would use now, and why.
+package struct RouteExplanation: Sendable {
+    package struct Upstream: Sendable {
+        package var name: String
+        package var why: Explanation
+    }
+
+    package enum Matched: Hashable, Sendable {
+        /// A configured route, by its index.
+        case configured(Int)
+        /// `delivery.bounces.upstreams`.
+        case bounces
+        /// No route matched, so all upstreams are eligible.
+        case none
+        /// An operator has redirected the destination (`queue redirect`), which overrides all routes.
+        case redirected
+    }
+
+    package var matched: Matched
+    /// The mailbox provider's name; `other` if the domain has no known provider.
+    package var provider: String
+    package var upstreams: [Upstream]
+    /// The upstream that would get the message; nil if none can take it now.
+    package var next: String?
+    /// With direct delivery, a line for each of the domain's mail hosts. The shell fills this in.
+    package var mailHosts: [String] = []
+    /// When the route's delivery window opens; nil if it is open now.
+    package var opening: WallTime?
+    /// The reference time for `upstreams[].why.nextProbe`.
+    package var now: Instant
+}
+
+/// An upstream's reputation at each provider, and its use of limits and budgets.
+package struct UpstreamTrust: Sendable {
+    package struct Provider: Sendable {
+        package var name: String
+        package var trust: Trust
+    }
+
+    package var name: String
+    /// The upstream's overall reputation, from 0 to 100.
+    package var trust: Int
+    /// Whether feedback reports the delivery status of the upstream's mail.
+    package var hasFeedback: Bool
+    /// The requested provider, or else all with notable results, lowest trust first.
+    package var providers: [Provider]
+    package var limits: [LimitUse]
+    package var spent: Cost.Spent
+    /// The reference time for `providers[].trust.nextProbe` and `.since`.
+    package var now: Instant
+}
+
+extension Node {
+    package mutating func explain(_ subject: RouteSubject, at now: Now) -> RouteExplanation {
+        let recipient = Recipient(subject.recipient, until: now.instant)
+        let redirection = redirection(of: recipient, now)
+        let route = redirection ?? router.route(for: subject)
+        // Use a copy, because a lookup caches its result and a query must not change the node.
+        var providers = router.providers
+        let provider = providers.provider(of: subject.recipient.domainKey)
+        let isNullSender = subject.sender == nil
+        let mail = OutlierDetector.Scope(
+            sender: subject.sender?.senderKey(user: subject.facts.user) ?? 0,
+            destination: RecentRefusals.Place(subject.recipient, provider).number)
+        var ejected: Router.Mask = 0
+        for lane in outbound.lanes.indices
+        where outbound.lanes[lane].outliers.share(of: mail, at: now.instant) == 0
+            || now.instant < outbound.lanes[lane].congestedUntil
+        {
+            ejected |= Router.Mask(upstream: lane)
+        }
+        if !router.hasUsable(
+            route: route, provider: provider, excluding: ejected, isNullSender: isNullSender, at: now.instant)
+        {
+            ejected = 0
+        }
+        let next = router.next(
+            route: route, provider: provider, isNullSender: isNullSender, ejected: ejected, idle: idleMask,
+            random: random,
+            at: now.instant)
+        return RouteExplanation(
+            matched: redirection == nil ? matched(route) : .redirected, provider: providers.name(provider),
+            upstreams: router.explain(
+                route: route, provider: provider, isNullSender: isNullSender, ejected: ejected, at: now.instant
+            )
+            .map { RouteExplanation.Upstream(name: router.upstreams[$0.upstream].name, why: $0) },
+            next: next.map { router.upstreams[$0].name }, opening: router.opening(route: route, after: now.wall),
+            now: now.instant)
+    }
+
+    private func matched(_ route: Int) -> RouteExplanation.Matched {
+        guard let position = router.position(ofRoute: route) else { return .none }
+        let first = configuration.bounces.upstreams.isEmpty ? 0 : 1
+        if position < first { return .bounces }
+        return position - first < configuration.routes.count ? .configured(position - first) : .none
+    }
+
+    /// Nil if the upstream or the requested provider is unknown.
+    ///
+    /// - Parameter provider: A provider's name or one of its domains.
+    package func trust(of upstream: String, at provider: String?, _ now: Now) -> UpstreamTrust? {
+        guard let index = router.upstream(named: upstream) else { return nil }
+        var found: [UpstreamTrust.Provider] = []
+        if let provider {
+            guard let id = providerID(provider) else { return nil }
+            let trust = router.reputation.trust(upstream: index, provider: id, at: now.instant)
+            found = [UpstreamTrust.Provider(name: router.providers.name(id), trust: trust)]
+        } else {
+            for (lane, id, trust) in router.reputation.notable(at: now.instant) where lane == index {
+                found.append(UpstreamTrust.Provider(name: router.providers.name(id), trust: trust))
+            }
+        }
+        return UpstreamTrust(
+            name: upstream, trust: router.reputation.trust(upstream: index, at: now.instant),
+            hasFeedback: router.reputation.hasFeedback(upstream: index, at: now.instant), providers: found,
+            limits: router.limits.used(upstream: index, at: now.instant), spent: router.cost.spent(upstream: index),
+            now: now.instant)
+    }
+
+    private func providerID(_ text: String) -> ProviderID? {
+        var providers = router.providers
+        let name = text.lowercased()
+        if name == providers.name(.other) { return .other }
+        let byName = providers.id(named: name)
+        // `id(named:)` registers an unknown name in the copy, so check that the original has it.
+        if byName != .other, router.providers.name(byName) == name { return byName }
+        let byDomain = providers.provider(of: name)
+        return byDomain == .other && !name.contains(".") ? nil : byDomain
+    }
+
+    /// Clears an upstream's bad reputation on all nodes, and retries the mail that waits for it. A nil upstream or
+    /// provider means all of them.
+    mutating func resetTrust(
+        of upstream: String?, at provider: String?, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        var id: ProviderID?
+        if let provider {
+            guard let known = providerID(provider) else { return }
+            id = known
+        }
+        for index in router.upstreams.indices where upstream == nil || router.upstreams[index].name == upstream {
+            router.reputation.reset(upstream: index, provider: id, at: now.instant)
+            waits.upstreams.endWaits(for: index, now)
+            // One provider's rejections may explain the upstream's failures, but no bounce storm and no refusal of all mail.
+            let isGeneral = outbound.lanes[index].results.lastHold != nil || router.health[index].isRefusing
+            if id == nil || !isGeneral { forgetFailures(of: index) }
+            guard id == nil else { continue }
+            router.health[index].probeNow(at: now.instant)
+            probe(index, now, &effects)
+        }
+    }
+
+    /// The upstreams with an idle connection that could take any message.
+    var idleMask: Router.Mask {
+        outbound.lanes.indices.reduce(0) { outbound.lanes[$1].isIdle ? $0 | 1 << Router.Mask($1) : $0 }
+    }
+}

@@ -1,0 +1,106 @@
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// The problems of an upstream that accepts connections, but fails or delays mail.
+extension Node {
+    /// A stall is reported from this length on, even if no mail has moved because of it.
+    private static let reportedStall = Duration.seconds(15)
+    /// Congestion is reported for this long after mail last moved because of it.
+    private static let reportedCongestion = Duration.seconds(30)
+
+    /// The upstream's current trouble; nil if it has none that is worth reporting.
+    func trouble(of lane: Int, at now: Now) -> UpstreamStatus.Trouble? {
+        let results = outbound.lanes[lane].results
+        let ejections = outbound.lanes[lane].outliers.active(at: now.instant)
+        let stall = outbound.lanes[lane].open > 0 ? outbound.lanes[lane].stalledFor : nil
+        let move = outbound.lanes[lane].lastMove
+        let isFailing = results.isFailing(at: now.instant) || !ejections.isEmpty
+        let isCongested =
+            now.instant - outbound.lanes[lane].congestedUntil < Node.reportedCongestion
+            && move.map { now.instant - $0.at < Node.reportedCongestion } == true
+        guard isFailing || isCongested || stall ?? .zero >= Node.reportedStall else { return nil }
+        let times = outbound.lanes[lane].responseTimes
+        let recentMove = move.flatMap {
+            isCongested || !ejections.isEmpty || now.instant - $0.at < .minutes(5) ? $0 : nil
+        }
+        return UpstreamStatus.Trouble(
+            failureShare: isFailing ? results.rate.share : 0, reply: isFailing ? results.lastFailure?.reply : nil,
+            delaySeconds: (stall ?? (isSlow(lane) ? times.recent : nil))?.inSeconds,
+            usualSeconds: times.usual?.inSeconds,
+            ejectedFor: ejections.map(\.label),
+            ejectedSeconds: ejections.map { max(.zero, $0.until - now.instant).inSeconds }.max(),
+            movedTo: outbound.lanes.indices.filter { recentMove?.upstreams.has(upstream: $0) == true }
+                .map { outbound.lanes[$0].upstream.name })
+    }
+
+    func failureProblem(_ lane: Int, at now: Now) -> Problem? {
+        guard let trouble = trouble(of: lane, at: now) else { return nil }
+        let name = outbound.lanes[lane].upstream.name
+        var symptoms: [String] = []
+        let inRow = outbound.lanes[lane].results.run.failures
+        if trouble.reply != nil, inRow > 1 {
+            symptoms.append("failed its last \(inRow) transactions")
+        } else if trouble.reply != nil {
+            symptoms.append("failed \(Int((trouble.failureShare * 100).rounded())) % of its recent transactions")
+        }
+        if let delay = trouble.delaySeconds {
+            let usual = trouble.usualSeconds.map { " (usually \(Duration.seconds($0).short))" } ?? ""
+            symptoms.append("takes \(Duration.seconds(delay).short) or more to reply\(usual)")
+        }
+        var baton = "tries other upstreams at once, and ejects this one if they do better"
+        if let left = trouble.ejectedSeconds {
+            let more = trouble.ejectedFor.count > 3 ? " and more" : ""
+            baton =
+                "has ejected it for \(trouble.ejectedFor.prefix(3).joined(separator: ", "))\(more); "
+                + (left > 0 ? "tries it again in \(Duration.seconds(left).short)" : "is restoring its share")
+        }
+        let isStuck = inRow > 0 && trouble.failureShare > 0.9
+        return Problem(
+            .upstreamFailing, severity: trouble.movedTo.isEmpty && isStuck ? .degraded : .warning, subject: name,
+            summary: "\(name) "
+                + (symptoms.isEmpty ? "accepts less mail than is waiting" : symptoms.joined(separator: " and ")),
+            says: trouble.reply, effect: effect(of: trouble), baton: baton,
+            you: "check the provider's status page and your account: baton upstreams show \(name) · once it is fixed: "
+                + "baton upstreams reset \(name)")
+    }
+
+    private func effect(of trouble: UpstreamStatus.Trouble?) -> String {
+        guard let others = trouble?.movedTo, !others.isEmpty else {
+            return "mail that no other upstream accepts is delayed"
+        }
+        return "the mail went to \(others.joined(separator: " and "))"
+    }
+
+    func refusalProblem(_ lane: Int, at now: Now) -> Problem? {
+        guard router.health[lane].isRefusing else { return nil }
+        let (name, run) = (outbound.lanes[lane].upstream.name, outbound.lanes[lane].results.run)
+        let hasOthers = router.health.indices.contains { router.health[$0].isUsable && !router.health[$0].isRefusing }
+        return Problem(
+            .upstreamRefusing, severity: hasOthers ? .warning : .degraded, subject: name,
+            summary: "\(name) rejected the last \(run.failures) transactions", says: run.lastReply?.description,
+            effect: effect(of: trouble(of: lane, at: now)),
+            baton:
+                "prefers the route's other upstreams, and uses one connection to this one until it accepts a message",
+            you: "check the account, its relay permission and its allowed senders; then: baton upstreams reset \(name)")
+    }
+
+    /// Begins when mail is held. Lasts while the storm does, and for up to a day while mail that it held may still be waiting for the operator.
+    func stormProblem(_ lane: Int, hasHeldMail: Bool, at now: Now) -> Problem? {
+        let results = outbound.lanes[lane].results
+        let isStorm = results.isBounceStorm(at: now.instant)
+        guard let hold = results.lastHold, isStorm || hasHeldMail && now.instant - hold < .days(1) else { return nil }
+        let name = outbound.lanes[lane].upstream.name
+        return Problem(
+            .bounceStorm, severity: .degraded, subject: name,
+            summary: isStorm
+                ? "\(name) rejects nearly all mail: \(results.words) results are 5xx replies that do not clearly concern a recipient"
+                : "\(name) rejected nearly all mail for a while, and that mail is still held",
+            says: isStorm ? results.run.lastReply?.description : nil,
+            effect: "mail rejected this way is held, not bounced",
+            baton: "keeps sending, and stops holding mail once deliveries succeed again",
+            you: "find the cause: baton upstreams show \(name) · once it is fixed: "
+                + "baton upstreams reset \(name), baton queue release --upstream \(name) · if the rejections are "
+                + "correct: baton queue bounce --upstream \(name)")
+    }
+}

@@ -1,0 +1,30 @@
+package import Cluster
+package import Primitives
+
+/// Internal state that the simulator reads to check its invariants. No decision of the node depends on these queries.
+extension Node {
+    /// Visits each journal that this node owns or is taking over.
+    package func eachOwned(_ body: (JournalID, [ReplicaID], JournalOwner) -> Void) {
+        for id in cluster.journals.keys {
+            if let owner = cluster.journals[id]?.owner { body(id, cluster.journals[id]?.replicas ?? [], owner) }
+        }
+    }
+
+    /// Visits each journal that this process has owned, with its last epoch as the owner and the commit offset it
+    /// reached.
+    package func eachCommitted(_ body: (JournalID, _ epoch: UInt64, _ end: UInt64) -> Void) {
+        for held in journals.values where held.applied > 0 { body(held.id, held.epoch, held.applied) }
+    }
+
+    package func owner(of id: JournalID) -> JournalOwner? { cluster.journals[id]?.owner }
+
+    /// Every journal of which this node keeps a copy or a promise.
+    package var heldJournals: [JournalID] { cluster.journals.keys }
+
+    package func holdsLease(_ id: JournalID, at now: Now) -> Bool {
+        cluster.holdsLease(id, for: .zero, at: now.instant)
+    }
+
+    /// Whether this node's copy ends with a `retire` frame, or once did.
+    package func holdsRetired(_ id: JournalID) -> Bool { cluster.journals[id]?.copy.retiredEnd != nil }
+}

@@ -1,0 +1,201 @@
+package import Cluster
+package import Primitives
+internal import Routing
+
+/// A snapshot of a node, from which `baton status`, `/api/v1/status`, `/metrics` and `/readyz` are built.
+package struct NodeStatus: Sendable {
+    /// A `drained` node only stores copies. A `stalled` one has withdrawn because its disk completes no writes.
+    package enum State: String, Sendable { case starting, serving, draining, drained, stalled }
+
+    package struct PairTrust: Hashable, Sendable {
+        package var upstream: String
+        package var provider: String
+        /// The upstream's reputation at the provider, from 0 to 100.
+        package var trust: Int
+    }
+
+    /// A recipient domain that defers.
+    package struct DestinationStatus: Sendable {
+        package enum State: String, Sendable {
+            /// No mail is sent to the domain until the next probe.
+            case closed
+            /// One message is being sent as a probe.
+            case probing
+            /// The domain accepts mail again, and its window grows with each delivery.
+            case opening
+        }
+
+        package var domain: String
+        package var state: State
+        package var parked: Int
+        /// The number of consecutive deferred transactions, and the time of the first.
+        package var failures: Int
+        package var since: WallTime
+        package var nextProbe: Duration?
+        package var lastReply: String
+    }
+
+    package struct JournalStatus: Sendable {
+        package enum Role: String, Sendable {
+            /// `blind` means that the node cannot use its copy, which is from a newer version or damaged.
+            case owner, takingOver = "taking over", claiming, replica, blind
+        }
+
+        package struct Copy: Sendable {
+            package var replica: ReplicaID
+            /// The offset up to which the owner knows this copy to be durable; nil if this node does not know.
+            package var acknowledged: UInt64?
+            package var isAlive: Bool
+        }
+
+        package var id: JournalID
+        package var role: Role
+        package var isSealed: Bool
+        package var epoch: UInt64
+        /// The node to which this node has promised the journal.
+        package var owner: ReplicaID?
+        /// The time left of this node's lease or promise; nil if it never ends, as with a single replica.
+        package var leaseLeft: Duration?
+        package var bytes: ByteCount
+        package var committed: UInt64
+        package var unfinished: Int
+        package var copies: [Copy]
+        /// The node that is receiving a copy in order to replace a lost one.
+        package var joining: Copy?
+        /// False while a copy that start-up found damaged has not caught up.
+        package var isWhole: Bool
+    }
+
+    /// A peer's state, according to gossip.
+    package struct PeerStatus: Sendable {
+        package var replica: ReplicaID
+        package var isAlive: Bool
+        package var isConnected: Bool
+        /// The time since the peer's gossip last changed; nil if none was ever received.
+        package var silentFor: Duration?
+        /// Whether the peer's closed port has proved that its process is dead.
+        package var isProvedDead: Bool
+        /// The peer's gossip values: `state`, `address`, `version`, `zone` and others.
+        package var says: [String: [UInt8]]
+        package var isForgotten: Bool
+    }
+
+    /// A recent takeover of another node's journal, for the `TAKEOVER` line of `status`.
+    package struct Takeover: Sendable {
+        package var journal: JournalID
+        package var epoch: UInt64
+        package var from: String
+        package var at: WallTime
+        package var messages: Int
+        package var uncertain: Int
+        /// The time from the takeover to the first delivery.
+        package var firstDelivery: Duration?
+    }
+
+    package var state: State
+    package var isReady: Bool
+    package var time: WallTime
+    package var queue: QueueStatus
+    package var recent: RecentTotals
+    package var acceptedPerSecond = 0.0
+    package var sentPerSecond = 0.0
+    package var upstreams: [UpstreamStatus]
+    /// The pairs of upstream and provider with a reduced reputation.
+    package var trust: [PairTrust]
+    /// The backed-off destinations with the most parked messages: at most `destinationsShown` of all
+    /// `destinationsDeferred`.
+    package var destinations: [DestinationStatus] = []
+    package var destinationsDeferred = 0
+    /// The number of parked messages, each counted once per destination.
+    package var parked = 0
+    package static let destinationsShown = 20
+    package var journals: [JournalStatus]
+    package var peers: [PeerStatus]
+    package var takeovers: [Takeover]
+    /// The drains, disabled upstreams, rules and suppressions that are in force in the cluster records.
+    package var drainedNodes: [String]
+    package var disabledUpstreams: [String]
+    package var rules: [MailRule] = []
+    package var suppressions = 0
+    /// Whether this node's store has everything that the live nodes have; nil before cluster version 2.
+    package var isStoreCurrent: Bool?
+    package var versions = VersionGate()
+    /// The number of addresses that are banned from logging in.
+    package var bans = 0
+    /// The number of replicas that a new journal would have; 0 if none can be opened.
+    package var replicas: Int
+    package var diskFree: ByteCount
+    package var diskTotal: ByteCount
+    package var problems: [Problem]
+    package var counters: NodeCounters
+}
+
+/// Monotonic counters since the start of the process.
+package struct NodeCounters: Sendable {
+    package struct ResultKey: Hashable, Sendable {
+        package var upstream: String
+        package var status: String
+        /// The mailbox provider; `other` for domains without a known one.
+        package var provider: String
+        /// The `ReplyClass` of a rejection; otherwise empty.
+        package var replyClass: String
+    }
+
+    package var accepted: UInt64 = 0
+    /// The resubmissions that were recognised and answered with the original's id.
+    package var repeated: UInt64 = 0
+    package var results: [ResultKey: UInt64] = [:]
+    package var takeovers: UInt64 = 0
+    package var uncertain: UInt64 = 0
+    package var bouncesDropped: UInt64 = 0
+    /// Recipients refused or failed because they are on the suppression list.
+    package var suppressed: UInt64 = 0
+    package var acceptTime = Histogram()
+    package var timeToSend = Histogram()
+}
+
+extension Node {
+    /// - Parameter queue: A recent count of the queue. If nil, the whole queue is counted now, in time proportional to
+    ///   its length.
+    package mutating func status(at now: Now, queue: QueueStatus? = nil) -> NodeStatus {
+        let queue = queue ?? queueStatus(at: now)
+        return NodeStatus(
+            state: state, isReady: admission(at: now) == nil, time: now.wall, queue: queue,
+            recent: RecentTotals(statistics.recent, at: now.instant),
+            acceptedPerSecond: statistics.recent.perSecond(.accepted, at: now.instant),
+            sentPerSecond: statistics.recent.perSecond(.sent, at: now.instant),
+            upstreams: presentLanes.map { upstreamStatus($0, at: now) },
+            trust: router.reputation.notable(at: now.instant).map {
+                NodeStatus.PairTrust(
+                    upstream: outbound.lanes[$0.upstream].upstream.name, provider: router.providers.name($0.provider),
+                    trust: $0.trust.trust)
+            },
+            destinations: waits.destinations.worst(NodeStatus.destinationsShown, at: now),
+            destinationsDeferred: waits.destinations.limitedCount, parked: waits.destinations.parkedCount,
+            journals: journalStatuses(at: now), peers: peerStatuses(at: now), takeovers: statistics.takeovers,
+            drainedNodes: recordedNames(prefix: "drain/", at: now),
+            disabledUpstreams: recordedNames(prefix: RecordKey.upstream, suffix: "/off", at: now),
+            rules: rulesInForce(at: now), suppressions: shared.suppressions.count, versions: shared.versions,
+            bans: banCount(at: now),
+            replicas: replicasOfNext(now)?.count ?? 0,
+            diskFree: storage.disk.free, diskTotal: storage.disk.total,
+            problems: problems(hasHeldMail: queue.held > 0, at: now),
+            counters: allCounters)
+    }
+
+    private var allCounters: NodeCounters {
+        var all = statistics.counters
+        for (kind, count) in statistics.results {
+            let key = NodeCounters.ResultKey(
+                upstream: kind.lane >= 0 ? outbound.lanes[kind.lane].upstream.name : "", status: kind.status.rawValue,
+                provider: router.providers.name(kind.provider), replyClass: kind.replyClass?.rawValue ?? "")
+            all.results[key, default: 0] += count
+        }
+        return all
+    }
+
+    /// The lanes of the configured upstreams, and of removed ones that still have open connections.
+    private var presentLanes: [Int] {
+        outbound.lanes.indices.filter { !router.health[$0].isRemoved || outbound.lanes[$0].open > 0 }
+    }
+}

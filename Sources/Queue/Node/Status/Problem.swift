@@ -1,0 +1,102 @@
+/// A problem that `status` reports, with its effect, what Baton does about it, and what the operator can do
+/// (`commands.md`, 'Problems').
+package struct Problem: Hashable, Sendable {
+    package enum Severity: String, Sendable { case warning, degraded }
+
+    /// The raw values are stable names for scripts and monitoring. `baton explain` has a page for each.
+    package enum Kind: String, Sendable, CaseIterable {
+        case upstreamDown = "upstream-down"
+        case diskLow = "disk-low"
+        case reloadRefused = "reload-refused"
+        case restartNeeded = "restart-needed"
+        case certificateExpiry = "certificate-expiry"
+        case foreignFrom = "foreign-from"
+        case diskBroken = "disk-broken"
+        case diskSlow = "disk-slow"
+        case diskStalled = "disk-stalled"
+        case deliveryStalled = "delivery-stalled"
+        case noneMayFail = "none-may-fail"
+        case databaseFailed = "database-failed"
+        case storeBehind = "store-behind"
+        case storeDamaged = "store-damaged"
+        case historyTrimmed = "history-trimmed"
+        case historyDamaged = "history-damaged"
+        case descriptorsExhausted = "descriptors-exhausted"
+        case logBlocked = "log-blocked"
+        case queueFull = "queue-full"
+        case destinationDeferred = "destination-deferred"
+        case journalDamaged = "journal-damaged"
+        case journalNewer = "journal-newer"
+        case nodeDown = "node-down"
+        case noMajority = "no-majority"
+        case tooFewNodes = "too-few-nodes"
+        case journalOwnerless = "journal-ownerless"
+        case noAnswer = "no-answer"
+        case partition
+        case packetLoss = "packet-loss"
+        case clock
+        case copyLacking = "copy-lacking"
+        case singleCopy = "single-copy"
+        case nodeDrained = "node-drained"
+        case upstreamOff = "upstream-off"
+        case versionSkew = "version-skew"
+        case configurationSkew = "configuration-skew"
+        case peerRefused = "peer-refused"
+        case nodeNameTaken = "node-name-taken"
+        case noUpstream = "no-upstream"
+        case upstreamUnreachableHere = "upstream-unreachable-here"
+        case upstreamLoginFailed = "upstream-login-failed"
+        case upstreamSecretUnusable = "upstream-secret-unusable"
+        case oauthFailed = "oauth-failed"
+        case dkimUnpublished = "dkim-unpublished"
+        case upstreamRefusing = "upstream-refusing"
+        case upstreamFailing = "upstream-failing"
+        case upstreamBlocked = "upstream-blocked"
+        case bounceStorm = "bounce-storm"
+        case upstreamCertificate = "upstream-certificate"
+        case upstreamBudgetSpent = "upstream-budget-spent"
+        case upstreamQuotaSpent = "upstream-quota-spent"
+        case providerOutage = "provider-outage"
+        case suspended
+        case redirected
+        case recordsFull = "records-full"
+        case webhookFailing = "webhook-failing"
+        case eventsLost = "events-lost"
+        case complaintRate = "complaint-rate"
+        case broadcastStalled = "broadcast-stalled"
+        case quarantined
+        case nodeCrashed = "node-crashed"
+    }
+
+    package var kind: Kind
+    package var name: String { kind.rawValue }
+    package var severity: Severity
+    /// What the problem concerns, such as an upstream's name. Several nodes' problems with the same subject are merged.
+    /// Nil for a problem that is local to a node.
+    package var subject: String?
+    /// For an upstream's problem at one mailbox provider, that provider.
+    package var provider: String?
+    package var summary: String
+    /// The remote server's reply, if the problem has one.
+    package var says: String?
+    /// The number of affected messages. If it is set, `effect` begins with it.
+    package var messages: Int?
+    package var effect: String
+    package var baton: String
+    package var you: String
+
+    package init(
+        _ kind: Kind, severity: Severity, subject: String? = nil, summary: String, says: String? = nil,
+        messages: Int? = nil, effect: String, baton: String, you: String
+    ) {
+        self.kind = kind
+        self.severity = severity
+        self.subject = subject
+        self.summary = summary
+        self.says = says
+        self.messages = messages
+        self.effect = messages.map { "\($0) \(effect)" } ?? effect
+        self.baton = baton
+        self.you = you
+    }
+}

@@ -1,0 +1,128 @@
+internal import Cluster
+package import Primitives
+
+/// The queue's counts, of one node or summed over several. The property names are JSON keys of `status`.
+package struct QueueStatus: Codable, Hashable, Sendable {
+    /// The oldest message that is neither scheduled nor cancelled, and why it is still queued.
+    package struct Oldest: Codable, Hashable, Sendable {
+        package var id: String
+        package var ageSeconds: Double
+        package var tries: Int
+        package var to: String
+        package var lastReply: String
+    }
+
+    package var messages = 0
+    package var bytes: UInt64 = 0
+    package var due = 0
+    package var sending = 0
+    package var retrying = 0
+    package var waitingForUpstream = 0
+    package var held = 0
+    /// The messages that wait for the send time that their sender chose.
+    package var scheduled = 0
+    /// The cancelled messages that can be restored, which `messages` excludes. Nil from a node of an older version.
+    package var cancelled: Int? = 0
+    package var uncertain = 0
+    /// The longest time that any message has been overdue.
+    package var oldestDueSeconds: Double?
+    package var oldest: Oldest?
+
+    /// Adds another node's counts.
+    package mutating func add(_ other: QueueStatus) {
+        messages += other.messages
+        bytes += other.bytes
+        due += other.due
+        sending += other.sending
+        retrying += other.retrying
+        waitingForUpstream += other.waitingForUpstream
+        held += other.held
+        scheduled += other.scheduled
+        cancelled = (cancelled ?? 0) + (other.cancelled ?? 0)
+        uncertain += other.uncertain
+        oldestDueSeconds = [oldestDueSeconds, other.oldestDueSeconds].compactMap { $0 }.max()
+        if other.oldest?.ageSeconds ?? -1 > oldest?.ageSeconds ?? -1 { oldest = other.oldest }
+    }
+
+    /// Subtracts messages that another node counts too. Their states are unknown, so they are subtracted from `due` first, which is
+    /// the most likely state.
+    package mutating func leaveOut(_ count: Int) {
+        messages -= min(count, messages)
+        var rest = count
+        for part in [\QueueStatus.due, \.retrying, \.waitingForUpstream, \.held] {
+            let less = min(rest, self[keyPath: part])
+            self[keyPath: part] -= less
+            rest -= less
+        }
+    }
+}
+
+/// A count of the queue in progress. A long queue is counted over several turns of the event loop.
+package struct QueueCount: Sendable {
+    package fileprivate(set) var status = QueueStatus()
+    fileprivate var oldest: MessageID?
+    fileprivate var next = 0
+
+    package init() {}
+}
+
+extension Node {
+    func queueStatus(at now: Now) -> QueueStatus {
+        var whole = QueueCount()
+        _ = count(&whole, most: .max, at: now)
+        return whole.status
+    }
+
+    /// Counts the next `most` slots, and returns true when the count is complete. A queue of up to `most` messages
+    /// takes one call.
+    package func count(_ count: inout QueueCount, most: Int, at now: Now) -> Bool {
+        let end = queue.count <= most ? queue.places : min(queue.places, count.next + most)
+        let listed = listedJournals(at: now)
+        var status = count.status
+        var cancelled = status.cancelled ?? 0
+        var oldest: (id: MessageID, key: MessageKey)?
+        queue.forEach(in: count.next..<end) { key, message in
+            guard message.unfinished > 0, message.isCommitted, listed.contains(message.journal) else { return }
+            guard !message.isCancelled else {
+                cancelled += 1
+                return
+            }
+            status.messages += 1
+            status.bytes += message.size
+            if message.isUncertain { status.uncertain += 1 }
+            let state = state(of: message, at: now)
+            switch state {
+            case .due: status.due += 1
+            case .sending: status.sending += 1
+            case .retrying: status.retrying += 1
+            case .waitingForUpstream: status.waitingForUpstream += 1
+            case .held: status.held += 1
+            case .scheduled: status.scheduled += 1
+            case .cancelled: break
+            }
+            if let at = message.nextDue, at <= now.instant {
+                status.oldestDueSeconds = max(status.oldestDueSeconds ?? 0, (now.instant - at).inSeconds)
+            }
+            if state != .scheduled, oldest.map({ message.id < $0.id }) ?? true { oldest = (message.id, key) }
+        }
+        status.cancelled = cancelled
+        if let oldest, count.oldest.map({ oldest.id < $0 }) ?? true {
+            count.oldest = oldest.id
+            status.oldest = QueueStatus.Oldest(queue[oldest.key], at: now)
+        }
+        (count.status, count.next) = (status, end)
+        return end == queue.places
+    }
+}
+
+extension QueueStatus.Oldest {
+    fileprivate init(_ message: borrowing Message, at now: Now) {
+        // The recipient with the most tries best explains the message's age.
+        let stuck = message.recipients.max { $0.tries < $1.tries }
+        id = message.id.description
+        ageSeconds = (now.wall - message.accepted).inSeconds
+        tries = stuck.map { Int($0.tries) } ?? 0
+        to = stuck?.address.description ?? ""
+        lastReply = stuck?.lastReply ?? ""
+    }
+}

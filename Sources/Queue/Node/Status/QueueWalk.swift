@@ -1,0 +1,154 @@
+package import Primitives
+internal import SMTP
+
+/// Selects queued mail. Every condition must match: `to`, `provider`, `upstream` and `state` on the same recipient.
+package struct QueueFilter: Sendable {
+    /// Address patterns (`SearchPattern`).
+    package var to: String?
+    package var from: String?
+    /// The authenticated user's exact name.
+    package var user: String?
+    /// The exact IP address of an unauthenticated client.
+    package var client: String?
+    /// Either a recipient's domain, or the name of its mailbox provider.
+    package var provider: String?
+    package var messageID: String?
+    /// The label `batch_id`. Only scheduled messages and tracked copies match.
+    package var batch: String?
+    package var upstream: String?
+    package var state: MessageStatus.State?
+    package var olderThan: Duration?
+    package var uncertainOnly = false
+    /// Excludes mail that waits for the send time that its sender chose.
+    package var withoutScheduled = false
+    /// Ignores finished recipients when matching a message.
+    package var unfinishedOnly = false
+    package var ids: [ClosedRange<ULID>] = []
+    /// Only messages with a higher id.
+    package var after: ULID?
+
+    package init() {}
+}
+
+/// A search of the whole queue, spread over turns of the event loop. It first scans the queue for the oldest matches, and
+/// then builds their status.
+package struct QueueWalk: Sendable {
+    /// Ordered newest first, so that the heap can evict the newest.
+    struct Match: Comparable, Sendable {
+        let id: MessageID
+        let key: MessageKey
+
+        static func < (a: Match, b: Match) -> Bool { b.id < a.id }
+    }
+
+    let filter: QueueFilter
+    let from: SearchPattern?
+    let to: SearchPattern?
+    let messageID: SearchPattern?
+    private let limit: Int
+    /// The next slot of the queue to scan; nil when the scan is complete.
+    var next: Int? = 0
+    private(set) var matched = 0
+    /// The oldest matches, at most `limit`, whose status is not built yet.
+    var pending = MinimumHeap<Match>()
+    /// Newest first until the search is complete, then oldest first.
+    var messages: [MessageStatus] = []
+
+    package init(_ filter: QueueFilter, limit: Int) {
+        self.filter = filter
+        self.limit = max(0, limit)
+        from = filter.from.map(SearchPattern.init(address:))
+        to = filter.to.map(SearchPattern.init(address:))
+        messageID = filter.messageID.map(SearchPattern.init(substring:))
+    }
+
+    mutating func add(_ id: MessageID, _ key: MessageKey) {
+        matched += 1
+        if pending.count == limit {
+            guard let newest = pending.first, id < newest.id else { return }
+            _ = pending.popFirst()
+        }
+        pending.insert(Match(id: id, key: key))
+    }
+}
+
+extension Node {
+    /// The matching messages, oldest first, at most `limit` of them, and how many match in all.
+    package func list(_ filter: QueueFilter, limit: Int, at now: Now) -> (messages: [MessageStatus], matched: Int) {
+        var walk = QueueWalk(filter, limit: limit)
+        while !look(&walk, most: .max, at: now) {}
+        return found(walk)
+    }
+
+    /// Does one turn's part of a search: scans `most` slots of the queue, and after the last slot builds the status of about
+    /// `most` recipients. Returns true when the search is complete; do not call it again then.
+    package func look(_ walk: inout QueueWalk, most: Int, at now: Now) -> Bool {
+        if let next = walk.next {
+            let listed = listedJournals(at: now)
+            let places = next..<min(queue.places, next + min(most, queue.places))
+            queue.forEach(in: places) { key, message in
+                if message.unfinished > 0, listed.contains(message.journal), matches(message, walk, at: now) {
+                    walk.add(message.id, key)
+                }
+            }
+            walk.next = places.upperBound < queue.places ? places.upperBound : nil
+        }
+        guard walk.next == nil else { return false }
+        var budget = most
+        while budget > 0, let key = walk.pending.popFirst()?.key {
+            guard queue.contains(key) else {
+                budget -= 1
+                continue
+            }
+            var status = describe(queue[key], at: now)
+            status.selected = status.recipients.indices.filter {
+                !queue[key].recipients.state($0).isFinished && matches($0, of: queue[key], walk, at: now)
+            }
+            walk.messages.append(status)
+            budget -= max(1, status.recipients.count)
+        }
+        guard walk.pending.first == nil else { return false }
+        walk.messages.reverse()
+        return true
+    }
+
+    /// The result of a search. It has no messages unless the search is complete.
+    package func found(_ walk: QueueWalk) -> (messages: [MessageStatus], matched: Int) {
+        (walk.pending.first == nil ? walk.messages : [], walk.matched)
+    }
+
+    private func matches(_ message: borrowing Message, _ walk: QueueWalk, at now: Now) -> Bool {
+        let filter = walk.filter
+        if filter.uncertainOnly, !message.isUncertain { return false }
+        if message.isCancelled, filter.state != .cancelled, filter.ids.isEmpty { return false }
+        if let after = filter.after, message.id.ulid <= after { return false }
+        if !filter.ids.isEmpty, !filter.ids.contains(where: { $0.contains(message.id.ulid) }) { return false }
+        if let from = walk.from, !from.matches(message.reversePath?.bytes ?? Array("<>".utf8)) { return false }
+        if let user = filter.user, message.userName != user { return false }
+        if let batch = filter.batch, !message.isInBatch(batch) { return false }
+        if let client = filter.client, message.clientName != client { return false }
+        if let wanted = walk.messageID, !wanted.matches(message.messageIDField) { return false }
+        if let older = filter.olderThan, now.wall - message.accepted < older { return false }
+        for position in message.recipients.indices where matches(position, of: message, walk, at: now) { return true }
+        return false
+    }
+
+    private func matches(_ position: Int, of message: borrowing Message, _ walk: QueueWalk, at now: Now) -> Bool {
+        let state = state(of: position, in: message, at: now)
+        if let wanted = walk.filter.state, state != wanted { return false }
+        // Cancelled mail appears only on request.
+        if state == .cancelled, walk.filter.state == nil, walk.filter.ids.isEmpty { return false }
+        if state == .scheduled, walk.filter.withoutScheduled { return false }
+        if state == nil, walk.filter.unfinishedOnly { return false }
+        return message.recipients.read(position) { recipient in
+            if let to = walk.to, !to.matches(recipient.address.bytes) { return false }
+            if let provider = walk.filter.provider, !isAt(provider, recipient.address) { return false }
+            return walk.filter.upstream.map { $0 == recipient.upstream } ?? true
+        }
+    }
+
+    private func isAt(_ place: String, _ address: Address) -> Bool {
+        let domain = address.domainKey
+        return domain == place || router.providers.name(router.providers.known(domain)) == place
+    }
+}

@@ -1,0 +1,134 @@
+internal import Primitives
+internal import Routing
+
+/// Counts over the last five minutes, in slots of five seconds.
+struct RecentCounts: Sendable {
+    enum Kind: Int, CaseIterable, Sendable { case accepted, sent, deferred, bounced, uncertain }
+
+    private static let slotSeconds: Int64 = 5
+    private static let slotCount = 60
+
+    private var slots = [[UInt32]](repeating: .init(repeating: 0, count: Kind.allCases.count), count: slotCount)
+    private var stamps = [Int64](repeating: -1, count: slotCount)
+
+    mutating func add(_ kind: Kind, at now: Instant) {
+        let stamp = now.nanoseconds / 1_000_000_000 / RecentCounts.slotSeconds
+        let slot = Int(stamp % Int64(RecentCounts.slotCount))
+        if stamps[slot] != stamp {
+            stamps[slot] = stamp
+            for index in slots[slot].indices { slots[slot][index] = 0 }
+        }
+        slots[slot][kind.rawValue] += 1
+    }
+
+    func total(_ kind: Kind, slots wanted: Int = slotCount, at now: Instant) -> Int {
+        let stamp = now.nanoseconds / 1_000_000_000 / RecentCounts.slotSeconds
+        var total = 0
+        for slot in slots.indices where stamps[slot] > stamp - Int64(wanted) && stamps[slot] >= 0 {
+            total += Int(slots[slot][kind.rawValue])
+        }
+        return total
+    }
+
+    /// Recipients that were delivered or bounced within this time, or up to one slot longer.
+    func finished(within time: Duration, at now: Instant) -> Int {
+        let slots = Int(time.milliseconds / 1000 / RecentCounts.slotSeconds) + 1
+        return total(.sent, slots: slots, at: now) + total(.bounced, slots: slots, at: now)
+    }
+
+    /// The rate over the last two complete slots, which is ten seconds.
+    func perSecond(_ kind: Kind, at now: Instant) -> Double {
+        let stamp = now.nanoseconds / 1_000_000_000 / RecentCounts.slotSeconds
+        var total = 0
+        for slot in slots.indices where stamps[slot] < stamp && stamps[slot] >= stamp - 2 && stamps[slot] >= 0 {
+            total += Int(slots[slot][kind.rawValue])
+        }
+        return Double(total) / Double(2 * RecentCounts.slotSeconds)
+    }
+}
+
+/// The totals of the last five minutes, of one node or summed over several. The property names are JSON keys of
+/// `status`.
+package struct RecentTotals: Codable, Hashable, Sendable {
+    package var accepted = 0
+    package var delivered = 0
+    package var deferred = 0
+    package var bounced = 0
+    package var uncertain = 0
+
+    package mutating func add(_ other: RecentTotals) {
+        accepted += other.accepted
+        delivered += other.delivered
+        deferred += other.deferred
+        bounced += other.bounced
+        uncertain += other.uncertain
+    }
+}
+
+extension RecentTotals {
+    init(_ counts: RecentCounts, at now: Instant) {
+        accepted = counts.total(.accepted, at: now)
+        delivered = counts.total(.sent, at: now)
+        deferred = counts.total(.deferred, at: now)
+        bounced = counts.total(.bounced, at: now)
+        uncertain = counts.total(.uncertain, at: now)
+    }
+}
+
+/// The median duration over the last few minutes, from the histograms of the current and the previous period.
+struct RecentDurations: Sendable {
+    private static let turn = Duration.seconds(150)
+    private var present = Histogram()
+    private var past = Histogram()
+    private var since: Instant?
+
+    mutating func record(_ duration: Duration, at now: Instant) {
+        if let since, now - since > RecentDurations.turn {
+            past = present
+            present = Histogram()
+            self.since = now
+        }
+        if since == nil { since = now }
+        present.record(duration)
+    }
+
+    var median: Duration? {
+        var both = present
+        both.merge(past)
+        return both.count > 0 ? both.quantile(0.5) : nil
+    }
+}
+
+struct ResultKind: Hashable, Sendable {
+    /// The upstream's index; -1 for results without an upstream.
+    var lane: Int
+    var provider: ProviderID
+    var status: Note.Result.Status
+    /// Nil unless the result is a rejection.
+    var replyClass: ReplyClass?
+
+    /// Omits the status and reply class, which have few values and would be hashed as strings.
+    func hash(into hasher: inout Hasher) { hasher.combine(lane << 16 | Int(provider.number)) }
+}
+
+/// An upstream's results of each kind since the start of the process.
+struct ResultTotals: Sendable {
+    private(set) var sent: UInt64 = 0
+    private(set) var deferred: UInt64 = 0
+    private(set) var bounced: UInt64 = 0
+    private(set) var expired: UInt64 = 0
+    private(set) var uncertain: UInt64 = 0
+    private(set) var suppressed: UInt64 = 0
+
+    mutating func add(_ status: Note.Result.Status) {
+        switch status {
+        case .sent: sent += 1
+        case .deferred: deferred += 1
+        case .bounced: bounced += 1
+        case .expired: expired += 1
+        case .uncertain: uncertain += 1
+        case .suppressed: suppressed += 1
+        case .held, .cancelled: break
+        }
+    }
+}

@@ -1,0 +1,47 @@
+package import Primitives
+
+/// What to do with a message that may have been delivered already (`queue.md`, 'Uncertain').
+package enum UncertainPolicy: String, Hashable, Sendable { case resend, hold }
+
+package struct BounceSettings: Hashable, Sendable {
+    package var send = true
+    /// The From address of delivery reports, also used in MAIL at upstreams that refuse the null reverse-path. Nil
+    /// means `postmaster@hostname`.
+    package var from: String?
+    /// The names of the upstreams that carry bounces. If empty, bounces follow the routes.
+    package var upstreams: [String] = []
+    /// The cluster-wide limit on reports to one address; nil for no limit.
+    package var rate = Rate(text: "10000/h")
+    package init() {}
+}
+
+package struct SuppressionSettings: Hashable, Sendable {
+    package enum Check: String, Hashable, Sendable, CaseIterable {
+        /// Suppressed recipients are rejected at RCPT.
+        case rcpt
+        /// The recipient bounces when its mail is routed.
+        case routing
+        case off
+        /// An operator's entries are rejected at RCPT. Baton's own are accepted and bounced at once.
+        case auto
+    }
+
+    package var check = Check.auto
+    /// Whether a hard bounce adds the recipient to the suppression list.
+    package var hardBounces = true
+    package var expiry = Duration.days(90)
+    /// How long mail to addresses that recently accepted mail is deferred instead of bounced, once a provider's outage is detected.
+    package var outageDeferral = Duration.hours(12)
+    package init() {}
+}
+
+package struct ReplyRulesFile: Hashable, Sendable {
+    /// The file's name, shown in explanations of which rule matched.
+    package var file: String
+    package var text: String
+
+    package init(file: String, text: String) {
+        self.file = file
+        self.text = text
+    }
+}

@@ -1,0 +1,116 @@
+package import Primitives
+
+/// Why an upstream gets its current share of a route's mail to one provider (`baton upstreams explain`).
+package struct Explanation: Hashable, Sendable {
+    /// The reason why the upstream cannot be chosen now.
+    package enum Obstacle: String, Hashable, Sendable {
+        case disabled, down
+        /// The upstream does not accept the null reverse-path.
+        case nullSender = "no null sender"
+        case blocked
+        /// The upstream has failed this mail too often, or is too slow for it.
+        case ejected
+        case budgetSpent = "budget spent"
+        case limitUsedUp = "limit used up"
+        /// An earlier tier has a usable upstream.
+        case standby
+    }
+
+    package var upstream: Int
+    /// 0 for the route's primary upstreams, 1 and up for its fallback tiers.
+    package var tier: Int
+    package var configured: Double
+    /// This and the next three factors range from 0 to 1.
+    package var health: Double
+    package var reputation: Double
+    package var headroom: Double
+    package var cost: Double
+    /// The effective weight: the product of the configured weight and the factors.
+    package var weight: Double
+    /// The upstream's share, 0 to 1, of this route's mail to this provider, including exploration.
+    package var share: Double
+    package var obstacle: Obstacle?
+    /// For a blocked upstream, when the next probe message may be sent.
+    package var nextProbe: Instant?
+}
+
+extension Router {
+    /// Explains the share of each of the route's upstreams, tier by tier, using the same rules as `choose`.
+    package func explain(
+        route: Int, provider: ProviderID, isNullSender: Bool, ejected: Mask = 0, at now: Instant
+    ) -> [Explanation] {
+        let allowed = mask(route: route, isNullSender: isNullSender)
+        var found: [Explanation] = []
+        var hasChosen = false
+        for (number, tier) in table.tiers(of: route).enumerated() {
+            var rows: [Explanation] = []
+            for index in tier where !(found + rows).contains(where: { $0.upstream == index }) {
+                rows.append(row(index, number, provider, isAllowed: allowed & (1 << Mask(index)) != 0, at: now))
+            }
+            for position in rows.indices
+            where rows[position].obstacle == nil && ejected & 1 << Mask(rows[position].upstream) != 0 {
+                rows[position].obstacle = .ejected
+            }
+            let candidates = rows.indices.filter { rows[$0].obstacle == nil }
+            if hasChosen {
+                for position in candidates { rows[position].obstacle = .standby }
+            } else if !candidates.isEmpty {
+                hasChosen = true
+                let weights = candidates.reduce(0) { $0 + rows[$1].weight }
+                let configured = candidates.reduce(0) { $0 + weight(rows[$1].upstream) }
+                for position in candidates {
+                    rows[position].share = share(
+                        of: rows[position].upstream, weight: rows[position].weight, weights: weights,
+                        configured: configured)
+                }
+            }
+            found += rows
+        }
+        return found
+    }
+
+    private func row(
+        _ index: Int, _ tier: Int, _ provider: ProviderID, isAllowed: Bool, at now: Instant
+    ) -> Explanation {
+        let factors = factors(of: index, provider, at: now)
+        var row = Explanation(
+            upstream: index, tier: tier, configured: upstreams[index].weight, health: factors.health,
+            reputation: factors.reputation, headroom: factors.headroom, cost: factors.cost, weight: factors.weight,
+            share: 0, obstacle: nil, nextProbe: nil)
+        if !isAllowed {
+            row.obstacle = .nullSender
+        } else if health[index].isDisabled {
+            row.obstacle = .disabled
+        } else if !health[index].isUsable {
+            row.obstacle = .down
+        } else if factors.reputation <= 0 {
+            row.obstacle = .blocked
+            row.nextProbe = reputation.trust(upstream: index, provider: provider, at: now).nextProbe
+        } else if factors.cost <= 0 {
+            row.obstacle = .budgetSpent
+        } else if factors.headroom <= 0 {
+            row.obstacle = .limitUsedUp
+        }
+        return row
+    }
+
+    /// The upstream that the next message would go to; nil if none would get it.
+    ///
+    /// - Parameter random: A copy of the generator that the next real choice will use.
+    package func next(
+        route: Int, provider: ProviderID, isNullSender: Bool, ejected: Mask = 0, idle: Mask, random: SeededRandom,
+        at now: Instant
+    ) -> Int? {
+        // Choosing advances the round robin, so work on a copy.
+        var copy = self
+        var chance = random
+        switch copy.choose(
+            route: route, provider: provider, excluding: ejected, isNullSender: isNullSender, idle: idle,
+            random: &chance,
+            at: now)
+        {
+        case .upstream(let index), .probe(let index): return index
+        case .noneTrusted, .noneFree, .noneUsable, .exhausted: return nil
+        }
+    }
+}

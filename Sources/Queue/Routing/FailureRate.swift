@@ -1,0 +1,26 @@
+package import Primitives
+
+/// The share of recent results that were failures. Results lose half their weight in each half-life.
+package struct FailureRate: Hashable, Sendable {
+    private let perNanosecond: Double
+    private var failures = 0.0
+    private var results = 0.0
+    private var updated = Instant(nanoseconds: 0)
+
+    package init(halfLife: Duration) { perNanosecond = 1 / Double(halfLife.nanoseconds) }
+
+    /// From 0 to 1. It changes only with a new result.
+    package var share: Double { results > 0 ? failures / results : 0 }
+
+    /// The remaining weight of the failures.
+    package func failures(at now: Instant) -> Double {
+        failures * Decay.factor(from: updated, to: now, perNanosecond: perNanosecond)
+    }
+
+    package mutating func add(isFailure: Bool, at now: Instant) {
+        let left = Decay.factor(from: updated, to: now, perNanosecond: perNanosecond)
+        failures = failures * left + (isFailure ? 1 : 0)
+        results = results * left + 1
+        updated = now
+    }
+}

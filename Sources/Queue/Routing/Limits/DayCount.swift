@@ -1,0 +1,115 @@
+internal import Primitives
+
+/// How many messages or recipients this node has sent today under a daily limit, and how many it has durably reserved.
+///
+/// The cluster record holds the reservation. The node never exceeds it until a higher one is on disk, so after a crash
+/// the record is at least the amount used.
+struct DayCount: Hashable, Sendable {
+    /// The time between two writes of a counter, unless mail is waiting for the next one.
+    static let writeInterval = Duration.seconds(3)
+    /// A write is assumed to be durable after this time, even without a confirmation.
+    private static let durableAfter = Duration.seconds(1)
+
+    /// The number of the day since 1970, in UTC; nil before the wall clock is known.
+    private(set) var day: Int?
+    private(set) var used = 0
+    private var durable = 0
+    private var pending: (value: Int, at: Instant)?
+    private(set) var writtenAt: Instant?
+    /// Whether this node wrote its record so recently that another node's simultaneous reservation may not have arrived yet.
+    private(set) var isRacing = false
+    /// The count that a previous process of this node recorded. It is included in `used`.
+    private var inherited = 0
+    /// `used` as last noted in each hour of the day.
+    private(set) var hours: [Int] = []
+
+    mutating func begin(day: Int) {
+        self = DayCount()
+        self.day = day
+    }
+
+    /// Applies this node's own cluster record: either a previous process's count, or the confirmation of a pending
+    /// write.
+    mutating func recorded(_ record: CountRecord) {
+        if writtenAt == nil {
+            if record.value > inherited { hours = record.hours }
+            let value = max(record.value, inherited)
+            used += value - inherited
+            inherited = value
+            durable = max(durable, value)
+        } else if let pending, record.value >= pending.value {
+            durable = pending.value
+            self.pending = nil
+        }
+    }
+
+    /// The durable reservation, which `used` must not exceed.
+    mutating func reserved(at now: Instant) -> Int {
+        if let waiting = pending, now - waiting.at >= DayCount.durableAfter {
+            durable = waiting.value
+            pending = nil
+        }
+        return durable
+    }
+
+    mutating func consume(_ amount: Int) { used += amount }
+
+    mutating func giveBack(_ amount: Int) {
+        used = max(inherited, used - amount)
+        for hour in hours.indices where hours[hour] > used { hours[hour] = used }
+    }
+
+    /// Attributes the use since the last call to this hour of the day.
+    mutating func note(hour: Int) {
+        while hours.count <= hour { hours.append(hours.last ?? 0) }
+        hours[hours.count - 1] = used
+    }
+
+    /// The next reservation to write; nil if no write is due.
+    ///
+    /// - Parameters:
+    ///   - ahead: The additional use expected during the next few writes; at least 1.
+    ///   - allotment: This node's share, which caps the reservation.
+    ///   - need: The largest amount that was refused since the last call.
+    mutating func toWrite(ahead: Int, allotment: Int, need: Int, isIdle: Bool, at now: Instant) -> Int? {
+        let age = writtenAt.map { now - $0 } ?? DayCount.writeInterval
+        isRacing = age < DayCount.durableAfter
+        let reserved = reserved(at: now)
+        let isWaiting = !isIdle && used + max(1, need) > reserved
+        guard pending == nil, age >= DayCount.writeInterval || isWaiting else { return nil }
+        let next = max(used, min(used + ahead, allotment))
+        if next < reserved {
+            // Lower the reservation only when idle: other nodes cannot use the surplus anyway while this node is alive.
+            guard isIdle, reserved - next > ahead else { return nil }
+            durable = next
+        } else {
+            guard next > reserved, used + (ahead + 1) / 2 > reserved else { return nil }
+            pending = (next, now)
+        }
+        writtenAt = now
+        isRacing = true
+        return next
+    }
+
+    static func == (a: DayCount, b: DayCount) -> Bool {
+        a.day == b.day && a.used == b.used && a.durable == b.durable && a.pending?.value == b.pending?.value
+    }
+    func hash(into hasher: inout Hasher) {
+        hasher.combine(day)
+        hasher.combine(used)
+    }
+}
+
+/// Converts between wall times and UTC day numbers, counted from 1970-01-01.
+enum UTCDay {
+    private static let milliseconds: Int64 = 86_400_000
+
+    static func number(of wall: WallTime) -> Int {
+        Int((wall.milliseconds - (wall.milliseconds < 0 ? milliseconds - 1 : 0)) / milliseconds)
+    }
+
+    static func start(of day: Int) -> WallTime {
+        let (product, overflow) = Int64(day).multipliedReportingOverflow(by: milliseconds)
+        return WallTime(milliseconds: overflow ? (day < 0 ? .min : .max) : product)
+    }
+}

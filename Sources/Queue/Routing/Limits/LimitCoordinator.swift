@@ -1,0 +1,393 @@
+internal import Primitives
+
+/// A node as the coordinator sees it in one round.
+struct LimitsMember: Sendable {
+    var name: String
+    /// The version of this coordinator's grants that the node applies; 0 for none.
+    var acknowledged: UInt64 = 0
+    /// True if the node has not been heard from recently. It gets no new grants, and its old ones are not yet
+    /// reassigned.
+    var isSilent = false
+    /// Whether the node uses an equal share of limits without a grant. Otherwise it uses nothing until it gets one.
+    var usesEqualShare = false
+    /// True if the node has restarted since the previous round.
+    var isNew = false
+    var wants: [UInt64: LimitWant] = [:]
+}
+
+/// Divides each limit that is in demand among the nodes.
+///
+/// One node, initially the longest-running, is the coordinator. The others publish their demand (`LimitsDemand`) and
+/// apply its grants (`LimitsGrants`). A reduced share still counts in full until its node acknowledges the reduction or
+/// is gone, and only then do others get more. The shares in use therefore never exceed the limit, even if messages are
+/// late or lost.
+///
+/// This is a pure state machine: the caller supplies the time and carries the messages.
+struct LimitCoordinator: Sendable {
+    private struct Holding: Hashable, Sendable {
+        /// The node's share in the latest version of the grants.
+        var granted: Int
+        /// The largest share that the node may still be using; at least `granted`.
+        var ceiling: Int
+        /// The last time at which the node had a nonzero share.
+        var heldAt: Instant
+        /// Since when the node has had a nonzero share without interruption.
+        var since: Instant
+    }
+
+    private struct Allocation: Sendable {
+        var kind: Limiter.Kind
+        var total: Int
+        var day: Int
+        var holdings: [String: Holding] = [:]
+        var wantedAt: Instant
+        var changedAt: Instant
+        /// The number of missing nodes, and the total share withheld for them in case they are delivering behind a partition.
+        var withheld = (nodes: 0, amount: 0)
+    }
+
+    /// How long a round waits for acknowledgements before it continues without them.
+    private static let publishInterval = Duration.milliseconds(750)
+    /// A limit without demand for this long reverts to equal shares.
+    private static let idle = Duration.seconds(10)
+
+    let term: UInt64
+    private(set) var version: UInt64 = 0
+    private var publishedAt: Instant
+    private var allocations: [UInt64: Allocation] = [:]
+    private var names: [String] = []
+    private let me: String
+
+    init(term: UInt64, me: String, at now: Instant) {
+        self.term = term
+        self.me = me
+        publishedAt = now
+    }
+
+    /// Runs one round of allocation.
+    ///
+    /// - Parameters:
+    ///   - members: The live nodes, including this one, sorted by name.
+    ///   - quorum: If at least this many known nodes are missing, their equal shares are not granted to others.
+    ///   - elsewhere: Given a daily limit's ID and a day, the amount that nodes outside `members` have used.
+    /// - Returns: Whether the grants have changed.
+    mutating func allocate(
+        to members: [LimitsMember], known: Int, quorum: Int, elsewhere: (UInt64, Int) -> Int, at now: Instant
+    ) -> Bool {
+        acknowledge(members)
+        let membership = members.map(\.name)
+        var isChanged = membership != names
+        let isSettled = members.allSatisfy { $0.isSilent || $0.acknowledged == version || $0.name == me }
+        guard
+            isChanged || isSettled || now - publishedAt >= LimitCoordinator.publishInterval
+                || members.contains(where: \.isSilent)
+        else { return false }
+        names = membership
+
+        var wanted: Set<UInt64> = []
+        for member in members {
+            for (id, want) in member.wants where want.isActive || allocations[id] != nil || want.kind == .day {
+                wanted.insert(id)
+            }
+        }
+        for id in wanted.sorted() {
+            let wants = members.map { $0.wants[id] }
+            guard let whole = LimitCoordinator.whole(of: wants) else { continue }
+            if allocations[id] == nil {
+                guard allocations.count < LimitsGrants.maximumLimits, wants.contains(where: { $0?.isActive ?? false })
+                else {
+                    continue
+                }
+                startManaging(id, whole, members, known: known, at: now)
+                isChanged = true
+            } else if allocations[id]?.day != whole.day || allocations[id]?.kind != whole.kind {
+                startManaging(id, whole, members, known: known, at: now)
+                isChanged = true
+            }
+            guard var entry = allocations[id] else { continue }
+            entry.total = whole.total
+            if wants.contains(where: { $0?.isActive ?? false }) { entry.wantedAt = now }
+            let isIdle = entry.kind != .day && now - entry.wantedAt >= LimitCoordinator.idle
+            let used = elsewhere(id, entry.day)
+            let missing = known - members.count
+            LimitCoordinator.withhold(&entry, for: missing >= quorum ? missing : 0, of: known, wants, elsewhere: used)
+            if !isIdle,
+                divide(&entry, id, wants, members, known: known, elsewhere: used + entry.withheld.amount, at: now)
+            {
+                isChanged = true
+            }
+            allocations[id] = entry
+        }
+        if retire(members, wanted, known: known, at: now) { isChanged = true }
+        guard isChanged else { return false }
+        version += 1
+        publishedAt = now
+        applyOwn()
+        return true
+    }
+
+    /// The current grants, to be published to all nodes.
+    var grants: LimitsGrants {
+        var grants = LimitsGrants()
+        grants.term = term
+        grants.version = version
+        grants.nodes = Array(names.prefix(LimitsGrants.maximumNodes))
+        var room = LimitsGrants.maximumBytes - 64 - grants.nodes.reduce(0) { $0 + $1.utf8.count + 2 }
+        for (id, entry) in allocations.sorted(by: { $0.key < $1.key }) {
+            let shares = grants.nodes.map { entry.holdings[$0]?.granted ?? 0 }
+            room -= 14 + 4 * shares.count
+            guard room >= 0 else { break }
+            grants.entries[id] = LimitsGrants.Entry(day: entry.day, shares: shares)
+        }
+        return grants
+    }
+
+    // MARK: Steps of a round
+
+    /// Merges the nodes' views of one limit: the latest day, and the lowest total that any node has configured.
+    private static func whole(of wants: [LimitWant?]) -> LimitWant? {
+        var whole: LimitWant?
+        for case let want? in wants {
+            guard var best = whole else {
+                whole = want
+                continue
+            }
+            if want.day > best.day {
+                best = want
+            } else if want.day == best.day {
+                best.total = min(best.total, want.total)
+            }
+            whole = best
+        }
+        return whole
+    }
+
+    /// Sets aside an equal share for each unreachable node. For a daily limit, it is a share of what was left when the number of
+    /// unreachable nodes last changed.
+    private static func withhold(
+        _ entry: inout Allocation, for nodes: Int, of known: Int, _ wants: [LimitWant?], elsewhere: Int
+    ) {
+        var left = entry.total
+        if entry.kind == .day {
+            guard nodes != entry.withheld.nodes else { return }
+            left -= wants.reduce(elsewhere) { $0 + ($1?.day == entry.day ? $1?.use ?? 0 : 0) }
+        }
+        entry.withheld = (nodes, max(0, left) / max(1, known) * nodes)
+    }
+
+    private mutating func acknowledge(_ members: [LimitsMember]) {
+        let present = Dictionary(uniqueKeysWithValues: members.map { ($0.name, $0) })
+        for id in allocations.keys {
+            guard var entry = allocations[id] else { continue }
+            for (name, var holding) in entry.holdings {
+                guard let member = present[name], !member.isNew else {
+                    entry.holdings[name] = nil
+                    continue
+                }
+                let use = member.wants[id].map { $0.day == entry.day && entry.kind != .rate ? $0.use : 0 } ?? 0
+                if member.acknowledged == version || name == me { holding.ceiling = holding.granted }
+                // Open connections and used quota count even if they exceed the grant.
+                holding.ceiling = max(holding.ceiling, use)
+                entry.holdings[name] = holding
+            }
+            allocations[id] = entry
+        }
+    }
+
+    /// Starts managing a limit. Each node begins with the share that it reports having.
+    private mutating func startManaging(
+        _ id: UInt64, _ whole: LimitWant, _ members: [LimitsMember], known: Int, at now: Instant
+    ) {
+        var entry = Allocation(
+            kind: whole.kind, total: whole.total, day: whole.day, wantedAt: now, changedAt: .init(nanoseconds: 0))
+        for member in members {
+            var has = LimitCoordinator.claim(of: member, id, whole, known: known)
+            // A node that has just started may by now apply an earlier version of the grants, which divides this limit equally.
+            if version > 0, !member.usesEqualShare, whole.kind != .day { has = max(has, whole.total / max(1, known)) }
+            entry.holdings[member.name] = Holding(granted: has, ceiling: has, heldAt: now, since: now)
+        }
+        allocations[id] = entry
+    }
+
+    /// The share that a node may be using before this coordinator has granted it any.
+    private static func claim(
+        of member: LimitsMember, _ id: UInt64, _ whole: LimitWant, known: Int
+    ) -> Int {
+        if let want = member.wants[id], want.day == whole.day {
+            return max(want.share, whole.kind == .rate ? 0 : want.use)
+        }
+        return member.usesEqualShare ? whole.total / max(1, known) : 0
+    }
+
+    private func divide(
+        _ entry: inout Allocation, _ id: UInt64, _ wants: [LimitWant?], _ members: [LimitsMember], known: Int,
+        elsewhere: Int, at now: Instant
+    ) -> Bool {
+        let whole = LimitWant(kind: entry.kind, total: entry.total, day: entry.day)
+        var holdings = members.map { member in
+            entry.holdings[member.name]
+                ?? Holding(
+                    granted: 0,
+                    ceiling: LimitCoordinator.claim(of: member, id, whole, known: known),
+                    heldAt: Instant(nanoseconds: 0), since: now)
+        }
+        let targets = self.targets(entry, wants, members, holdings, elsewhere: elsewhere, at: now)
+        var isChanged = false
+        let isOverLimit = holdings.reduce(elsewhere) { $0 + $1.granted } > entry.total
+        if isOverLimit || shouldRebalance(entry, targets, holdings, wants, at: now) {
+            var room = entry.total - elsewhere
+            for index in holdings.indices {
+                if targets[index] < holdings[index].granted {
+                    holdings[index].granted = targets[index]
+                    isChanged = true
+                }
+                if members[index].name == me {
+                    let open = entry.kind == .rate ? 0 : wants[index].map { $0.day == entry.day ? $0.use : 0 } ?? 0
+                    holdings[index].ceiling = max(holdings[index].granted, open)
+                }
+                room -= holdings[index].ceiling
+            }
+            for index in holdings.indices where targets[index] > holdings[index].granted {
+                // Raising a grant up to its ceiling needs no room, because the ceiling is already counted.
+                let ceiling = holdings[index].ceiling
+                let raised = min(targets[index], ceiling + max(0, room))
+                guard raised > holdings[index].granted else { continue }
+                room -= max(0, raised - ceiling)
+                if holdings[index].granted == 0 { holdings[index].since = now }
+                holdings[index].granted = raised
+                holdings[index].ceiling = max(ceiling, raised)
+                isChanged = true
+            }
+            if isChanged { entry.changedAt = now }
+        }
+        for (index, member) in members.enumerated() {
+            if holdings[index].granted > 0 { holdings[index].heldAt = now }
+            entry.holdings[member.name] = holdings[index]
+        }
+        return isChanged
+    }
+
+    /// Whether to move to the target shares. Small differences are ignored, unless a node has no share or capacity is
+    /// unassigned.
+    private func shouldRebalance(
+        _ entry: Allocation, _ targets: [Int], _ holdings: [Holding], _ wants: [LimitWant?], at now: Instant
+    ) -> Bool {
+        var largest = 0
+        var isStarved = false
+        for index in targets.indices {
+            largest = max(largest, abs(targets[index] - holdings[index].granted))
+            if targets[index] > 0, holdings[index].granted == 0 { isStarved = true }
+        }
+        guard largest > 0 else { return false }
+        if isStarved || targets.reduce(0, +) > holdings.reduce(0, { $0 + $1.granted }) { return true }
+        switch entry.kind {
+        case .rate: return largest > entry.total / 30
+        case .day:
+            return largest > max(1, entry.total / 50)
+                || zip(wants, holdings).contains {
+                    ($0?.need ?? 0) > 0 && $1.granted - ($0?.use ?? 0) < ($0?.need ?? 0)
+                }
+        case .connections, .transactions:
+            return largest > entry.total / 10 && now - entry.changedAt >= .seconds(2)
+                || zip(targets, holdings).contains { $0 == 0 && $1.granted > 0 }
+        }
+    }
+
+    private func targets(
+        _ entry: Allocation, _ wants: [LimitWant?], _ members: [LimitsMember], _ holdings: [Holding], elsewhere: Int,
+        at now: Instant
+    ) -> [Int] {
+        let counted = zip(members, wants).map { member, want -> LimitWant? in
+            member.isSilent || want?.day ?? 0 != entry.day ? nil : want
+        }
+        let responsive = members.indices.filter { !members[$0].isSilent }
+        var targets = members.map { _ in 0 }
+        switch entry.kind {
+        case .rate:
+            let parts = Apportionment.divided(
+                entry.total - elsewhere,
+                wants: responsive.map { Double(counted[$0]?.due ?? 0) + Double(counted[$0]?.use ?? 0) / 1000 })
+            for (index, part) in zip(responsive, parts) { targets[index] = part }
+        case .day:
+            let used = members.indices.map {
+                max(counted[$0]?.use ?? 0, members[$0].isSilent ? holdings[$0].ceiling : 0)
+            }
+            var left = max(0, entry.total - elsewhere - used.reduce(0, +))
+            // First cover each node's largest waiting transaction in full, because part of that amount would be
+            // useless.
+            for index in responsive {
+                let need = counted[index]?.need ?? 0
+                let extra = need <= left ? need : 0
+                targets[index] = used[index] + extra
+                left -= extra
+            }
+            let parts = Apportionment.divided(left, wants: responsive.map { Double(counted[$0]?.due ?? 0) })
+            for (index, part) in zip(responsive, parts) { targets[index] += part }
+        case .connections, .transactions:
+            let parts = connections(
+                entry.total - elsewhere, responsive.map { counted[$0] }, responsive.map { holdings[$0] }, at: now)
+            for (index, part) in zip(responsive, parts) { targets[index] = part }
+        }
+        return targets
+    }
+
+    /// Divides a connection limit. If there are too few, they rotate: a node whose turn is over yields to the longest
+    /// waiter.
+    private func connections(_ total: Int, _ wants: [LimitWant?], _ holdings: [Holding], at now: Instant) -> [Int] {
+        // If there are plenty, an idle node keeps one, so that its next message need not wait for a round.
+        let least = total >= 4 * wants.count ? 1 : 0
+        let sizes = wants.map { min(total, max(least, $0?.use ?? 0, $0?.due ?? 0)) }
+        let wanting = sizes.indices.filter { sizes[$0] > 0 }
+        let turn = LimitCoordinator.turn(of: total, among: wanting.count)
+        func isInTurn(_ index: Int) -> Bool { holdings[index].granted > 0 && now - holdings[index].since < turn }
+        let order = wanting.sorted { one, another in
+            let keep = (isInTurn(one), isInTurn(another))
+            if keep.0 != keep.1 { return keep.0 }
+            let held = (holdings[one].granted > 0, holdings[another].granted > 0)
+            if held.0 != held.1 { return held.1 }
+            if held.0 { return (holdings[one].since, one) > (holdings[another].since, another) }
+            return (holdings[one].heldAt, one) < (holdings[another].heldAt, another)
+        }
+        return Apportionment.connections(total, wants: sizes, order: order)
+    }
+
+    /// How long a node keeps a connection that others are waiting for, chosen so that no node waits 5 s. Passing it on is assumed
+    /// to take half a second.
+    static func turn(of total: Int, among wanting: Int) -> Duration {
+        guard total > 0, wanting > total else { return .seconds(2) }
+        let rounds = (wanting + total - 1) / total
+        return min(max(.seconds(4) / rounds - .milliseconds(500), .milliseconds(300)), .seconds(2))
+    }
+
+    /// Returns idle limits to equal shares. A limit is dropped from the grants once no node can be using a larger
+    /// share.
+    private mutating func retire(
+        _ members: [LimitsMember], _ wanted: Set<UInt64>, known: Int, at now: Instant
+    ) -> Bool {
+        var isChanged = false
+        for (id, var entry) in allocations
+        where now - entry.wantedAt >= LimitCoordinator.idle && (entry.kind != .day || !wanted.contains(id)) {
+            let equalShare = entry.total / max(1, known)
+            if entry.holdings.values.allSatisfy({ $0.ceiling <= equalShare }) {
+                allocations[id] = nil
+                isChanged = true
+                continue
+            }
+            for (name, var holding) in entry.holdings where holding.granted > equalShare {
+                holding.granted = equalShare
+                entry.holdings[name] = holding
+                isChanged = true
+            }
+            allocations[id] = entry
+        }
+        return isChanged
+    }
+
+    /// The coordinator applies its own grants at once, so they need no acknowledgement.
+    private mutating func applyOwn() {
+        for id in allocations.keys {
+            guard let holding = allocations[id]?.holdings[me] else { continue }
+            allocations[id]?.holdings[me]?.ceiling = holding.granted
+        }
+    }
+}

@@ -1,0 +1,168 @@
+internal import Primitives
+
+/// One limit of the cluster and this node's share of it.
+struct Limiter: Sendable {
+    enum Kind: UInt8, Hashable, Sendable {
+        /// A rate with a period shorter than a day. The share is in millionths of the limit.
+        case rate = 1
+        /// A limit per UTC day. The share is the value that this node's own count may reach.
+        case day = 2
+        /// A limit on simultaneous connections, which `connectionsChanged` reports.
+        case connections = 3
+        /// A limit on simultaneous transactions for one provider.
+        case transactions = 4
+    }
+
+    /// The share that represents 100% of a rate.
+    static let whole = 1_000_000
+
+    let key: String
+    /// The hash of `key`, which identifies the limit on every node.
+    let id: UInt64
+    let kind: Kind
+    let counted: Rate.Counted
+    let period: Duration
+    /// The cluster-wide limit: per period, per day, or for simultaneous use. Throttling, warm-up plans and budgets
+    /// change it.
+    var limit: Double
+    /// This node's share, in the units of `kind`.
+    private(set) var share = 0
+
+    /// True if throttling (`Pace`) created this limiter, not the configuration.
+    var isPace = false
+    /// True if a daily limit applies to any 24 hours instead of a UTC day. Then `carried` counts against it as well as today's use.
+    var isRolling = false
+
+    private(set) var bucket: TokenBucket
+    private(set) var usage = Usage()
+    var count = DayCount()
+    /// Yesterday's final count of a rolling limit, until it is written.
+    var finalCount: (day: Int, record: CountRecord)?
+    /// For a rolling limit, what all nodes used yesterday from the start of the current hour on.
+    var carried = 0
+    /// The sum of the other nodes' recorded counts for today, plus `carried`.
+    var elsewhere = 0
+    /// The number of connections or transactions that are open on this node.
+    var open = 0
+    /// The mail waiting on this node, as reported since the last `publish`.
+    var due = 0
+    /// How many requests had to wait since the last `publish`. `need` is the largest of their amounts.
+    private(set) var refusals = 0
+    private(set) var need = 0
+    /// When this node last had demand for the limit. Only limits with recent demand or a grant are published.
+    var wantedAt: Instant?
+    /// The demand at the last `publish`.
+    private(set) var lastDue = 0
+
+    init(key: String, kind: Kind, counted: Rate.Counted, period: Duration, limit: Double) {
+        self.key = key
+        self.kind = kind
+        self.counted = counted
+        self.period = period
+        self.limit = limit
+        id = Limiter.hash(key)
+        bucket = TokenBucket(window: max(10, period.inSeconds))
+    }
+
+    /// FNV-1a, 64 bits.
+    static func hash(_ key: String) -> UInt64 {
+        key.utf8.reduce(0xcbf2_9ce4_8422_2325) { ($0 ^ UInt64($1)) &* 0x0000_0100_0000_01b3 }
+    }
+
+    /// The sum of shares that the cluster can hand out, in the units of `kind`.
+    var total: Int { kind == .rate ? Limiter.whole : Int(min(max(limit, 0), 1e12)) }
+
+    /// The part of `total` that the nodes can divide now.
+    var available: Int { max(0, total - carried) }
+
+    /// The most that a node reserves of a daily limit at once, apart from one large transaction.
+    var largestReservation: Int { max(10, total / 20) }
+
+    func amount(_ recipients: Int) -> Int { counted == .messages ? 1 : max(1, recipients) }
+
+    /// Takes over the use and share of the limiter that had this key before a reload, keeping the new limit.
+    mutating func resume(_ before: Limiter) {
+        guard before.kind == kind, before.period == period, before.counted == counted else { return }
+        let (limit, isRolling) = (limit, isRolling)
+        self = before
+        (self.limit, self.isRolling) = (limit, isRolling)
+    }
+
+    // MARK: This node's share
+
+    /// The equal share of each of `known` nodes, rounded down so that their sum does not exceed the limit.
+    func equalShare(known: Int) -> Int { total / max(1, known) }
+
+    mutating func set(share: Int, at now: Instant) {
+        self.share = share
+        guard kind == .rate else { return }
+        let rate = limit / period.inSeconds * min(1, Double(share) / Double(Limiter.whole))
+        bucket.set(rate: rate, capacity: max(1, rate * burst), at: now)
+    }
+
+    /// The bucket's capacity in seconds of the rate: 5% of the period, and at least 0.25 s to absorb coarse timers.
+    private var burst: Double { max(0.25, period.inSeconds * 0.05) }
+
+    // MARK: Consuming
+
+    /// Nil if `amount` is available now; otherwise the time at which to ask again.
+    mutating func wait(for amount: Int, at now: Instant) -> Instant? {
+        let until: Instant?
+        switch kind {
+        case .rate: until = bucket.wait(for: Double(amount), at: now)
+        case .day:
+            // A transaction larger than the whole daily limit counts as the limit, or it could never be sent.
+            let needed = count.used + min(amount, max(1, total))
+            if needed <= share, needed <= count.reserved(at: now) {
+                until = nil
+            } else {
+                until = now + Limits.retryInterval
+            }
+        case .connections: until = nil
+        case .transactions: until = open < share ? nil : now + Limits.retryInterval
+        }
+        guard until != nil else { return nil }
+        refusals += 1
+        need = max(need, amount)
+        return until
+    }
+
+    mutating func consume(_ amount: Int, at now: Instant) {
+        switch kind {
+        case .rate: bucket.consume(Double(amount))
+        case .day: count.consume(min(amount, max(1, total)))
+        case .connections: return
+        case .transactions: open += 1
+        }
+        usage.add(amount, at: now)
+    }
+
+    mutating func giveBack(_ amount: Int) {
+        switch kind {
+        case .rate: bucket.giveBack(Double(amount))
+        case .day: count.giveBack(min(amount, max(1, total)))
+        case .connections: return
+        case .transactions: open = max(0, open - 1)
+        }
+        usage.remove(amount)
+    }
+
+    /// The weight by which the coordinator divides a rate. A backlog counts as at most one second of the rate, so that it cannot
+    /// starve other nodes. The factor of 10 makes current demand outweigh the average use, which the coordinator adds and which
+    /// stays high for seconds after the mail has gone.
+    func rateDemand(due: Int, at now: Instant) -> Int {
+        let secondsWorth = max(2, Int(limit / period.inSeconds))
+        return 10 * min(due + usage.lastSecond(at: now), secondsWorth)
+    }
+
+    /// Returns the demand accumulated since the last call, and resets it.
+    mutating func demandSinceLast() -> (due: Int, need: Int) {
+        defer {
+            due = 0
+            refusals = 0
+            need = 0
+        }
+        lastDue = max(due, refusals)
+        return (lastDue, need)
+    }
+}

@@ -1,0 +1,348 @@
+package import Primitives
+
+/// Enforces the cluster-wide sending limits of each upstream.
+///
+/// Every limit belongs to a *scope* (an upstream, or an account that several upstreams share) or to a *pair* of a scope
+/// and a mailbox provider. Each node keeps within its share of the limit. A single node has the whole limit. In a
+/// cluster, a node has the share that the `LimitCoordinator` grants it, or an equal share if there is no coordinator or
+/// no demand. The nodes exchange the gossip records `limits/demand`, `limits/grants` and `limits/pace` at every
+/// heartbeat. Daily counts are also stored in the cluster records `count/…`, so that they survive restarts.
+///
+/// The caller passes on cluster events through `nodes`, `absorb` and `recordChanged`. At every heartbeat it reports
+/// waiting mail through `demand`, and then calls `publish` and `recordsToWrite`.
+package struct Limits: Sendable {
+    package enum Taken: Hashable, Sendable {
+        case granted
+        /// Nothing was reserved. Retry at the given time.
+        case wait(until: Instant)
+    }
+
+    /// The retry interval while this node's share is used up or missing, because any gossip may bring a new grant.
+    static let retryInterval = Duration.milliseconds(250)
+    /// Provider numbers from this value on count as `other`.
+    static let maximumProviders = 512
+    /// Once this many limiters exist, new pairs share the limits of the provider `other`.
+    static let maximumLimiters = 4096
+
+    struct Scope: Sendable {
+        let name: String
+        var members: [Int] = []
+        var limiterIndices: [Int] = []
+        var connections = 0
+        var warmup: (limiter: Int, plan: WarmUp)?
+        var usage = Usage()
+    }
+
+    struct Pair: Sendable {
+        var isMade = false
+        var limiterIndices: [Int] = []
+        var transactions: Int?
+        var usage = Usage()
+    }
+
+    let me: String
+    let start: UInt64
+    var scopes: [Scope] = []
+    var scopeOf: [Int] = []
+    /// `maximumProviders` entries per upstream, indexed by `place`.
+    var pairs: [Pair]
+    /// Per upstream, whether any limit applies to its transactions. This is a fast path: most upstreams have none.
+    var isLimited: [Bool]
+    /// Per upstream, the daily limiter that enforces its budget (`LimitsQuotas`).
+    var budgets: [Int?] = []
+    let perProvider: [[String: ProviderLimits]]
+    let maximumConnections: [Int]
+    let providerNumbers: [String: ProviderID]
+    private let providerNames: [ProviderID: String]
+
+    var limiters: [Limiter] = []
+    private(set) var limiterOfKey: [String: Int] = [:]
+    var openAt: [Int]
+    /// Per upstream, the mail that was waiting at the last `publish`. `dueNext` accumulates the count for the next one.
+    var dueAt: [Int]
+    var dueNext: [Int]
+    var paces: [PaceKey: Pace] = [:]
+
+    // State of the exchange with other nodes (`LimitsExchange.swift`).
+    var alive: [String]
+    var known = 1
+    /// The fewest nodes that can deliver without the others, because they hold a majority of a journal's replicas.
+    package var quorum = Int.max
+    var shareMode = ShareMode.alone
+    var peers: [String: LimitsPeer] = [:]
+    var followed: Followed?
+    var coordinator: LimitCoordinator?
+    var highestTerm: UInt64 = 0
+    var vacantSince: Instant?
+    var awaitingUntil: Instant?
+    var counter: UInt64 = 0
+    /// The next time at which shares can change without an event.
+    var reviewAt = Instant.distantFuture
+    /// The last published value of each gossip record, by key.
+    var published: [String: [UInt8]] = [:]
+
+    // State of the cluster records (`LimitsRecords.swift`).
+    var counts: [String: [Int: [String: CountRecord]]] = [:]
+    var clock: (offset: Int64, day: Int, hour: Int)?
+    var firstSeen: Instant?
+    var warmupStarts: [String: Int] = [:]
+    var warmupsWritten: Set<String> = []
+    var dailyEqualShares: [Int: Int] = [:]
+    private let layout = AddressOnly()
+
+    /// - Parameters:
+    ///   - me: This node's name, in the form in which `absorb` receives its peers' names.
+    ///   - start: Orders the cluster's processes, approximately, by start time. The oldest becomes the coordinator.
+    ///   - providers: Provider numbers by name, including all in `perProvider`. Others are identified by number.
+    package init(upstreams: [Upstream], me: String, start: UInt64 = 0, providers: [String: ProviderID] = [:]) {
+        self.me = me
+        self.start = start
+        alive = [me]
+        providerNumbers = providers.merging(["other": .other]) { given, _ in given }
+        providerNames = Dictionary(providerNumbers.map { ($1, $0) }, uniquingKeysWith: { min($0, $1) })
+        perProvider = upstreams.map(\.perProvider)
+        maximumConnections = upstreams.map { max(1, $0.maximumConnections) }
+        pairs = Array(repeating: Pair(), count: upstreams.count * Limits.maximumProviders)
+        isLimited = upstreams.map { _ in false }
+        openAt = upstreams.map { _ in 0 }
+        dueAt = openAt
+        dueNext = openAt
+        for (index, upstream) in upstreams.enumerated() { add(upstream, index) }
+        for index in upstreams.indices { noteLimited(index) }
+        apply(at: Instant(nanoseconds: 0))
+    }
+
+    // MARK: Creating limiters
+
+    private mutating func add(_ upstream: Upstream, _ index: Int) {
+        let name = upstream.account.map { "account:\($0)" } ?? upstream.name
+        let scope = scopes.firstIndex { $0.name == name } ?? scopes.count
+        if scope == scopes.count { scopes.append(Scope(name: name)) }
+        scopes[scope].members.append(index)
+        scopeOf.append(scope)
+        scopes[scope].connections = limiter(
+            "\(name) connections", .connections, .messages, period: .zero,
+            limit: Double(max(1, upstream.maximumConnections)))
+        for rate in upstream.rates {
+            let limiter = limiter(name, rate)
+            if !scopes[scope].limiterIndices.contains(limiter) { scopes[scope].limiterIndices.append(limiter) }
+        }
+        if let plan = upstream.warmup {
+            let limiter = limiter(
+                "\(name) warmup", .day, plan.from.counted, period: .days(1), limit: plan.from.perSecond * 86_400)
+            if !scopes[scope].limiterIndices.contains(limiter) { scopes[scope].limiterIndices.append(limiter) }
+            scopes[scope].warmup = (limiter, plan)
+        }
+        addBudget(of: upstream)
+    }
+
+    private mutating func limiter(_ owner: String, _ rate: Rate) -> Int {
+        let isDay = rate.period >= .days(1)
+        let unit = isDay ? "d" : rate.period >= .hours(1) ? "h" : rate.period >= .minutes(1) ? "m" : "s"
+        // `/d` and `/24h` have the same key, so counts survive a change between them, and nodes with either cooperate.
+        let index = limiter(
+            "\(owner) \(rate.counted == .messages ? "messages" : "recipients")-\(unit)", isDay ? .day : .rate,
+            rate.counted, period: rate.period, limit: rate.count)
+        if rate.isRolling {
+            limiters[index].isRolling = true
+            countElsewhere(index)
+        }
+        return index
+    }
+
+    /// Finds or creates the limiter with this key, and returns its index. An existing limiter gets the lower of the two
+    /// limits.
+    mutating func limiter(
+        _ key: String, _ kind: Limiter.Kind, _ counted: Rate.Counted, period: Duration, limit: Double
+    ) -> Int {
+        if let index = limiterOfKey[key] {
+            limiters[index].limit = min(limiters[index].limit, limit)
+            return index
+        }
+        limiters.append(Limiter(key: key, kind: kind, counted: counted, period: period, limit: limit))
+        limiterOfKey[key] = limiters.count - 1
+        let index = limiters.count - 1
+        if kind == .day, let clock { beginCount(of: index, day: clock.day) }
+        return index
+    }
+
+    func name(of provider: ProviderID) -> String { providerNames[provider] ?? "#\(provider.number)" }
+
+    func provider(named name: String) -> ProviderID? {
+        if let provider = providerNumbers[name] { return provider }
+        guard name.hasPrefix("#"), let number = UInt16(name.dropFirst()), number < Limits.maximumProviders else {
+            return nil
+        }
+        return ProviderID(number: number)
+    }
+
+    /// The pair's index in `pairs`. Creates its limiters on first use.
+    mutating func pair(_ upstream: Int, _ provider: ProviderID, at now: Instant) -> Int {
+        let index = Limits.place(upstream, provider)
+        if !pairs[index].isMade { make(upstream, index, at: now) }
+        return index
+    }
+
+    static func place(_ upstream: Int, _ provider: ProviderID) -> Int {
+        upstream * maximumProviders + (Int(provider.number) < maximumProviders ? Int(provider.number) : 0)
+    }
+
+    mutating func noteLimited(_ upstream: Int) {
+        let scope = scopeOf[upstream]
+        isLimited[upstream] =
+            !scopes[scope].limiterIndices.isEmpty || !perProvider[upstream].isEmpty || budgets[upstream] != nil
+            || paces.keys.contains { $0.scope == scope }
+    }
+
+    private mutating func make(_ upstream: Int, _ index: Int, at now: Instant) {
+        pairs[index].isMade = true
+        if let budget = budgets[upstream] { pairs[index].limiterIndices.append(budget) }
+        let provider = ProviderID(number: UInt16(index % Limits.maximumProviders))
+        let named = name(of: provider)
+        let owner = "\(scopes[scopeOf[upstream]].name)@\(named)"
+        if let limits = perProvider[upstream][named] ?? perProvider[upstream]["*"] {
+            guard limiters.count + limits.rates.count < Limits.maximumLimiters else {
+                if provider != .other { pairs[index] = pairs[pair(upstream, .other, at: now)] }
+                return
+            }
+            for rate in limits.rates { pairs[index].limiterIndices.append(limiter(owner, rate)) }
+            if let maximum = limits.maximumConnections {
+                let limiter = limiter(
+                    "\(owner) connections", .transactions, .messages, period: .zero, limit: Double(max(1, maximum)))
+                pairs[index].limiterIndices.append(limiter)
+                pairs[index].transactions = limiter
+            }
+        }
+        if let pace = paces[PaceKey(scope: scopeOf[upstream], provider: provider)] {
+            pairs[index].limiterIndices.append(pace.limiter)
+        }
+        for limiter in pairs[index].limiterIndices { applyShare(limiter, at: now) }
+    }
+
+    // MARK: Reserving
+
+    /// Whether any upstream is currently throttled after a rate-limit reply.
+    package var hasPaces: Bool { !paces.isEmpty }
+
+    /// Whether mail for this provider is subject to limits that the upstream's other mail is not.
+    package func hasOwnLimits(upstream: Int, provider: ProviderID) -> Bool {
+        pairs[Limits.place(upstream, provider)].limiterIndices.contains { $0 != budgets[upstream] }
+    }
+
+    /// Reserves capacity for one transaction from every limit that applies, or from none if one of them is exhausted.
+    ///
+    /// - Parameter isPaced: Whether to wait for throttling after rate-limit replies, which other senders' mail may have
+    ///   caused.
+    package mutating func reserve(
+        upstream: Int, provider: ProviderID, recipients: Int, isPaced: Bool = true, at now: Instant
+    ) -> Taken {
+        if now >= reviewAt { review(at: now) }
+        let scope = scopeOf[upstream]
+        let pair = pair(upstream, provider, at: now)
+        if isLimited[upstream] {
+            var until: Instant?
+            for index in scopes[scope].limiterIndices where isPaced || !limiters[index].isPace {
+                consider(index, recipients, &until, at: now)
+            }
+            for index in pairs[pair].limiterIndices where isPaced || !limiters[index].isPace {
+                consider(index, recipients, &until, at: now)
+            }
+            if let until { return .wait(until: max(until, now + .milliseconds(1))) }
+            for index in scopes[scope].limiterIndices {
+                limiters[index].consume(limiters[index].amount(recipients), at: now)
+            }
+            for index in pairs[pair].limiterIndices {
+                limiters[index].consume(limiters[index].amount(recipients), at: now)
+            }
+        }
+        scopes[scope].usage.add(recipients, at: now)
+        pairs[pair].usage.add(recipients, at: now)
+        return .granted
+    }
+
+    private mutating func consider(_ index: Int, _ recipients: Int, _ until: inout Instant?, at now: Instant) {
+        let amount = limiters[index].amount(recipients)
+        guard var wait = limiters[index].wait(for: amount, at: now) else { return }
+        // Recheck within a minute rather than at midnight, because other nodes may return unused reservations.
+        if limiters[index].kind == .day, isSpent(index), let end = dayEnd {
+            wait = max(wait, min(end, now + .minutes(1)))
+        }
+        // Cap the wait, because the coordinator may soon enlarge this node's share in response to its demand.
+        if limiters[index].kind == .rate, limiters[index].share < limiters[index].total {
+            wait = min(wait, now + .minutes(1))
+        }
+        until = max(until ?? wait, wait)
+    }
+
+    /// Returns the reservation of a transaction that never reached MAIL.
+    package mutating func giveBack(upstream: Int, provider: ProviderID, recipients: Int, at now: Instant) {
+        let scope = scopeOf[upstream]
+        let pair = pair(upstream, provider, at: now)
+        for index in scopes[scope].limiterIndices { limiters[index].giveBack(limiters[index].amount(recipients)) }
+        for index in pairs[pair].limiterIndices { limiters[index].giveBack(limiters[index].amount(recipients)) }
+        scopes[scope].usage.remove(recipients)
+        pairs[pair].usage.remove(recipients)
+    }
+
+    /// Ends a transaction that `reserve` granted, whatever its result, and frees its place in the provider's
+    /// `maximumConnections`. Do not call this after `giveBack`.
+    package mutating func finished(upstream: Int, provider: ProviderID, at now: Instant) {
+        let pair = pair(upstream, provider, at: now)
+        guard let index = pairs[pair].transactions else { return }
+        limiters[index].open = max(0, limiters[index].open - 1)
+    }
+
+    // MARK: Connections
+
+    /// The number of connections that this node may have open to the upstream. Surplus connections must be closed as
+    /// soon as they are idle, because another node is waiting for them.
+    package func connections(upstream: Int, at now: Instant) -> Int {
+        let scope = scopes[scopeOf[upstream]]
+        let share = limiters[scope.connections].share
+        guard scope.members.count > 1 else { return min(share, maximumConnections[upstream]) }
+        // The upstreams of an account share its connections. Each one with waiting mail gets one, in rotation if there
+        // are too few.
+        let wanting = scope.members.filter { $0 == upstream || dueAt[$0] > 0 || openAt[$0] > 0 }
+        let others = wanting.filter { $0 != upstream }
+        if wanting.count <= share {
+            return min(share - others.reduce(0) { $0 + max(1, openAt[$1]) }, maximumConnections[upstream]).clampedToZero
+        }
+        let turn = Int(max(0, now.nanoseconds) / 1_000_000_000)
+        let mine = wanting.firstIndex(of: upstream) ?? 0
+        guard (mine + turn) % wanting.count < share else { return 0 }
+        return min(1, share - others.reduce(0) { $0 + openAt[$1] }).clampedToZero
+    }
+
+    package mutating func connectionsChanged(upstream: Int, open: Int, at now: Instant) {
+        openAt[upstream] = max(0, open)
+        let scope = scopes[scopeOf[upstream]]
+        limiters[scope.connections].open = scope.members.reduce(0) { $0 + openAt[$1] }
+    }
+
+    /// Reports mail that is waiting on this node. Call this before `publish`.
+    package mutating func demand(upstream: Int, provider: ProviderID, due: Int) {
+        guard due > 0 else { return }
+        let due = min(due, 1_000_000_000)
+        dueNext[upstream] += due
+        let scope = scopeOf[upstream]
+        limiters[scopes[scope].connections].due += due
+        for index in scopes[scope].limiterIndices { limiters[index].due += due }
+        let pair = pair(upstream, provider, at: Instant(nanoseconds: 0))
+        for index in pairs[pair].limiterIndices { limiters[index].due += due }
+    }
+}
+
+extension Int {
+    fileprivate var clampedToZero: Int { Swift.max(0, self) }
+}
+
+/// One limit and the cluster's use of it, for display.
+package struct LimitUse: Codable, Hashable, Sendable {
+    /// `messages/s`, `recipients/d`, `recipients/24h`, `connections`, `warm-up` or `pace` (throttling). A provider's
+    /// limit ends in `@provider`.
+    package var name: String
+    /// The current cluster-wide limit: per period, per day, or for simultaneous use.
+    package var limit: Double
+    /// The cluster-wide use, as far as this node knows it, in the same unit.
+    package var used: Double
+}

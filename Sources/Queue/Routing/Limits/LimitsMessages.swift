@@ -1,0 +1,207 @@
+internal import Primitives
+
+/// One node's demand, use and share for one limit.
+struct LimitWant: Hashable, Sendable {
+    var kind: Limiter.Kind
+    /// The cluster-wide total to divide, in the units of `kind`.
+    var total: Int
+    /// For a daily limit, the day that these numbers refer to.
+    var day = 0
+    /// The number of waiting recipients or messages.
+    var due = 0
+    /// The current use: thousandths per second for a rate, today's count for a daily limit, otherwise the number open.
+    var use = 0
+    /// The size of the largest transaction that this limit made wait.
+    var need = 0
+    /// The share that the node currently applies.
+    var share = 0
+
+    var isActive: Bool { due > 0 || (kind != .day && use > 0) }
+}
+
+/// The gossip record `limits/demand`: a node's demand for each limit, and the grants that it follows.
+struct LimitsDemand: Hashable, Sendable {
+    static let key = "limits/demand"
+    static let maximumWants = 256
+
+    var start: UInt64 = 0
+    var counter: UInt64 = 0
+    /// Whether the node uses an equal share of limits without a grant. False while it waits for a coordinator.
+    var usesEqualShare = false
+    var term: UInt64 = 0
+    var coordinator = ""
+    var version: UInt64 = 0
+    var wants: [UInt64: LimitWant] = [:]
+
+    func encoded() -> [UInt8] {
+        var writer = ByteWriter(reserving: 64 + wants.count * 28)
+        writer.write(LimitsFormat.version)
+        writer.writeVariable(start)
+        writer.writeVariable(counter)
+        writer.write(UInt8(usesEqualShare ? 1 : 0))
+        writer.writeVariable(term)
+        writer.writeString(coordinator)
+        writer.writeVariable(version)
+        for (id, want) in wants.sorted(by: { $0.key < $1.key }).prefix(LimitsDemand.maximumWants) {
+            writer.write(id)
+            writer.write(want.kind.rawValue)
+            for number in [want.total, want.day, want.due, want.use, want.need, want.share] {
+                writer.writeVariable(UInt64(max(0, number)))
+            }
+        }
+        return writer.bytes
+    }
+
+    init() {}
+
+    init(reading bytes: [UInt8]) throws(MalformedBytes) {
+        var reader = ByteReader(bytes)
+        try LimitsFormat.check(&reader)
+        start = try reader.readVariable()
+        counter = try reader.readVariable()
+        usesEqualShare = try reader.read(UInt8.self) != 0
+        term = try LimitsFormat.term(&reader)
+        coordinator = try reader.readText()
+        version = try reader.readVariable()
+        while !reader.isAtEnd, wants.count < LimitsDemand.maximumWants {
+            let id = try reader.read(UInt64.self)
+            let kind = Limiter.Kind(rawValue: try reader.read())
+            var numbers: [Int] = []
+            for _ in 0..<6 { numbers.append(try LimitsFormat.number(&reader)) }
+            // Skip a kind that a newer version added. Its entry has the same length.
+            guard let kind else { continue }
+            wants[id] = LimitWant(
+                kind: kind, total: numbers[0], day: numbers[1], due: numbers[2], use: numbers[3], need: numbers[4],
+                share: numbers[5])
+        }
+    }
+}
+
+/// The gossip record `limits/grants`: each node's share of each limit. A limit that is not listed is divided equally.
+struct LimitsGrants: Hashable, Sendable {
+    static let key = "limits/grants"
+    static let maximumLimits = 256
+    static let maximumNodes = 64
+    /// A gossip value must fit into one gossip response.
+    static let maximumBytes = 24 << 10
+
+    struct Entry: Hashable, Sendable {
+        var day = 0
+        /// Each node's share, in the order of `nodes`.
+        var shares: [Int]
+    }
+
+    var isCoordinating = true
+    var term: UInt64 = 0
+    var counter: UInt64 = 0
+    var version: UInt64 = 0
+    var nodes: [String] = []
+    var entries: [UInt64: Entry] = [:]
+
+    func encoded() -> [UInt8] {
+        var writer = ByteWriter(reserving: 64 + entries.count * (12 + nodes.count * 4))
+        writer.write(LimitsFormat.version)
+        writer.write(UInt8(isCoordinating ? 1 : 0))
+        writer.writeVariable(term)
+        writer.writeVariable(counter)
+        writer.writeVariable(version)
+        writer.writeVariable(UInt64(nodes.count))
+        for node in nodes { writer.writeString(node) }
+        for (id, entry) in entries.sorted(by: { $0.key < $1.key }) {
+            writer.write(id)
+            writer.writeVariable(UInt64(max(0, entry.day)))
+            for share in entry.shares { writer.writeVariable(UInt64(max(0, share))) }
+        }
+        return writer.bytes
+    }
+
+    init() {}
+
+    init(reading bytes: [UInt8]) throws(MalformedBytes) {
+        var reader = ByteReader(bytes)
+        try LimitsFormat.check(&reader)
+        isCoordinating = try reader.read(UInt8.self) != 0
+        term = try LimitsFormat.term(&reader)
+        counter = try reader.readVariable()
+        version = try reader.readVariable()
+        let count = try reader.readVariable()
+        guard count <= UInt64(LimitsGrants.maximumNodes) else { throw MalformedBytes("too many nodes") }
+        for _ in 0..<count { nodes.append(try reader.readText()) }
+        while !reader.isAtEnd, entries.count < LimitsGrants.maximumLimits {
+            let id = try reader.read(UInt64.self)
+            var entry = Entry(day: try LimitsFormat.number(&reader), shares: [])
+            for _ in 0..<count { entry.shares.append(try LimitsFormat.number(&reader)) }
+            entries[id] = entry
+        }
+    }
+}
+
+/// The gossip record `limits/pace`: the upstreams that are throttled after rate-limit replies, and their allowed rates.
+struct LimitsPace: Hashable, Sendable {
+    static let key = "limits/pace"
+    static let maximumEntries = 128
+
+    struct Entry: Hashable, Sendable {
+        /// The name of the upstream or account.
+        var scope: String
+        /// Nil if the throttling applies to all providers.
+        var provider: String?
+        /// The allowed cluster-wide rate, in thousandths of a recipient per second.
+        var ceiling: Int
+        /// The rate at which the upstream started to refuse mail, in the same unit.
+        var peak: Int
+    }
+
+    var entries: [Entry] = []
+
+    func encoded() -> [UInt8] {
+        var writer = ByteWriter()
+        writer.write(LimitsFormat.version)
+        for entry in entries.prefix(LimitsPace.maximumEntries) {
+            writer.writeString(entry.scope)
+            writer.write(UInt8(entry.provider == nil ? 0 : 1))
+            if let provider = entry.provider { writer.writeString(provider) }
+            writer.writeVariable(UInt64(max(0, entry.ceiling)))
+            writer.writeVariable(UInt64(max(0, entry.peak)))
+        }
+        return writer.bytes
+    }
+
+    init() {}
+
+    init(reading bytes: [UInt8]) throws(MalformedBytes) {
+        var reader = ByteReader(bytes)
+        try LimitsFormat.check(&reader)
+        while !reader.isAtEnd, entries.count < LimitsPace.maximumEntries {
+            let scope = try reader.readText()
+            let provider = try reader.read(UInt8.self) == 0 ? nil : try reader.readText()
+            entries.append(
+                Entry(
+                    scope: scope, provider: provider, ceiling: try LimitsFormat.number(&reader),
+                    peak: try LimitsFormat.number(&reader)))
+        }
+    }
+}
+
+enum LimitsFormat {
+    static let version: UInt8 = 1
+    /// No real cluster changes its coordinator this often. Rejecting higher terms keeps a corrupt record from
+    /// exhausting them.
+    static let highestTerm: UInt64 = 1 << 40
+    /// The cap on decoded numbers, which keeps their sums far from overflow.
+    static let highestNumber = 1_000_000_000_000
+
+    static func check(_ reader: inout ByteReader) throws(MalformedBytes) {
+        guard try reader.read(UInt8.self) == version else { throw MalformedBytes("unsupported version") }
+    }
+
+    static func term(_ reader: inout ByteReader) throws(MalformedBytes) -> UInt64 {
+        let term = try reader.readVariable()
+        guard term <= highestTerm else { throw MalformedBytes("term out of range") }
+        return term
+    }
+
+    static func number(_ reader: inout ByteReader) throws(MalformedBytes) -> Int {
+        Int(min(try reader.readVariable(), UInt64(highestNumber)))
+    }
+}

@@ -1,0 +1,76 @@
+package import Primitives
+
+/// Daily quotas: daily rates, warm-up plans and budgets.
+///
+/// A budget is enforced as a daily limit on what the money buys, so that it is divided among the nodes in advance and
+/// survives a crash like any other quota. `Cost` records what was actually spent.
+extension Limits {
+    mutating func addBudget(of upstream: Upstream) {
+        guard let price = upstream.price, price.each > 0,
+            let budget = [upstream.budgetPerDay, upstream.budgetPerMonth].compactMap(\.self).min()
+        else { return budgets.append(nil) }
+        let key = "\(upstream.name) budget"
+        budgets.append(limiter(key, .day, price.counted, period: .days(1), limit: price.count(for: budget)))
+    }
+
+    /// Returns the rejected part of a transaction to the budget, because only accepted mail costs money.
+    package mutating func refundBudget(upstream: Int, recipients: Int, accepted: @autoclosure () -> Int) {
+        guard let index = budgets[upstream] else { return }
+        let accepted = accepted()
+        let paid = accepted > 0 ? limiters[index].amount(accepted) : 0
+        limiters[index].giveBack(limiters[index].amount(recipients) - paid)
+    }
+
+    /// Whether a rolling 24-hour limit is used up. Unlike a daily limit, it does not reset at midnight.
+    package func isRollingQuotaSpent(upstream: Int, provider: ProviderID) -> Bool {
+        (scopes[scopeOf[upstream]].limiterIndices + pairs[Limits.place(upstream, provider)].limiterIndices)
+            .contains { limiters[$0].isRolling && isSpent($0) }
+    }
+
+    /// - Parameter reserve: The share of each quota that the transaction must leave unused.
+    fileprivate func isQuotaExhausted(upstream: Int, provider: ProviderID, recipients: Int, reserve: Double) -> Bool {
+        func isExhausted(_ index: Int) -> Bool {
+            guard limiters[index].kind == .day else { return false }
+            let (total, used) = (limiters[index].total, limiters[index].count.used)
+            let usable = total - Int(Double(total) * reserve)
+            let needed = used + min(limiters[index].amount(recipients), max(1, usable))
+            guard usable < total else {
+                return limiters[index].count.day != nil && needed + limiters[index].elsewhere > total
+                    && needed > limiters[index].share
+            }
+            // `elsewhere` includes other nodes' reservations. Allow also for those that may still be in transit (`isRacing`).
+            let unseen = limiters[index].count.isRacing ? (alive.count - 1) * limiters[index].largestReservation : 0
+            return needed + limiters[index].elsewhere + unseen > usable
+        }
+        return scopes[scopeOf[upstream]].limiterIndices.contains(where: isExhausted)
+            || budgets[upstream].map(isExhausted) == true
+            || pairs[Limits.place(upstream, provider)].limiterIndices.contains(where: isExhausted)
+    }
+}
+
+extension Router {
+    /// Sets each budget's limit for today, which depends on what earlier days of the month have cost.
+    package mutating func planBudgets(at now: Now) {
+        for upstream in limits.budgets.indices {
+            guard let index = limits.budgets[upstream], let price = upstreams[upstream].price,
+                let allowance = cost.allowance(upstream: upstream, at: now)
+            else { continue }
+            limits.limiters[index].limit = price.count(for: allowance)
+            limits.applyShare(index, at: now.instant)
+        }
+    }
+
+    /// Whether the cluster has used up a quota that this transaction needs, so that waiting at this upstream is pointless.
+    /// Mail with a negative priority may not use the upstream's `quotaReserve`.
+    package func isQuotaExhausted(upstream: Int, provider: ProviderID, recipients: Int, priority: Int8) -> Bool {
+        guard limits.isLimited[upstream] else { return false }
+        let reserve = priority < 0 ? upstreams[upstream].quotaReserve : 0
+        return limits.isQuotaExhausted(upstream: upstream, provider: provider, recipients: recipients, reserve: reserve)
+            || cost.overBudget(upstream: upstream) != nil
+    }
+}
+
+extension Price {
+    /// The number of messages or recipients whose cost reaches this amount. The tolerance absorbs binary rounding.
+    fileprivate func count(for amount: Double) -> Double { max(0, (amount / each - 1e-6).rounded(.up)) }
+}

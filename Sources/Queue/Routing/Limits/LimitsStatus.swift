@@ -1,0 +1,80 @@
+package import Primitives
+
+/// The remaining capacity and the use of limits, for routing and for `status`.
+extension Limits {
+    /// The free fraction of the tightest limit, 0 to 1. It is 0 if nothing can be sent for a second or more.
+    ///
+    /// - Parameter isPaced: See `reserve`.
+    package func headroom(upstream: Int, provider: ProviderID, isPaced: Bool = true, at now: Instant) -> Double {
+        guard isLimited[upstream] else { return 1 }
+        let scope = scopeOf[upstream]
+        let pair = Limits.place(upstream, provider)
+        var headroom = 1.0
+        for index in scopes[scope].limiterIndices where isPaced || !limiters[index].isPace {
+            headroom = min(headroom, limiters[index].left(at: now))
+        }
+        for index in pairs[pair].limiterIndices where isPaced || !limiters[index].isPace {
+            headroom = min(headroom, limiters[index].left(at: now))
+        }
+        return headroom
+    }
+
+    /// The use of each of the upstream's limits, including its active per-provider limits, for `status`.
+    package func used(upstream: Int, at now: Instant) -> [LimitUse] {
+        let scope = scopes[scopeOf[upstream]]
+        var indices = [scope.connections] + scope.limiterIndices
+        for pair in pairs[upstream * Limits.maximumProviders..<(upstream + 1) * Limits.maximumProviders] {
+            for index in pair.limiterIndices where !indices.contains(index) { indices.append(index) }
+        }
+        return indices.map { index in
+            let limiter = limiters[index]
+            return LimitUse(
+                name: limiter.title, limit: limiter.limit, used: clusterUse(of: index, at: now) * limiter.seconds)
+        }
+    }
+
+    /// The cluster's use as last reported: per second for a rate, today's count for a daily limit, otherwise the number
+    /// open.
+    func clusterUse(of index: Int, at now: Instant) -> Double {
+        let limiter = limiters[index]
+        if limiter.kind == .day { return Double(limiter.count.used + limiter.elsewhere) }
+        var use = limiter.kind == .rate ? limiter.usage.rate(at: now) : Double(limiter.open)
+        for name in alive where name != me {
+            guard let want = peers[name]?.demand.wants[limiter.id] else { continue }
+            use += limiter.kind == .rate ? Double(want.use) / 1000 : Double(want.use)
+        }
+        return use
+    }
+}
+
+extension Limiter {
+    /// The lowest headroom that is reported while anything can still be sent.
+    private static let least = 0.02
+
+    fileprivate func left(at now: Instant) -> Double {
+        switch kind {
+        case .rate:
+            guard bucket.isNear(within: 1, at: now) else { return 0 }
+            return min(1, max(Limiter.least, 1 - usage.rate(at: now) / bucket.rate))
+        case .day:
+            guard count.used < share else { return 0 }
+            return min(1, max(Limiter.least, 1 - Double(count.used + elsewhere) / max(1, limit)))
+        case .transactions: return open < share ? 1 : 0
+        case .connections: return 1
+        }
+    }
+
+    /// The factor that converts a rate per second to a rate per period.
+    fileprivate var seconds: Double { kind == .rate ? period.inSeconds : 1 }
+
+    /// The name that `status` shows, such as `recipients/s`, `connections@google` or `warm-up`.
+    fileprivate var title: String {
+        let key = isRolling ? String(key.dropLast()) + "24h" : key
+        let words = key.split(separator: " ")
+        let what = words.last.map(String.init) ?? key
+        let owner = key.dropLast(what.count)
+        let provider =
+            owner.lastIndex(of: "@").map { "@" + owner[owner.index(after: $0)...].filter { $0 != " " } } ?? ""
+        return (what == "warmup" ? "warm-up" : what.split(separator: "-").joined(separator: "/")) + provider
+    }
+}

@@ -1,0 +1,222 @@
+package import Primitives
+
+/// Decides for which mail an upstream is ejected, and for how long (`ops/docs/failover.md`). The model is Envoy's outlier
+/// detection.
+///
+/// The caller reports as failures only those that the upstream is shown to have caused. Each is recorded in up to four
+/// scopes, and the narrowest scope with enough failures is ejected. So one sender's or one domain's trouble moves no other mail.
+package struct OutlierDetector: Sendable {
+    /// The mail of one sender to one destination, both as hashes. Zero matches any.
+    package struct Scope: Hashable, Comparable, Sendable {
+        package static let all = Scope(sender: 0, destination: 0)
+
+        package let sender: UInt64
+        package let destination: UInt64
+
+        package init(sender: UInt64, destination: UInt64) {
+            self.sender = sender
+            self.destination = destination
+        }
+
+        /// The scopes that contain this one, narrowest first.
+        package var enclosing: [Scope] {
+            [self, Scope(sender: sender, destination: 0), Scope(sender: 0, destination: destination), .all]
+        }
+
+        func contains(_ other: Scope) -> Bool {
+            (sender == 0 || sender == other.sender) && (destination == 0 || destination == other.destination)
+        }
+
+        package static func < (a: Scope, b: Scope) -> Bool { (a.sender, a.destination) < (b.sender, b.destination) }
+    }
+
+    package struct Ejection: Sendable {
+        /// The scope in words, such as `mail from shop@example.com`.
+        package let label: String
+        package let until: Instant
+        /// How often the scope was ejected before, without a recovery in between.
+        let repeats: Int
+        /// Whether the upstream has accepted mail of the scope since `until`.
+        var hasSucceeded = false
+    }
+
+    /// The last 64 results in one scope. The window is a count instead of a time span, so that it works at any mail volume.
+    struct Window: Hashable, Sendable {
+        /// A bit is set for each failure. The newest result is the lowest bit.
+        var bits: UInt64 = 0
+        var count = 0
+
+        var failures: Int { bits.nonzeroBitCount }
+        var failuresInRow: Int { (~bits).trailingZeroBitCount }
+
+        mutating func add(isFailure: Bool) {
+            bits = bits << 1 | (isFailure ? 1 : 0)
+            count = min(count + 1, UInt64.bitWidth)
+        }
+    }
+
+    private struct Record: Sendable {
+        var window = Window()
+        /// At high volume, a window can have many failures by chance. This rate then covers far more results, and must confirm it.
+        var rate = FailureRate(halfLife: .seconds(3))
+        var lastFailure: Instant
+    }
+
+    /// A scope is ejected after this many failures in a row, or this many in its window.
+    private static let failuresInRow = 5
+    private static let failuresInWindow = 12
+    private static let leastFailureShare = 0.12
+    private static let firstPeriod = Duration.seconds(30)
+    private static let longestPeriod = Duration.minutes(5)
+    /// After an ejection, the upstream's share grows from a tenth to all of it in this time.
+    private static let returnTime = Duration.seconds(30)
+    /// If the upstream works for this long after an ejection, the next one is short again.
+    private static let probation = Duration.minutes(10)
+    /// How long failures count: long enough to detect a fault at one message a minute.
+    private static let memory = Duration.hours(3)
+    /// Beyond these bounds, new narrow scopes are ignored.
+    private static let maximumRecords = 1024
+    private static let maximumEjections = 64
+    private static let publishedScopes = 8
+
+    private var records: [Scope: Record] = [:]
+    package private(set) var ejections: [Scope: Ejection] = [:]
+    private var peers: [String: (heard: Instant, windows: [Scope: Window])] = [:]
+    private var hasChanged = false
+    private var published = Instant(nanoseconds: 0)
+    private var swept = Instant(nanoseconds: 0)
+
+    package init() {}
+
+    /// Whether the upstream has had no recent failure, so that successes need not be reported.
+    package var isEmpty: Bool { records.isEmpty && ejections.isEmpty }
+
+    // MARK: Results
+
+    package mutating func succeeded(_ mail: Scope, at now: Instant) {
+        for scope in mail.enclosing {
+            if let index = records.index(forKey: scope) {
+                hasChanged = hasChanged || records.values[index].window.bits != 0
+                records.values[index].window.add(isFailure: false)
+                records.values[index].rate.add(isFailure: false, at: now)
+            }
+            if let until = ejections[scope]?.until, until <= now { ejections[scope]?.hasSucceeded = true }
+        }
+    }
+
+    /// Records a failure, and returns the scope to eject, if any.
+    ///
+    /// - Parameter scopes: The scopes that can explain the failure, narrowest first.
+    package mutating func failed(in scopes: [Scope], at now: Instant) -> Scope? {
+        guard !scopes.contains(where: { ejections[$0].map { now < $0.until } == true }) else { return nil }
+        for scope in scopes where records.count < Self.maximumRecords || records[scope] != nil || scope == .all {
+            var record = records[scope] ?? Record(lastFailure: now)
+            record.window.add(isFailure: true)
+            record.rate.add(isFailure: true, at: now)
+            record.lastFailure = now
+            records[scope] = record
+        }
+        hasChanged = true
+        return scopes.first { scope in
+            if let ejection = ejections[scope] { return !ejection.hasSucceeded || isOutlier(scope) }
+            return (ejections.count < Self.maximumEjections || scope == .all) && isOutlier(scope)
+        }
+    }
+
+    /// Peers' failures count only as far as this node's own results agree, because a fault may affect a single node.
+    private func isOutlier(_ scope: Scope) -> Bool {
+        guard let own = records[scope], own.rate.share >= Self.leastFailureShare else { return false }
+        let windows = [own.window] + peers.values.compactMap { $0.windows[scope] }
+        let inRow = (own.window.failures == own.window.count ? windows : [own.window]).map(\.failuresInRow)
+        let failing = windows.filter { Double($0.failures) >= Double($0.count) * Self.leastFailureShare }
+        return inRow.reduce(0, +) >= Self.failuresInRow
+            || failing.first == own.window && own.window.failures >= Self.failuresInWindow / 3
+                && failing.map(\.failures).reduce(0, +) >= Self.failuresInWindow
+    }
+
+    /// The share of failures, 0 to 1, in a scope's window. A short window counts as if successes had preceded it.
+    package func failureShare(in scope: Scope) -> Double {
+        records[scope].map { Double($0.window.failures) / Double(max($0.window.count, Self.failuresInRow)) } ?? 0
+    }
+
+    // MARK: Ejections
+
+    /// Ejects the upstream for this scope, twice as long as the last time if it has not recovered since. Returns the period.
+    package mutating func eject(_ scope: Scope, label: String, at now: Instant) -> Duration {
+        let repeats = ejections[scope].map { $0.repeats + 1 } ?? 0
+        let period = min(Self.firstPeriod * (1 << min(repeats, 8)), Self.longestPeriod)
+        ejections = ejections.filter { !scope.contains($0.key) }
+        ejections[scope] = Ejection(label: label, until: now + period, repeats: repeats)
+        // This ejection accounts for these failures, so forget them. Ejecting a wider scope needs new failures.
+        records = records.filter { !scope.contains($0.key) && !$0.key.contains(scope) }
+        return period
+    }
+
+    /// The part of its usual share of this mail that the upstream should get, 0 to 1.
+    package func share(of mail: Scope, at now: Instant) -> Double {
+        mail.enclosing.compactMap { ejections[$0]?.until }.map { until in
+            now < until ? 0 : min(1, 0.1 + (now - until).inSeconds / Self.returnTime.inSeconds)
+        }.min() ?? 1
+    }
+
+    /// Whether the upstream is ejected for this mail, or was recently.
+    package func isSuspected(for mail: Scope) -> Bool { mail.enclosing.contains { ejections[$0] != nil } }
+
+    /// The ejections in force, and those after which the upstream's share is still being restored. The widest is first.
+    package func active(at now: Instant) -> [Ejection] {
+        ejections.sorted { $0.key < $1.key }.map(\.value).filter { now < $0.until + Self.returnTime }
+    }
+
+    /// Forgets old failures. Does its work at most every ten seconds.
+    package mutating func expire(at now: Instant) {
+        guard now - swept >= .seconds(10) else { return }
+        swept = now
+        let isFull = records.count >= Self.maximumRecords
+        records = records.filter { _, record in
+            now - record.lastFailure < (record.window.bits == 0 ? Self.probation : Self.memory)
+                && !(isFull && record.window.failures < Self.failuresInRow - 1
+                    && now - record.lastFailure > .seconds(10))
+        }
+        ejections = ejections.filter { now - $0.value.until < ($0.value.hasSucceeded ? Self.probation : Self.memory) }
+        peers = peers.filter { now - $0.value.heard < Self.memory }
+    }
+
+    /// Forgets all failures and ejections, at an operator's request or after a change of the upstream's settings.
+    package mutating func reset() {
+        let wasEmpty = isEmpty
+        self = OutlierDetector()
+        hasChanged = !wasEmpty
+    }
+
+    // MARK: Peers
+
+    /// The new value of the gossip record `failures/UPSTREAM`; nil if no update is due.
+    package mutating func publish(at now: Instant) -> [UInt8]? {
+        guard hasChanged, now - published >= .seconds(1) else { return nil }
+        (hasChanged, published) = (false, now)
+        var windows = records.mapValues(\.window).filter { $0.value.bits != 0 }
+        for (scope, ejection) in ejections where !ejection.hasSucceeded {
+            windows[scope] = Window(bits: .max, count: UInt64.bitWidth)
+        }
+        var writer = ByteWriter(reserving: 64)
+        let worst = windows.sorted { ($1.value.failures, $0.key) < ($0.value.failures, $1.key) }
+        for (scope, window) in worst.prefix(Self.publishedScopes) {
+            for number in [scope.sender, scope.destination, window.bits] { writer.write(number) }
+            writer.write(UInt8(window.count))
+        }
+        return writer.bytes
+    }
+
+    /// Applies a peer's gossip record. An incomplete entry at its end is ignored.
+    package mutating func absorb(from node: String, value: [UInt8], at now: Instant) {
+        var reader = ByteReader(value)
+        var windows: [Scope: Window] = [:]
+        while windows.count < Self.publishedScopes, let sender = try? reader.read(UInt64.self),
+            let destination = try? reader.read(UInt64.self), let bits = try? reader.read(UInt64.self),
+            let count = try? reader.read(UInt8.self)
+        {
+            windows[Scope(sender: sender, destination: destination)] = Window(bits: bits, count: Int(count))
+        }
+        peers[node] = windows.isEmpty ? nil : (now, windows)
+    }
+}

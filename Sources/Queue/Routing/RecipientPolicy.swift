@@ -1,0 +1,109 @@
+internal import Primitives
+package import SMTP
+
+/// The `recipients` section of the configuration: who receives a message in place of, or besides, its recipients.
+///
+///     aliases → allow → redirect, and then the archive copy
+package struct RecipientPolicy: Hashable, Sendable {
+    package struct Refusal: Error { package var reply: Reply }
+
+    /// The largest value of `smtp.maximumRecipients`, for which journal frames and the history are sized.
+    package static let maximumRecipients = 50_000
+    /// Bounds the work for one message: each recipient can expand to the same 1,000 addresses, which are merged only later.
+    private static let maximumExpansions = 1_000_000
+
+    package var aliases = AliasTable()
+    package var archive: [Address] = []
+    /// Patterns for the addresses and domains that may receive mail.
+    package var allowed: [Glob] = []
+    /// Receives the mail of all recipients that are not allowed.
+    package var redirect: Address?
+
+    package init() {}
+
+    package var isEmpty: Bool { aliases.isEmpty && archive.isEmpty && !isRestricted }
+    package var isRestricted: Bool { !allowed.isEmpty || redirect != nil }
+
+    package func permits(_ address: Address) -> Bool {
+        guard isRestricted, address.lookupKey != redirect?.lookupKey else { return true }
+        // Refuse source routing: an allowed server may forward `ann%example.org@allowed.example` to example.org.
+        guard !address.localPart.contains(where: "%!@".utf8.contains) else { return false }
+        return [address, address.withASCIIDomain].contains { form in
+            allowed.contains { $0.description.contains(bytes: "@") ? $0.matches(form.bytes) : $0.matches(form.domain) }
+        }
+    }
+
+    package func isArchive(_ address: Address) -> Bool { archive.contains { $0.lookupKey == address.lookupKey } }
+
+    package func destinations(of recipient: Address) throws(Refusal) -> [Address] {
+        let targets: [Address]
+        do {
+            targets = try aliases.expand(recipient)
+        } catch {
+            throw Refusal(reply: Reply(550, 5, 2, 4, "The alias of this recipient cannot be expanded"))
+        }
+        let permitted = targets.filter(permits)
+        guard permitted.count < targets.count else { return targets }
+        guard let redirect else {
+            let name = recipient.description.escapingScalars { $0.isASCII ? nil : "?" }
+            throw Refusal(reply: Reply(550, 5, 7, 1, "Mail to \(name) is not allowed (recipients.allow)"))
+        }
+        return permitted.contains { $0.lookupKey == redirect.lookupKey } ? permitted : permitted + [redirect]
+    }
+
+    /// The addresses that receive one of Baton's own reports. There is no client to reject, so a forbidden address is
+    /// kept: the report is queued, and held if necessary.
+    package func destinations(ofReportTo sender: Address) -> [Address] {
+        do { return try destinations(of: sender) } catch { return [sender] }
+    }
+
+    /// Replaces each recipient by its destinations. An address that several of them lead to gets one copy.
+    ///
+    /// - Parameter isKept: Whether a recipient stays as it is.
+    package func readdressed(
+        _ envelope: Envelope, keeping isKept: (Address) -> Bool = { _ in false }
+    ) throws(Refusal) -> Envelope {
+        var result = envelope
+        (result.recipients, result.options) = ([], envelope.options.choosing([]))
+        var expansions = 0
+        let replacements = try envelope.recipients.map { recipient throws(Refusal) -> [Address] in
+            let targets = isKept(recipient) ? [recipient] : try destinations(of: recipient)
+            expansions += targets.count
+            guard expansions <= Self.maximumExpansions else { throw Self.tooMany(than: Self.maximumExpansions) }
+            return targets
+        }
+        // A recipient that the client named keeps its own options, even if an alias leads to it too.
+        var seen = Set(zip(envelope.recipients, replacements).filter { $1.contains($0) }.map(\.0.lookupKey))
+        for (index, recipient) in envelope.recipients.enumerated() {
+            var options = envelope.options.recipient(index)
+            for address in replacements[index] where address == recipient || seen.insert(address.lookupKey).inserted {
+                var own = options
+                if address != recipient, own.originalRecipient.isEmpty {
+                    own.originalRecipient = recipient.asOriginalRecipient
+                }
+                result.options.set(own, of: result.recipients.count)
+                result.recipients.append(address)
+                // One report of success for each recipient that the client named (RFC 3461 §5.2.7.3).
+                options.notify?.remove(.success)
+            }
+        }
+        guard result.recipients.count + archive.count <= Self.maximumRecipients else {
+            throw Self.tooMany(than: Self.maximumRecipients)
+        }
+        return result
+    }
+
+    private static func tooMany(than limit: Int) -> Refusal {
+        Refusal(reply: Reply(550, 5, 5, 3, "The aliases expand to more than \(limit) recipients: send to fewer"))
+    }
+
+    /// Appends the archive addresses that are not recipients already, with `NOTIFY=NEVER`.
+    package func addArchive(to envelope: inout Envelope) {
+        guard !archive.isEmpty else { return }
+        var present = Set(envelope.recipients.map(\.lookupKey))
+        for address in archive where present.insert(address.lookupKey).inserted {
+            envelope.options.set(RecipientOptions(notify: []), of: envelope.recipients.count)
+            envelope.recipients.append(address)
+        }
+    }
+}

@@ -1,0 +1,85 @@
+internal import Primitives
+
+/// The block state of one upstream at one mailbox provider, which gossip keeps the same on all nodes.
+///
+/// - `open` becomes `blocked` when most recent results are refusals. The cluster then sends only one probe a minute.
+/// - `blocked` becomes `returning` after two consecutive good probes. The upstream gets a tenth of its share, and
+///   another tenth for every 20 good results.
+/// - `returning` becomes `open` at the full share.
+///
+/// Each transition increments the term. The higher term wins, and within a term the more cautious state, so the nodes
+/// converge. Each node counts the results of the current term, and the sum over all nodes decides the next transition.
+/// Entering `returning` resets the reputation counts (`restart`), so that refusals during the block do not hold the
+/// share down.
+struct Block: Hashable, Sendable {
+    enum Phase: UInt8, Hashable, Sendable { case open, returning, blocked }
+
+    /// A node's own result counts within the current term.
+    struct Step: Hashable, Sendable {
+        /// The good results, weighted: an unconfirmed 250 may count as less than 1.
+        var good = 0.0
+        var goodResults = 0
+        var refused = 0
+
+        static func += (one: inout Step, another: Step) {
+            one.good += another.good
+            one.goodResults += another.goodResults
+            one.refused += another.refused
+        }
+    }
+
+    /// A node's own result counts since shortly before the block began, for display.
+    struct Summary: Hashable, Sendable {
+        var results = 0
+        var refused = 0
+        var refusedLater = 0
+    }
+
+    /// Enough for one transition a second for 34 years. A record with a higher term is malformed.
+    static let maximumTerm: UInt32 = 1 << 30
+    static let levels: UInt8 = 10
+
+    var phase = Phase.open
+    /// While returning, the tenths of its share that the upstream gets: 1 to 9.
+    var level: UInt8 = 0
+    var term: UInt32 = 0
+    /// The term in which the reputation counts were last reset.
+    var restart: UInt32 = 0
+    /// When the phase began.
+    var since = Instant(nanoseconds: 0)
+    var stepBegan = Instant(nanoseconds: 0)
+    var step = Step()
+    /// The time of the last known probe by any node.
+    var lastProbe: Instant?
+    /// While returning: when this node may send the next message for which no other upstream is available.
+    var nextWithoutOthers: Instant?
+    /// The number of probes in the current term.
+    var probes: UInt32 = 0
+    var summary = Summary()
+
+    /// The factor, 0 to 1, that the block applies to the upstream's weight.
+    var share: Double {
+        switch phase {
+        case .open: 1
+        case .blocked: 0
+        case .returning: Double(level) / Double(Block.levels)
+        }
+    }
+
+    /// Whether another node's state replaces this one.
+    func yields(to other: Block) -> Bool {
+        if other.term != term { return other.term > term }
+        if other.phase != phase { return other.phase.rawValue > phase.rawValue }
+        return other.phase == .returning && other.level < level
+    }
+
+    mutating func nextTerm(_ phase: Phase, level: UInt8 = 0, at now: Instant) {
+        if self.phase != phase { since = now }
+        self.phase = phase
+        self.level = level
+        term = min(term + 1, Block.maximumTerm)
+        step = Step()
+        stepBegan = now
+        probes = 0
+    }
+}

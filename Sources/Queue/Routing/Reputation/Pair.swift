@@ -1,0 +1,140 @@
+internal import Primitives
+
+/// The reputation state of one upstream at one mailbox provider.
+struct Pair: Sendable {
+    /// The counts that a peer last published for this pair.
+    struct PeerTally: Sendable {
+        var node: Int
+        var slow: Tally
+        var recent: Tally
+        var at: Instant
+        var term: UInt32
+        var restart: UInt32
+        var step: Block.Step
+        var summary: Block.Summary
+    }
+
+    let upstream: Int
+    let provider: ProviderID
+    var block = Block()
+    /// This node's long-term counts, decayed up to `ownAt`. `recent` holds its short-term counts.
+    var own = Tally()
+    var ownAt: Instant
+    var recent = Tally()
+    var recentAt: Instant
+    /// The long-term counts of this node and of the peers that agree on `block.restart`.
+    var total = Tally()
+    var totalAt: Instant
+    /// The fraction of refusals among this node's last 16 or so results, as a moving average.
+    var refusalRate = 0.0
+    var lastReply = ""
+    var peers: [PeerTally] = []
+    /// The value of `recent.refused` when this node last published it.
+    var publishedRefusals = 0.0
+
+    init(upstream: Int, provider: ProviderID, at now: Instant) {
+        self.upstream = upstream
+        self.provider = provider
+        ownAt = now
+        recentAt = now
+        totalAt = now
+    }
+
+    private var floor: Double { Recent.floor / Double(1 + peers.count) }
+
+    // MARK: Counts
+
+    mutating func decay(_ perNanosecond: Double, to now: Instant) {
+        own = own * Decay.factor(from: ownAt, to: now, perNanosecond: perNanosecond)
+        ownAt = max(ownAt, now)
+        decayTotal(perNanosecond, to: now)
+        recent = recent * Recent.decay(sum: recent.sum, from: recentAt, to: now, floor: floor)
+        recentAt = max(recentAt, now)
+    }
+
+    private mutating func decayTotal(_ perNanosecond: Double, to now: Instant) {
+        total = total * Decay.factor(from: totalAt, to: now, perNanosecond: perNanosecond)
+        totalAt = max(totalAt, now)
+    }
+
+    mutating func add(_ kind: Tally.Kind, worth: Double, _ perNanosecond: Double, at now: Instant) {
+        decay(perNanosecond, to: now)
+        own.add(kind)
+        total.add(kind)
+        recent.add(kind)
+        switch kind {
+        case .accepted, .confirmed: refusalRate -= refusalRate * worth / 16
+        case .refused, .refusedLater: refusalRate += (1 - refusalRate) / 16
+        }
+        guard block.phase == .blocked else { return }
+        block.summary.results += 1
+        if kind == .refused || kind == .refusedLater { block.summary.refused += 1 }
+        if kind == .refusedLater { block.summary.refusedLater += 1 }
+    }
+
+    /// The short-term counts, summed over all nodes.
+    func recentOfAll(at now: Instant) -> Tally {
+        var all = recent * Recent.decay(sum: recent.sum, from: recentAt, to: now, floor: floor)
+        for peer in peers where peer.restart == block.restart {
+            all += peer.recent * Recent.decay(sum: peer.recent.sum, from: peer.at, to: now, floor: floor)
+        }
+        return all
+    }
+
+    func stepOfAll() -> Block.Step {
+        var all = block.step
+        for peer in peers where peer.term == block.term { all += peer.step }
+        return all
+    }
+
+    /// Replaces a peer's counts with newly published ones, or removes them if `new` is nil.
+    mutating func replace(node: Int, with new: PeerTally?, _ perNanosecond: Double, at now: Instant) {
+        decayTotal(perNanosecond, to: now)
+        if let index = peers.firstIndex(where: { $0.node == node }) {
+            let old = peers[index]
+            let published = old.slow * Decay.factor(from: old.at, to: now, perNanosecond: perNanosecond)
+            // A peer whose counts fell by more than half has restarted. Its old counts are still valid, so they stay in
+            // the total and decay there. A rolling restart therefore loses no reputation data.
+            let hasRestarted = new.map { $0.restart == old.restart && $0.slow.sum < published.sum * 0.5 } ?? false
+            if old.restart == block.restart, !hasRestarted { total -= published }
+            if let new { peers[index] = new } else { peers.remove(at: index) }
+        } else if let new {
+            peers.append(new)
+        }
+        if let new, new.restart == block.restart { total += new.slow }
+        if peers.isEmpty { total = own * Decay.factor(from: ownAt, to: now, perNanosecond: perNanosecond) }
+    }
+
+    /// Discards all counts from before `block.restart`.
+    mutating func restartCounts(_ perNanosecond: Double, at now: Instant) {
+        own = Tally()
+        recent = Tally()
+        refusalRate = 0
+        publishedRefusals = 0
+        ownAt = now
+        recentAt = now
+        total = Tally()
+        totalAt = now
+        for peer in peers where peer.restart == block.restart {
+            total += peer.slow * Decay.factor(from: peer.at, to: now, perNanosecond: perNanosecond)
+        }
+    }
+
+    /// Initializes the block's summary with the recent results that caused the block.
+    mutating func beginSummary() {
+        block.summary = Block.Summary(
+            results: Int(recent.sum.rounded()), refused: Int(recent.refused.rounded()),
+            refusedLater: Int(recent[.refusedLater].rounded()))
+    }
+
+    /// Whether the pair can be dropped without affecting any decision.
+    func isNegligible(_ perNanosecond: Double, at now: Instant) -> Bool {
+        let hasState = block.phase != .open || (block.term > 0 && now - block.since < Pair.stateKept)
+        let slow = total.sum * Decay.factor(from: totalAt, to: now, perNanosecond: perNanosecond)
+        return !hasState && slow < Pair.negligible && recentOfAll(at: now).sum < Pair.negligible
+    }
+
+    /// How long an ended block's term is kept, so that late gossip about that block cannot revive it.
+    static let stateKept = Duration.hours(6)
+    static let negligible = 0.05
+}

@@ -1,0 +1,301 @@
+package import Primitives
+
+/// Each upstream's reputation at each mailbox provider, based on the delivery results of the whole cluster.
+///
+/// There are two time scales. The long-term counts of all nodes, with a half-life of an hour, form a Beta distribution.
+/// Its mean, the *posterior*, is raised to `exponent` and multiplies the upstream's weight. A prior of 20 good results
+/// keeps a few refusals from having much effect. The *block* (`Block.swift`) is a circuit breaker that trips within
+/// seconds when most recent results are refusals.
+///
+/// Each node publishes its own counts and its view of the blocks. It keeps each peer's latest record, decays that by
+/// its own clock, and routes by the sum. A dead node's counts therefore fade, and a restarted node learns from its
+/// peers.
+///
+/// Some upstreams reply 250 to everything and report the real outcome later, as feedback. Once an upstream has sent any
+/// feedback, its 250 counts as a fifth of a good result, and as nothing if the feedback also reports deliveries.
+package struct Reputation: Sendable {
+    package enum Evidence: Hashable, Sendable {
+        case good
+        /// A refusal that is attributed to this upstream's reputation at this provider.
+        case refused
+    }
+
+    /// The values of a pair that `factor` reads, cached for the hot path.
+    private struct FactorCache {
+        var good = 0.0
+        var refused = 0.0
+        var at: Instant
+        var share = 1.0
+    }
+
+    /// When an upstream last sent any feedback, and when it last confirmed a delivery.
+    struct Feedback: Hashable, Sendable {
+        var last: Instant?
+        var lastConfirmation: Instant?
+    }
+
+    struct KnownNode: Sendable {
+        var name: String
+        var hash: UInt64
+        var heard: Instant
+        /// Per upstream, the hash of the peer's last record, to skip repeats. `publishedSlots` lists the pairs in that
+        /// record.
+        var lastValues: [UInt64]
+        var publishedSlots: [[UInt16]]
+    }
+
+    struct Publication: Sendable {
+        var at: Instant?
+        var isUrgent = false
+        var sequence: UInt8 = 0
+        /// Whether the last published record was not empty.
+        var hadContent = false
+    }
+
+    static let maximumProviders = 512
+    static let maximumNodes = 1024
+    static let maximumEvents = 1024
+    static let maximumReply = 120
+    /// An upstream counts as one that sends feedback for this long after its last report.
+    static let feedbackKept = Duration.days(7)
+    static let confirmationKept = Duration.hours(6)
+    /// The weight of an unconfirmed 250 from an upstream whose feedback reports only failures.
+    static let acceptedWorthBesideFeedback = 0.2
+
+    private(set) var upstreams: [String]
+    private(set) var settings: ReputationSettings
+    let me: String
+    let myHash: UInt64
+    /// The decay rate of the long-term counts: the reciprocal of the half-life in nanoseconds.
+    private(set) var perNanosecond: Double
+
+    /// For each upstream and provider, the pair's index in `pairs` plus one; 0 if there is no pair.
+    private var slots: [UInt16]
+    private var cache: [FactorCache] = []
+    var pairs: [Pair] = []
+    private var free: [UInt16] = []
+
+    var feedback: [Feedback]
+    /// Per upstream, the current weight of an unconfirmed 250.
+    var acceptedWorth: [Double]
+    var nodes: [KnownNode] = []
+    /// Hashes of the names of the live nodes, including this one. Empty until `nodes(alive:)` is called.
+    var alive: [UInt64] = []
+    var publications: [Publication]
+    var nextSweep = Instant(nanoseconds: .min)
+    private var changes: [ReputationEvent] = []
+
+    /// - Parameter me: This node's name, in the form in which `absorb` receives its peers' names.
+    package init(
+        upstreams: [String], settings: ReputationSettings = ReputationSettings(), me: String = ""
+    ) {
+        precondition(upstreams.count <= Router.maximumUpstreams)
+        self.upstreams = upstreams
+        self.settings = settings
+        self.me = me
+        myHash = Reputation.hash(me.utf8)
+        perNanosecond = Reputation.perNanosecond(settings)
+        slots = Array(repeating: 0, count: upstreams.count * Reputation.maximumProviders)
+        feedback = upstreams.map { _ in Feedback() }
+        acceptedWorth = upstreams.map { _ in 1 }
+        publications = upstreams.map { _ in Publication() }
+    }
+
+    private static func perNanosecond(_ settings: ReputationSettings) -> Double {
+        1 / Double(max(1, settings.halfLife.nanoseconds))
+    }
+
+    /// Applies new settings. Existing counts are kept, and decay with the new half-life.
+    mutating func change(settings new: ReputationSettings) {
+        settings = new
+        perNanosecond = Reputation.perNanosecond(new)
+    }
+
+    /// Appends upstreams, leaving the numbers of the existing ones unchanged.
+    mutating func add(upstreams new: [String]) {
+        upstreams += new
+        slots += Array(repeating: 0, count: new.count * Reputation.maximumProviders)
+        feedback += new.map { _ in Feedback() }
+        acceptedWorth += new.map { _ in 1 }
+        publications += new.map { _ in Publication() }
+        for node in nodes.indices {
+            nodes[node].lastValues += new.map { _ in 0 }
+            nodes[node].publishedSlots += new.map { _ in [] }
+        }
+    }
+
+    // MARK: Weight factor
+
+    /// The reputation factor of the upstream's weight: the posterior to the power `exponent`, times the block's factor.
+    package func factor(upstream: Int, provider: ProviderID, at now: Instant) -> Double {
+        let slot = slots[index(upstream, provider)]
+        if slot == 0 { return 1 }
+        let known = cache[Int(slot) - 1]
+        if known.share == 0 || known.refused == 0 { return known.share }
+        let decay = Decay.factor(from: known.at, to: now, perNanosecond: perNanosecond)
+        return known.share * Decay.power(posterior(known.good * decay, known.refused * decay), settings.exponent)
+    }
+
+    /// The mean of Beta(`priorGood` + good, refused). It is 1 until there is a refusal.
+    func posterior(_ good: Double, _ refused: Double) -> Double {
+        let positive = settings.priorGood + good
+        return positive / (positive + refused)
+    }
+
+    // MARK: Recording results
+
+    /// Records a transaction's result. Call this once per provider, not per recipient, so that a single message cannot
+    /// cause a block. Only results attributed to the upstream belong here. `reply` is the text of a refusal, for
+    /// display.
+    package mutating func record(
+        _ evidence: Evidence, upstream: Int, provider: ProviderID, reply: String, fromFeedback: Bool, at now: Instant
+    ) {
+        guard upstreams.indices.contains(upstream) else { return }
+        let kind: Tally.Kind =
+            switch (evidence, fromFeedback) {
+            case (.good, false): .accepted
+            case (.good, true): .confirmed
+            case (.refused, false): .refused
+            case (.refused, true): .refusedLater
+            }
+        if fromFeedback { noteFeedback(upstream, isConfirmation: evidence == .good, at: now, seen: now) }
+        let slot = findOrCreateSlot(upstream, provider, at: now)
+        let worth = kind == .accepted ? acceptedWorth[upstream] : 1
+        pairs[slot].add(kind, worth: worth, perNanosecond, at: now)
+        if evidence == .refused {
+            pairs[slot].lastReply = Reputation.shortened(reply)
+            refused(slot, at: now)
+        } else {
+            good(slot, worth: worth, at: now)
+        }
+        refresh(slot)
+    }
+
+    /// Records that the upstream sent feedback at time `seen`, of which this node learned at `now`.
+    mutating func noteFeedback(_ upstream: Int, isConfirmation: Bool, at now: Instant, seen: Instant) {
+        func later(_ one: Instant?) -> Instant { max(one ?? seen, seen) }
+        feedback[upstream].last = later(feedback[upstream].last)
+        if isConfirmation { feedback[upstream].lastConfirmation = later(feedback[upstream].lastConfirmation) }
+        reviewWorth(of: upstream, at: now)
+    }
+
+    /// Recomputes the weight of the upstream's unconfirmed 250s. A new weight also applies to those already counted.
+    mutating func reviewWorth(of upstream: Int, at now: Instant) {
+        let hasFeedback = feedback[upstream].last.map { now - $0 < Reputation.feedbackKept } ?? false
+        let worth = !hasFeedback ? 1 : confirms(upstream, at: now) ? 0 : Reputation.acceptedWorthBesideFeedback
+        guard worth != acceptedWorth[upstream] else { return }
+        acceptedWorth[upstream] = worth
+        publications[upstream].isUrgent = true
+        for slot in slots(of: upstream) { refresh(slot) }
+    }
+
+    /// Whether the upstream's feedback recently confirmed deliveries. If so, a lack of feedback does not imply success.
+    func confirms(_ upstream: Int, at now: Instant) -> Bool {
+        feedback[upstream].lastConfirmation.map { now - $0 < Reputation.confirmationKept } ?? false
+    }
+
+    /// Whether the upstream has recently sent feedback. If not, `status` shows it as `blind`.
+    package func hasFeedback(upstream: Int, at now: Instant) -> Bool {
+        upstreams.indices.contains(upstream) && acceptedWorth[upstream] < 1
+    }
+
+    /// Discards the counts and lifts the blocks on all nodes (`baton upstreams reset`). A nil provider resets all
+    /// providers.
+    package mutating func reset(upstream: Int, provider: ProviderID?, at now: Instant) {
+        guard upstreams.indices.contains(upstream) else { return }
+        let all = provider.map { [findOrCreateSlot(upstream, $0, at: now)] } ?? slots(of: upstream)
+        for slot in all {
+            if pairs[slot].block.phase != .open { note(.unblocked, slot) }
+            pairs[slot].block.nextTerm(.open, at: now)
+            pairs[slot].block.since = now
+            pairs[slot].block.lastProbe = nil
+            pairs[slot].lastReply = ""
+            restart(slot, at: now)
+        }
+    }
+
+    // MARK: Pairs
+
+    /// The pair's index in `slots`. A provider number that is out of range counts as `other`.
+    private func index(_ upstream: Int, _ provider: ProviderID) -> Int {
+        let number = Int(provider.number)
+        return upstream * Reputation.maximumProviders + (number < Reputation.maximumProviders ? number : 0)
+    }
+
+    func slot(_ upstream: Int, _ provider: ProviderID) -> Int? {
+        let slot = slots[index(upstream, provider)]
+        return slot == 0 ? nil : Int(slot) - 1
+    }
+
+    mutating func findOrCreateSlot(_ upstream: Int, _ provider: ProviderID, at now: Instant) -> Int {
+        let index = index(upstream, provider)
+        if slots[index] != 0 { return Int(slots[index]) - 1 }
+        let number = ProviderID(number: UInt16(index % Reputation.maximumProviders))
+        let pair = Pair(upstream: upstream, provider: number, at: now)
+        let slot: Int
+        if let reused = free.popLast() {
+            slot = Int(reused)
+            pairs[slot] = pair
+            cache[slot] = FactorCache(at: now)
+        } else {
+            slot = pairs.count
+            pairs.append(pair)
+            cache.append(FactorCache(at: now))
+        }
+        slots[index] = UInt16(slot + 1)
+        return slot
+    }
+
+    /// The slots of all pairs of one upstream, ordered by provider number.
+    func slots(of upstream: Int) -> [Int] {
+        let first = upstream * Reputation.maximumProviders
+        return slots[first..<first + Reputation.maximumProviders].compactMap { $0 == 0 ? nil : Int($0) - 1 }
+    }
+
+    /// Frees the pairs whose counts have decayed to nothing.
+    mutating func sweep(at now: Instant) {
+        for index in slots.indices where slots[index] != 0 {
+            let slot = Int(slots[index]) - 1
+            guard pairs[slot].isNegligible(perNanosecond, at: now) else { continue }
+            slots[index] = 0
+            for peer in pairs[slot].peers {
+                nodes[peer.node].publishedSlots[pairs[slot].upstream].removeAll { $0 == UInt16(slot) }
+            }
+            pairs[slot].peers = []
+            pairs[slot].lastReply = ""
+            free.append(UInt16(slot))
+        }
+    }
+
+    /// Updates the cached values that `factor` reads, after the pair has changed.
+    mutating func refresh(_ slot: Int) {
+        let pair = pairs[slot]
+        cache[slot] = FactorCache(
+            good: pair.total.good(acceptedWorth: acceptedWorth[pair.upstream]), refused: pair.total.refused,
+            at: pair.totalAt, share: pair.block.share)
+    }
+
+    // MARK: Events for the log
+
+    /// Returns the changes of block state since the last call.
+    package mutating func events() -> [ReputationEvent] {
+        defer { changes = [] }
+        return changes
+    }
+
+    mutating func note(_ change: ReputationEvent.Change, _ slot: Int) {
+        guard changes.count < Reputation.maximumEvents else { return }
+        changes.append(
+            ReputationEvent(upstream: pairs[slot].upstream, provider: pairs[slot].provider, change: change))
+    }
+
+    static func shortened(_ reply: String) -> String {
+        reply.utf8.count <= maximumReply
+            ? reply : String(decoding: reply.utf8.characterSafePrefix(maximumReply), as: UTF8.self)
+    }
+
+    /// FNV-1a. Unlike Swift's `Hasher`, it gives the same result on all nodes.
+    static func hash(_ bytes: some Sequence<UInt8>) -> UInt64 {
+        bytes.reduce(0xcbf2_9ce4_8422_2325) { ($0 ^ UInt64($1)) &* 0x100_0000_01b3 }
+    }
+}

@@ -1,0 +1,227 @@
+package import Primitives
+
+/// The transitions of a block: how it begins, is probed, and ends in steps.
+extension Reputation {
+    /// The fewest recent refusals that cause a block. They must also clearly outnumber the recent good results.
+    private static let refusalsToBlock = 5.0
+    private static let refusalsToBlockAgain = 3.0
+    /// A refusal rate above this in one node's last 16 or so results causes a block, even if most results of the last minute were
+    /// good.
+    private static let refusalRateToBlock = 0.85
+    /// A success this soon after a block began was already in flight, and does not count as a good probe.
+    private static let inFlightGrace = Duration.seconds(10)
+    private static let goodProbesToReturn = 2.0
+    /// The interval until the next probe after a good one.
+    private static let quickProbe = Duration.seconds(5)
+    /// The time between two nodes' turns to probe: long enough for gossip to report that the first node has probed.
+    private static let turnGap = Duration.seconds(3)
+    private static let maximumTurns = 15
+    /// A returning pair with little mail regains another tenth after this time, given two good results and few refusals.
+    private static let quietStep = Duration.seconds(30)
+    private static let quietStepResults = 2
+
+    // MARK: Probes
+
+    /// Returns true, and counts a probe, if the pair is blocked and this node's next message may serve as the probe.
+    package mutating func takeProbe(upstream: Int, provider: ProviderID, at now: Instant) -> Bool {
+        guard let slot = slot(upstream, provider), pairs[slot].block.phase == .blocked,
+            earliestProbe(slot) <= now, nextProbe(slot, at: now) <= now
+        else { return false }
+        // Some upstreams never confirm deliveries. There, the last probe counts as a success if no failure was reported.
+        if pairs[slot].block.probes > 0, acceptedWorth[upstream] < 1, !confirms(upstream, at: now) {
+            pairs[slot].block.step.good += 1
+            pairs[slot].block.step.goodResults += 1
+        }
+        pairs[slot].block.lastProbe = now
+        pairs[slot].block.probes &+= 1
+        publications[upstream].isUrgent = true
+        review(slot, at: now)
+        refresh(slot)
+        return true
+    }
+
+    private func earliestProbe(_ slot: Int) -> Instant {
+        let block = pairs[slot].block
+        let isPromising = pairs[slot].stepOfAll().good > 0
+        return (block.lastProbe ?? block.since) + (isPromising ? Reputation.quickProbe : settings.probeInterval)
+    }
+
+    /// When this node may probe. All nodes derive the same pseudo-random order for each probe, and a node that has no
+    /// mail for the provider leaves its turn to the next.
+    func nextProbe(_ slot: Int, at now: Instant) -> Instant {
+        let block = pairs[slot].block
+        let salt = UInt64(block.term) << 32 ^ UInt64(block.probes) << 16 ^ UInt64(pairs[slot].provider.number)
+        func rank(_ hash: UInt64) -> UInt64 {
+            var chance = SeededRandom(seed: hash ^ salt)
+            return chance.next()
+        }
+        let mine = rank(myHash)
+        let others = alive.isEmpty ? nodes.filter { now - $0.heard < .minutes(1) }.map(\.hash) : alive
+        var turn = 0
+        for hash in others where hash != myHash && rank(hash) < mine {
+            turn += 1
+            if turn == Reputation.maximumTurns { break }
+        }
+        return earliestProbe(slot) + Reputation.turnGap * turn
+    }
+
+    // MARK: Recovery without other upstreams
+
+    /// Whether the pair is recovering from a block, and gets only part of its share.
+    func isReturning(upstream: Int, provider: ProviderID) -> Bool {
+        slot(upstream, provider).map { pairs[$0].block.phase == .returning } ?? false
+    }
+
+    /// Paces mail to a returning upstream when no other is available, because a tenth of the weight would then still
+    /// mean the whole backlog. This node sends 2 messages a second at first, and doubles the rate with each step.
+    ///
+    /// - Returns: Nil if a message may be sent now, which counts it; otherwise the time at which to ask again.
+    mutating func waitWithoutOthers(upstream: Int, provider: ProviderID, at now: Instant) -> Instant? {
+        guard let slot = slot(upstream, provider), pairs[slot].block.phase == .returning else { return nil }
+        if let next = pairs[slot].block.nextWithoutOthers, next > now { return next }
+        pairs[slot].block.nextWithoutOthers = now + .seconds(1) / (1 << Int(pairs[slot].block.level))
+        return nil
+    }
+
+    // MARK: Results
+
+    mutating func refused(_ slot: Int, at now: Instant) {
+        let upstream = pairs[slot].upstream
+        switch pairs[slot].block.phase {
+        case .open, .returning:
+            pairs[slot].block.step.refused += 1
+            if pairs[slot].block.phase == .returning { publications[upstream].isUrgent = true }
+        case .blocked:
+            // A probe was refused, so start a new term, which discards the earlier good probes.
+            let block = pairs[slot].block
+            guard block.probes > 0 || pairs[slot].stepOfAll().good > 0 else { break }
+            pairs[slot].block.nextTerm(.blocked, at: now)
+            publications[upstream].isUrgent = true
+        }
+        // Publish early only if the refusals have risen noticeably since the last record.
+        if pairs[slot].recent.refused > pairs[slot].publishedRefusals * 1.1 + 0.5 {
+            publications[upstream].isUrgent = true
+        }
+        review(slot, at: now)
+    }
+
+    mutating func good(_ slot: Int, worth: Double, at now: Instant) {
+        switch pairs[slot].block.phase {
+        case .open: return
+        case .blocked:
+            guard worth == 1, now - pairs[slot].block.since >= Reputation.inFlightGrace else { return }
+        case .returning: guard worth > 0 else { return }
+        }
+        pairs[slot].block.step.good += worth
+        pairs[slot].block.step.goodResults += 1
+        publications[pairs[slot].upstream].isUrgent = true
+        review(slot, at: now)
+    }
+
+    /// Performs the state transition, if any, that the results of all nodes call for.
+    mutating func review(_ slot: Int, at now: Instant) {
+        switch pairs[slot].block.phase {
+        case .open:
+            if isRefusing(slot, atLeast: Reputation.refusalsToBlock, at: now) { block(slot, at: now) }
+        case .returning:
+            if isRefusing(slot, atLeast: Reputation.refusalsToBlockAgain, at: now) {
+                block(slot, at: now)
+            } else if isStepDone(slot, at: now) {
+                step(slot, at: now)
+            }
+        case .blocked:
+            guard pairs[slot].stepOfAll().good >= Reputation.goodProbesToReturn else { return }
+            pairs[slot].block.nextTerm(.returning, level: 1, at: now)
+            restart(slot, at: now)
+            note(.returning(percent: pairs[slot].block.percent), slot)
+        }
+    }
+
+    private func isRefusing(_ slot: Int, atLeast refusals: Double, at now: Instant) -> Bool {
+        let pair = pairs[slot]
+        let latest = pair.recentOfAll(at: now)
+        guard latest.refused >= refusals else { return false }
+        let good = latest.good(acceptedWorth: acceptedWorth[pair.upstream])
+        // Refusals must lead by one standard deviation, because half of a few results can be refusals by chance.
+        return latest.refused > good + (latest.refused + good).squareRoot()
+            || pair.refusalRate > Reputation.refusalRateToBlock
+    }
+
+    private func isStepDone(_ slot: Int, at now: Instant) -> Bool {
+        let step = pairs[slot].stepOfAll()
+        if step.good >= settings.goodPerStep { return true }
+        return now - pairs[slot].block.stepBegan >= Reputation.quietStep
+            && step.goodResults >= Reputation.quietStepResults && step.refused * 4 <= step.goodResults
+    }
+
+    private mutating func block(_ slot: Int, at now: Instant) {
+        pairs[slot].beginSummary()
+        pairs[slot].block.nextTerm(.blocked, at: now)
+        pairs[slot].block.lastProbe = nil
+        publications[pairs[slot].upstream].isUrgent = true
+        note(.blocked(reply: pairs[slot].lastReply), slot)
+    }
+
+    private mutating func step(_ slot: Int, at now: Instant) {
+        let level = pairs[slot].block.level + 1
+        publications[pairs[slot].upstream].isUrgent = true
+        if level < Block.levels {
+            pairs[slot].block.nextTerm(.returning, level: level, at: now)
+            note(.returning(percent: pairs[slot].block.percent), slot)
+        } else {
+            pairs[slot].block.nextTerm(.open, at: now)
+            note(.unblocked, slot)
+        }
+    }
+
+    /// Resets the pair's counts to the prior. The new `block.restart` makes the other nodes reset theirs too.
+    mutating func restart(_ slot: Int, at now: Instant) {
+        pairs[slot].block.restart = pairs[slot].block.term
+        pairs[slot].restartCounts(perNanosecond, at: now)
+        publications[pairs[slot].upstream].isUrgent = true
+        refresh(slot)
+    }
+
+    /// Merges a peer's block state, which wins if it has a later term, or the same term and is more cautious.
+    mutating func adopt(_ other: Block, _ slot: Int, at now: Instant) {
+        let before = pairs[slot].block
+        if before.yields(to: other) {
+            if other.phase == .blocked, before.phase != .blocked { pairs[slot].beginSummary() }
+            var block = other
+            block.step = Block.Step()
+            block.stepBegan = now
+            block.summary = pairs[slot].block.summary
+            block.restart = before.restart
+            // A refused probe starts a new term, but must still delay the next probe.
+            if block.phase == .blocked, before.phase == .blocked {
+                block.lastProbe = later(before.lastProbe, other.lastProbe)
+            }
+            pairs[slot].block = block
+            if (before.phase, before.level) != (block.phase, block.level) { note(change(slot), slot) }
+        } else if before.term == other.term {
+            pairs[slot].block.lastProbe = later(before.lastProbe, other.lastProbe)
+            pairs[slot].block.probes = max(before.probes, other.probes)
+        }
+        if other.restart > pairs[slot].block.restart {
+            pairs[slot].block.restart = other.restart
+            pairs[slot].restartCounts(perNanosecond, at: now)
+        }
+    }
+
+    private func later(_ one: Instant?, _ another: Instant?) -> Instant? {
+        guard let one, let another else { return one ?? another }
+        return max(one, another)
+    }
+
+    private func change(_ slot: Int) -> ReputationEvent.Change {
+        switch pairs[slot].block.phase {
+        case .open: .unblocked
+        case .returning: .returning(percent: pairs[slot].block.percent)
+        case .blocked: .blocked(reply: pairs[slot].lastReply)
+        }
+    }
+}
+
+extension Block {
+    var percent: Int { Int((share * 100).rounded()) }
+}

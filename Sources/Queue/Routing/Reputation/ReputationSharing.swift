@@ -1,0 +1,183 @@
+package import Primitives
+
+/// The exchange of reputation records between nodes.
+extension Reputation {
+    private static let prefix = "reputation/"
+    /// The shortest interval between an upstream's records after a change. Otherwise a record is repeated every
+    /// `refresh`, to keep its ages current.
+    private static let urgent = Duration.seconds(1)
+    private static let refresh = Duration.seconds(15)
+    private static let sweepInterval = Duration.minutes(1)
+    /// A pair whose counts are below this is not published.
+    private static let leastPublishedCount = 0.1
+
+    /// Sets the live nodes, including this one, which take turns at probing.
+    package mutating func nodes(alive names: [String]) { alive = names.map { Reputation.hash($0.utf8) } }
+
+    // MARK: Publishing
+
+    /// The gossip records `reputation/UPSTREAM` that are due for an update. Call this at every heartbeat.
+    package mutating func publish(names: Providers, at now: Instant) -> [(key: String, value: [UInt8])] {
+        publish(at: now) { names.name($0) }
+    }
+
+    /// Like `publish(names:at:)`, with a function that supplies the providers' names.
+    package mutating func publish(
+        at now: Instant, name: (ProviderID) -> String
+    ) -> [(key: String, value: [UInt8])] {
+        if now >= nextSweep {
+            nextSweep = now + Reputation.sweepInterval
+            sweep(at: now)
+        }
+        var records: [(key: String, value: [UInt8])] = []
+        for upstream in upstreams.indices {
+            reviewWorth(of: upstream, at: now)
+            let silence = publications[upstream].at.map { now - $0 } ?? Reputation.refresh
+            guard silence >= (publications[upstream].isUrgent ? Reputation.urgent : Reputation.refresh) else {
+                continue
+            }
+            let record = record(of: upstream, at: now, name: name)
+            let hasContent = !record.entries.isEmpty || record.feedback.last != nil
+            // Publish one empty record to withdraw the previous one, and then no more.
+            guard hasContent || publications[upstream].hadContent else { continue }
+            publications[upstream].at = now
+            publications[upstream].isUrgent = false
+            publications[upstream].hadContent = hasContent
+            publications[upstream].sequence &+= 1
+            let value = record.encoded(sequence: publications[upstream].sequence, at: now)
+            records.append((Reputation.prefix + upstreams[upstream], value))
+        }
+        return records
+    }
+
+    private mutating func record(
+        of upstream: Int, at now: Instant, name: (ProviderID) -> String
+    ) -> ReputationRecord {
+        var record = ReputationRecord()
+        if let last = feedback[upstream].last, now - last < Reputation.feedbackKept {
+            record.feedback = feedback[upstream]
+        }
+        var found: [(slot: Int, activity: Double)] = []
+        for slot in slots(of: upstream) {
+            // A returning pair with little mail can advance by time alone (`quietStep`), so review it even without a new result.
+            if pairs[slot].block.phase == .returning { review(slot, at: now) }
+            pairs[slot].decay(perNanosecond, to: now)
+            pairs[slot].publishedRefusals = pairs[slot].recent.refused
+            refresh(slot)
+            let pair = pairs[slot]
+            let hasState = pair.block.phase != .open || (pair.block.term > 0 && now - pair.block.since < Pair.stateKept)
+            guard
+                hasState || pair.own.sum > Reputation.leastPublishedCount
+                    || pair.recent.sum > Reputation.leastPublishedCount
+            else {
+                continue
+            }
+            found.append((slot, (hasState ? 1e12 : 0) + pair.recent.sum + pair.recent.refused + pair.own.sum / 100))
+        }
+        found.sort { ($0.activity, $1.slot) > ($1.activity, $0.slot) }
+        for (slot, _) in found {
+            let pair = pairs[slot]
+            var entry = ReputationRecord.Entry(provider: name(pair.provider))
+            entry.block = pair.block
+            entry.slow = pair.own
+            entry.recent = pair.recent
+            if pair.block.phase != .open { entry.reply = pair.lastReply }
+            record.entries.append(entry)
+        }
+        return record
+    }
+
+    // MARK: Receiving
+
+    /// Applies a peer's record. Call this once per version. A malformed record is ignored.
+    ///
+    /// The record is treated as current, so the caller should skip records of nodes that it knows to be dead.
+    package mutating func absorb(
+        from node: String, key: String, value: [UInt8], names: inout Providers, at now: Instant
+    ) {
+        let tail = names.name(.other)
+        absorb(from: node, key: key, value: value, at: now) { name in
+            // Skip a provider that could not get a number here, instead of mixing its counts into `other`.
+            let id = names.id(named: name)
+            return id == .other && name != tail ? nil : id
+        }
+    }
+
+    /// Like `absorb(from:key:value:names:at:)`, with a function that supplies provider numbers, or nil to skip an
+    /// entry.
+    package mutating func absorb(
+        from node: String, key: String, value: [UInt8], at now: Instant, provider: (String) -> ProviderID?
+    ) {
+        guard node != me, key.hasPrefix(Reputation.prefix),
+            let upstream = upstreams.firstIndex(of: String(key.dropFirst(Reputation.prefix.count))),
+            let record = ReputationRecord(value, at: now), let number = known(node, at: now)
+        else { return }
+        nodes[number].heard = now
+        let hash = Reputation.hash(value)
+        guard nodes[number].lastValues[upstream] != hash else { return }
+        nodes[number].lastValues[upstream] = hash
+        if let seen = record.feedback.last { noteFeedback(upstream, isConfirmation: false, at: now, seen: seen) }
+        if let seen = record.feedback.lastConfirmation {
+            noteFeedback(upstream, isConfirmation: true, at: now, seen: seen)
+        }
+        var present: [UInt16] = []
+        for entry in record.entries {
+            guard let provider = provider(entry.provider) else { continue }
+            let slot = findOrCreateSlot(upstream, provider, at: now)
+            guard !present.contains(UInt16(slot)) else { continue }
+            present.append(UInt16(slot))
+            absorb(entry, into: slot, from: number, at: now)
+        }
+        for slot in nodes[number].publishedSlots[upstream] where !present.contains(slot) {
+            pairs[Int(slot)].replace(node: number, with: nil, perNanosecond, at: now)
+            refresh(Int(slot))
+        }
+        nodes[number].publishedSlots[upstream] = present
+    }
+
+    private mutating func absorb(_ entry: ReputationRecord.Entry, into slot: Int, from node: Int, at now: Instant) {
+        if !entry.reply.isEmpty, pairs[slot].lastReply.isEmpty || pairs[slot].block.phase == .open {
+            pairs[slot].lastReply = entry.reply
+        }
+        let block = entry.block
+        pairs[slot].replace(
+            node: node,
+            with: Pair.PeerTally(
+                node: node, slow: entry.slow, recent: entry.recent, at: now, term: block.term, restart: block.restart,
+                step: block.step, summary: block.summary),
+            perNanosecond, at: now)
+        adopt(block, slot, at: now)
+        if entry.recent.refused > 0 || pairs[slot].block.phase != .open { review(slot, at: now) }
+        refresh(slot)
+    }
+
+    private mutating func known(_ node: String, at now: Instant) -> Int? {
+        if let number = nodes.firstIndex(where: { $0.name == node }) { return number }
+        let new = KnownNode(
+            name: node, hash: Reputation.hash(node.utf8), heard: now,
+            lastValues: Array(repeating: 0, count: upstreams.count),
+            publishedSlots: Array(repeating: [], count: upstreams.count))
+        // Reuse the entry of a forgotten node.
+        if let gone = nodes.firstIndex(where: { $0.name.isEmpty }) {
+            nodes[gone] = new
+            return gone
+        }
+        guard nodes.count < Reputation.maximumNodes else { return nil }
+        nodes.append(new)
+        return nodes.count - 1
+    }
+
+    /// Removes the counts of a node that has left the cluster permanently. Those of a node that merely died just decay.
+    package mutating func forget(node: String) {
+        guard let number = nodes.firstIndex(where: { $0.name == node }), !node.isEmpty else { return }
+        for slots in nodes[number].publishedSlots {
+            for slot in slots {
+                pairs[Int(slot)].replace(node: number, with: nil, perNanosecond, at: pairs[Int(slot)].totalAt)
+                refresh(Int(slot))
+            }
+        }
+        nodes[number].name = ""
+        nodes[number].publishedSlots = upstreams.map { _ in [] }
+        nodes[number].lastValues = upstreams.map { _ in 0 }
+    }
+}

@@ -1,0 +1,222 @@
+package import Primitives
+package import SMTP
+
+/// Chooses the upstream for each recipient's mail.
+///
+/// The first matching route applies. Its upstreams are grouped in tiers, and a later tier is used only while no
+/// upstream of an earlier one is usable. Within a tier, the choice is smooth weighted round robin with
+/// weight = configured weight × health × reputation × headroom × cost (`RouterChoice.swift`).
+///
+/// Callers report events directly to the components: `health`, `reputation`, `limits` and `cost`.
+package struct Router: Sendable {
+    /// A bit set of upstream numbers. A configuration has at most 64 upstreams.
+    package typealias Mask = UInt64
+    package static let maximumUpstreams = 64
+    /// A bit set of the message-level route conditions that a message satisfies.
+    package typealias Marks = UInt64
+    package static let maximumMarkedRoutes = 64
+
+    /// Indexed by upstream number. An upstream that a reload removed keeps its number, but gets no mail.
+    package private(set) var upstreams: [Upstream]
+    package private(set) var settings: RoutingSettings
+    private(set) var table = RouteTable()
+    /// The upstreams that accept the null reverse-path.
+    private var nullSenderMask: Mask = 0
+
+    // The observed state of the upstreams.
+    package var health: [UpstreamHealth]
+
+    /// Reads in one call the health values that every message needs. Reading them separately copies `UpstreamHealth`
+    /// each time.
+    package mutating func isOpen(_ upstream: Int, at now: Instant) -> (isUsable: Bool, connections: Int, mayOpen: Bool)
+    {
+        (health[upstream].isUsable, health[upstream].allowedConnections, health[upstream].mayOpen(at: now))
+    }
+    package var reputation: Reputation
+    package var limits: Limits
+    package var cost: Cost
+    package var providers: Providers
+    package var classifier: ReplyClassifier
+    /// Per upstream, the number of deliveries that wait to start on this node. The caller updates it before a choice.
+    package var ready: [Int]
+    // Per upstream, cached settings that every choice reads.
+    private(set) var weights: [Double] = []
+    private(set) var paces: [Double] = []
+    private(set) var hasProviderLimits: [Bool] = []
+    var roundRobin: WeightedRoundRobin
+    // Reused by each choice, so that none allocates.
+    var candidates: [WeightedRoundRobin.Candidate] = []
+    private let layout = AddressOnly()
+
+    /// Unknown upstream names in routes are ignored (`config check` rejects them).
+    ///
+    /// - Parameters:
+    ///   - me: This node's name.
+    ///   - start: Orders the cluster's processes, approximately, by their start time.
+    package init(
+        upstreams: [Upstream], routes: [Route], bounceUpstreams: [String],
+        settings: RoutingSettings = RoutingSettings(), classifier: ReplyClassifier = .standard, me: String = "",
+        start: UInt64 = 0
+    ) {
+        precondition(upstreams.count <= Router.maximumUpstreams)
+        self.upstreams = upstreams
+        self.settings = settings
+        self.classifier = classifier
+        health = upstreams.map { UpstreamHealth(maximumConnections: $0.maximumConnections, me: me) }
+        ready = upstreams.map { _ in 0 }
+        roundRobin = WeightedRoundRobin(upstreamCount: upstreams.count)
+        var providers = Providers.builtIn
+        let numbers = Router.numbers(of: upstreams, in: &providers)
+        self.providers = providers
+        reputation = Reputation(upstreams: upstreams.map(\.name), settings: settings.reputation, me: me)
+        limits = Limits(upstreams: upstreams, me: me, start: start, providers: numbers)
+        cost = Cost(upstreams: upstreams, me: me, preference: settings.costPreference)
+        setRoutes(Router.complete(routes, upstreams, bounceUpstreams))
+    }
+
+    /// Installs the routes and refreshes the cached upstream settings.
+    private mutating func setRoutes(_ routes: [Route]) {
+        nullSenderMask = upstreams.indices.reduce(0) { upstreams[$1].nullSender ? $0 | 1 << Mask($1) : $0 }
+        weights = upstreams.map { max($0.weight, Router.leastWeight) }
+        paces = upstreams.map { $0.rates.map(\.perSecond).min() ?? .greatestFiniteMagnitude }
+        hasProviderLimits = upstreams.map { !$0.perProvider.isEmpty }
+        candidates.reserveCapacity(upstreams.count)
+        table.replace(by: routes, upstreams: upstreams.map(\.name))
+    }
+
+    /// The IDs of the providers that have a `perProvider` limit.
+    private static func numbers(of upstreams: [Upstream], in providers: inout Providers) -> [String: ProviderID] {
+        let limited = Set(upstreams.flatMap(\.perProvider.keys)).subtracting(["*"]).sorted()
+        return Dictionary(uniqueKeysWithValues: limited.map { ($0, providers.id(named: $0)) })
+    }
+
+    // MARK: Reloading
+
+    /// Whether `reconfigure` can apply this configuration. Upstream numbers and mark bits are never reused, so running
+    /// out of them requires a restart. So does changing an upstream's type.
+    package func canTake(upstreams new: [Upstream], routes: [Route]) -> Bool {
+        Set(upstreams.map(\.name) + new.map(\.name)).count <= Router.maximumUpstreams && table.hasRoom(for: routes)
+            && new.allSatisfy { one in upstreams.first { $0.name == one.name }.map { $0.kind == one.kind } ?? true }
+    }
+
+    /// Applies new upstreams and routes. An upstream whose name is unchanged keeps its state.
+    package mutating func reconfigure(
+        upstreams new: [Upstream], routes: [Route], bounceUpstreams: [String], at now: Instant
+    ) {
+        for index in upstreams.indices {
+            let name = upstreams[index].name
+            let successor = new.first { $0.name == name }
+            health[index].isRemoved = successor == nil
+            // A removed upstream keeps its account, because its open connections still count against that.
+            var gone = Upstream(name: name, addresses: [])
+            gone.kind = upstreams[index].kind
+            gone.account = upstreams[index].account
+            gone.maximumConnections = upstreams[index].maximumConnections
+            upstreams[index] = successor ?? gone
+            health[index].change(maximumConnections: upstreams[index].maximumConnections)
+        }
+        let added = new.filter { one in !upstreams.contains { $0.name == one.name } }
+        upstreams += added
+        health += added.map { UpstreamHealth(maximumConnections: $0.maximumConnections, me: reputation.me) }
+        ready += added.map { _ in 0 }
+        roundRobin = WeightedRoundRobin(upstreamCount: upstreams.count)
+        reputation.add(upstreams: added.map(\.name))
+        var limited = upstreams
+        // An account gets the lowest connection limit of its members, which must not come from a removed upstream.
+        for index in limited.indices where health[index].isRemoved {
+            limited[index].maximumConnections = Int(Int32.max)
+        }
+        limits.reconfigure(
+            upstreams: limited, providers: Router.numbers(of: upstreams, in: &providers), at: now)
+        cost.reconfigure(upstreams: upstreams, preference: settings.costPreference)
+        setRoutes(Router.complete(routes, new, bounceUpstreams))
+    }
+
+    package mutating func change(settings new: RoutingSettings) {
+        guard new != settings else { return }
+        settings = new
+        reputation.change(settings: new.reputation)
+        cost.reconfigure(upstreams: upstreams, preference: new.costPreference)
+    }
+
+    /// The number of the upstream with this name; nil if the current configuration has none.
+    package func upstream(named name: String) -> Int? {
+        upstreams.indices.first { upstreams[$0].name == name && !health[$0].isRemoved }
+    }
+
+    private static func complete(
+        _ routes: [Route], _ upstreams: [Upstream], _ bounceUpstreams: [String]
+    ) -> [Route] {
+        var all = routes
+        if !bounceUpstreams.isEmpty {
+            var bounces = Route(upstreams: bounceUpstreams)
+            bounces.senders = ["<>"]
+            all.insert(bounces, at: 0)
+        }
+        // Every message needs a route, so mail that matches none may use any upstream.
+        if !all.contains(where: \.takesAll) { all.append(Route(upstreams: upstreams.map(\.name))) }
+        return all
+    }
+
+    // MARK: Routes
+
+    /// The message-level route conditions that a message satisfies. Computed once, when the message arrives.
+    package func marks(for facts: RouteFacts) -> Marks { table.marks(for: facts) }
+
+    /// Whether any route has message-level conditions.
+    package var hasConditions: Bool { table.hasConditions }
+
+    package func route(sender: Address?, recipient: Address, marks: Marks = 0) -> Int {
+        table.route(sender: sender, recipient: recipient, marks: marks)
+    }
+
+    /// The route's own retry schedule; nil if it uses the global one.
+    package func retry(route: Int) -> [Duration]? { table[route]?.retry }
+    package func lifetime(route: Int) -> Duration? { table[route]?.lifetime }
+
+    package func priority(route: Int) -> Int8? { table.priority(of: route) }
+
+    package var hasWindows: Bool { table.hasWindows }
+    /// When the route's delivery window opens next; nil if the route may deliver now.
+    package func opening(route: Int, after now: WallTime) -> WallTime? { table[route]?.window?.opening(after: now) }
+
+    /// The number of a pseudo-route that contains only this upstream.
+    package func route(by upstream: Int) -> Int { RouteTable.route(by: upstream) }
+
+    /// The route's index in the configuration, where the route for `bounceUpstreams`, if any, comes first. Nil for a
+    /// route of an earlier configuration.
+    package func position(ofRoute route: Int) -> Int? { table.position(of: route) }
+
+    package func route(for subject: RouteSubject) -> Int {
+        route(sender: subject.sender, recipient: subject.recipient, marks: marks(for: subject.facts))
+    }
+
+    /// The route's upstreams, including fallbacks, that accept this kind of sender. If none accepts the null
+    /// reverse-path, all are returned, and MAIL then names a substitute sender.
+    package func mask(route: Int, isNullSender: Bool) -> Mask {
+        let all = table.mask(of: route)
+        return isNullSender && all & nullSenderMask != 0 ? all & nullSenderMask : all
+    }
+
+    /// The upstream's configured share, 0 to 1, in the last route that lists it as a primary upstream.
+    package func wantedShare(_ index: Int) -> Double {
+        guard let tier = table.firstTiers.last(where: { $0.contains(index) }) else { return 0 }
+        let total = tier.reduce(0) { $0 + upstreams[$1].weight }
+        return total > 0 ? upstreams[index].weight / total : 0
+    }
+
+    /// The upstreams that share a route's first tier with this one.
+    package func peers(of index: Int) -> [Int] {
+        table.firstTiers.filter { $0.contains(index) }.joined().filter { $0 != index }
+    }
+
+    /// Whether any upstream has time-based accounting: rate limits, provider limits, a price or a warm-up plan.
+    package var needsTime: Bool {
+        upstreams.contains {
+            !$0.rates.isEmpty || !$0.perProvider.isEmpty || $0.warmup != nil || $0.price != nil
+        }
+    }
+
+    /// The number of (route, provider) pairs with round-robin state, for checking the bound on memory.
+    package var pairCount: Int { roundRobin.pairCount }
+}

@@ -1,0 +1,189 @@
+package import Primitives
+
+/// The choice among a route's upstreams.
+extension Router {
+    package enum Choice: Hashable, Sendable {
+        case upstream(Int)
+        /// The provider blocks this upstream, and this message tests whether it still does. Send it as for `upstream`.
+        case probe(Int)
+        /// The provider blocks every usable upstream, or has only just unblocked it. The next message may go at
+        /// `nextProbe`.
+        case noneTrusted(nextProbe: Instant)
+        /// The remaining upstreams have used up a daily limit or a budget, and will stay so for more than `longestWaitInLine`.
+        /// Retry at `until`.
+        case noneFree(until: Instant)
+        /// Some upstream of the route was not excluded, but none is usable now.
+        case noneUsable
+        /// Every upstream of the route was excluded.
+        case exhausted
+    }
+
+    /// The factors of an upstream's current weight for one provider. All but `configured` are 0 to 1, and 0 rules the
+    /// upstream out.
+    struct Factors {
+        var configured: Double
+        var health: Double
+        var reputation: Double
+        var headroom: Double
+        var cost: Double
+
+        var weight: Double { configured * health * reputation * headroom * cost }
+    }
+
+    /// Replaces a configured weight of 0, so that such an upstream gets mail only when no other is usable.
+    static let leastWeight = 1e-9
+    /// A usable upstream always gets a little mail: otherwise its recovery would not be noticed.
+    private static let leastHealth = 0.01
+    /// An upstream keeps its full weight while at least this fraction of its tightest limit is free, so that shares
+    /// stay as configured until a limit is near.
+    private static let fullWeightHeadroom = 0.25
+    /// An upstream whose limit is exhausted for longer than this is unusable. For a shorter time, mail waits in its
+    /// line.
+    private static let longestWaitInLine = Duration.seconds(30)
+    private static let longestWaitWithCapacity = Duration.seconds(5)
+    /// How often to recheck an exhausted budget, because no event signals the start of a new day.
+    private static let budgetWait = Duration.minutes(10)
+    private static let probeWait = Duration.minutes(1)
+
+    /// Chooses by weight among the usable upstreams that are not excluded, and advances the round robin.
+    ///
+    /// If every candidate of a tier is briefly out of headroom, the one with the shortest expected wait is chosen. The
+    /// mail waits there until `limits.reserve` succeeds.
+    ///
+    /// - Parameters:
+    ///   - idle: The upstreams with an idle connection, which may get slightly ahead of their share.
+    ///   - heedsOthers: Whether to apply provider blocks and throttling that other senders' mail caused.
+    package mutating func choose(
+        route: Int, provider: ProviderID, excluding excluded: Mask, isNullSender: Bool, idle: Mask = 0,
+        heedsOthers: Bool = true, random: inout SeededRandom, at now: Instant
+    ) -> Choice {
+        let allowed = mask(route: route, isNullSender: isNullSender) & ~excluded
+        if allowed == 0 { return .exhausted }
+        var isAnyUsable = false
+        var freeAt: Instant?
+        var trustedAt: Instant?
+        for tier in table.tiers(of: route) {
+            candidates.removeAll(keepingCapacity: true)
+            var weights = 0.0
+            var configured = 0.0
+            var shortest: (upstream: Int, wait: Double)?
+            var areReturning = excluded == 0 && heedsOthers
+            for index in tier where allowed & (1 << Mask(index)) != 0 {
+                var factors = factors(of: index, provider, isPaced: heedsOthers, at: now)
+                if factors.health <= 0 { continue }
+                if !heedsOthers { factors.reputation = max(factors.reputation, Router.leastWeight) }
+                isAnyUsable = true
+                if factors.reputation <= 0 {
+                    if factors.headroom > 0, factors.cost > 0,
+                        reputation.takeProbe(upstream: index, provider: provider, at: now)
+                    {
+                        return .probe(index)
+                    }
+                } else if factors.cost <= 0 {
+                    freeAt = min(freeAt ?? .distantFuture, now + Router.budgetWait)
+                } else if factors.headroom <= 0 {
+                    let free = whenFree(index, provider, isPaced: heedsOthers, at: now)
+                    if free - now > Router.longestWaitInLine {
+                        freeAt = min(freeAt ?? .distantFuture, free)
+                    } else {
+                        let wait = Double(ready[index] + 1) / pace(index, provider)
+                        if shortest.map({ wait < $0.wait }) ?? true { shortest = (index, wait) }
+                    }
+                } else {
+                    candidates.append(WeightedRoundRobin.Candidate(upstream: index, share: factors.weight))
+                    weights += factors.weight
+                    configured += factors.configured
+                    areReturning =
+                        areReturning && factors.reputation < 1
+                        && reputation.isReturning(upstream: index, provider: provider)
+                }
+            }
+            if !candidates.isEmpty {
+                for position in candidates.indices {
+                    candidates[position].share = share(
+                        of: candidates[position].upstream, weight: candidates[position].share, weights: weights,
+                        configured: configured)
+                }
+                let chosen = roundRobin.next(
+                    route: route, provider: provider, among: candidates, idle: idle, random: &random, at: now)
+                guard areReturning,
+                    let next = reputation.waitWithoutOthers(upstream: chosen, provider: provider, at: now)
+                else { return .upstream(chosen) }
+                trustedAt = min(trustedAt ?? .distantFuture, next)
+                continue
+            }
+            if let shortest { return .upstream(shortest.upstream) }
+        }
+        if !isAnyUsable { return .noneUsable }
+        if let trustedAt { return .noneTrusted(nextProbe: trustedAt) }
+        if let freeAt { return .noneFree(until: freeAt) }
+        return .noneTrusted(nextProbe: nextProbe(of: allowed, provider, at: now))
+    }
+
+    /// Whether the route has a usable upstream that is not excluded, blocked by the provider or over its budget.
+    package func hasUsable(
+        route: Int, provider: ProviderID, excluding excluded: Mask, isNullSender: Bool, at now: Instant
+    ) -> Bool {
+        let allowed = mask(route: route, isNullSender: isNullSender) & ~excluded
+        return health.indices.contains { index in
+            guard allowed & (1 << Mask(index)) != 0, health[index].isUsable else { return false }
+            let factors = factors(of: index, provider, at: now)
+            return factors.reputation > 0 && factors.cost > 0
+        }
+    }
+
+    /// Whether a usable upstream's reputation, budget and limits let it start more mail to this provider within seconds.
+    package func hasCapacity(_ index: Int, for provider: ProviderID, at now: Instant) -> Bool {
+        let factors = factors(of: index, provider, at: now)
+        return factors.reputation > 0 && factors.cost > 0 && factors.headroom > 0
+            && Double(ready[index]) / pace(index, provider) < Router.longestWaitWithCapacity.inSeconds
+    }
+
+    func factors(of index: Int, _ provider: ProviderID, isPaced: Bool = true, at now: Instant) -> Factors {
+        // An array subscript would copy the element, and this runs for every upstream and message.
+        let health = health.withUnsafeBufferPointer {
+            $0[index].isUsable ? max(Router.leastHealth, $0[index].factor(at: now)) : 0
+        }
+        let headroom = limits.headroom(upstream: index, provider: provider, isPaced: isPaced, at: now)
+        return Factors(
+            configured: weight(index), health: health,
+            reputation: reputation.factor(upstream: index, provider: provider, at: now),
+            headroom: min(1, headroom / Router.fullWeightHeadroom), cost: cost.factor(upstream: index))
+    }
+
+    /// Converts a weight to a share. The `exploration` part is distributed by configured weight alone. If all factors
+    /// are 1, both parts agree and the shares are exactly as configured.
+    func share(of index: Int, weight: Double, weights: Double, configured: Double) -> Double {
+        (1 - settings.exploration) * weight / weights + settings.exploration * self.weight(index) / configured
+    }
+
+    func weight(_ index: Int) -> Double { weights[index] }
+
+    private mutating func whenFree(
+        _ index: Int, _ provider: ProviderID, isPaced: Bool, at now: Instant
+    ) -> Instant {
+        switch limits.reserve(upstream: index, provider: provider, recipients: 1, isPaced: isPaced, at: now) {
+        case .wait(let until): return until
+        case .granted:
+            limits.giveBack(upstream: index, provider: provider, recipients: 1, at: now)
+            return now
+        }
+    }
+
+    /// The upstream's lowest configured rate, per second, for this provider's mail.
+    package func pace(_ index: Int, _ provider: ProviderID) -> Double {
+        guard hasProviderLimits[index] else { return paces[index] }
+        let limits = upstreams[index].perProvider
+        let special = limits[providers.name(provider)] ?? limits["*"]
+        return min(paces[index], special?.rates.map(\.perSecond).min() ?? .greatestFiniteMagnitude)
+    }
+
+    private func nextProbe(of allowed: Mask, _ provider: ProviderID, at now: Instant) -> Instant {
+        var next: Instant?
+        for index in health.indices where allowed & (1 << Mask(index)) != 0 && health[index].isUsable {
+            guard let at = reputation.trust(upstream: index, provider: provider, at: now).nextProbe else { continue }
+            next = min(next ?? .distantFuture, at)
+        }
+        return next ?? now + Router.probeWait
+    }
+}

@@ -1,0 +1,22 @@
+/// How an upstream reports the delivery status of mail that it accepted (`upstreams[].feedback`).
+package struct UpstreamFeedback: Hashable, Sendable {
+    /// The service whose event format and signature scheme are used.
+    package enum Form: String, Hashable, Sendable, CaseIterable { case ses, sendgrid, mailgun, postmark, plain }
+
+    package var form: Form
+    /// Mailgun's signing key, Postmark's `user:password` or header value, the bearer secret of the plain form.
+    package var secretFile: String?
+    /// SendGrid's verification key: base64 of DER, or PEM.
+    package var publicKeyFile: String?
+    /// The ARNs of the SNS topics to accept. If empty, every subscription request is refused.
+    package var topics: [String] = []
+    /// Replaces the signing certificate that SNS messages name, for an SNS-compatible service on a private network.
+    package var certificateFile: String?
+
+    package init(_ form: Form) { self.form = form }
+}
+
+extension Upstream {
+    /// Whether Baton can learn a message's delivery status after the upstream's 250. If not, the status is `blind`.
+    package var isConfirmed: Bool { feedback != nil || envelopeSender != nil }
+}

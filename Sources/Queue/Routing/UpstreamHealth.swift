@@ -1,0 +1,321 @@
+package import Primitives
+package import SMTP
+
+/// A circuit breaker for one upstream, with a gradual increase of connections after an outage.
+///
+/// Only this node's own failures before MAIL mark the upstream down. Peers' reports only decide whose turn it is to
+/// probe. The nodes that see the upstream down take turns, with one probe every 1.1 s in the whole cluster
+/// (`UpstreamProbes.swift`). When one node succeeds, the others retry at once. After a rejected login, a node probes
+/// once a minute.
+///
+/// A reply to MAIL or a later command never marks the upstream down, because it may concern only one message. An
+/// upstream that refuses many consecutive transactions is limited to one connection until it accepts a message.
+package struct UpstreamHealth: Hashable, Sendable {
+    package enum Condition: Hashable, Sendable {
+        case up
+        case down(since: Instant, nextProbe: Instant)
+    }
+
+    package enum Problem: Hashable, Sendable {
+        /// `upstream-down`.
+        case unreachable
+        /// `upstream-unreachable-here`: the listed nodes can use the upstream, so the fault is specific to this node.
+        case unreachableHere(working: [String])
+        /// `upstream-login-failed`: the upstream rejects the credentials.
+        case loginFailed(reply: String)
+    }
+
+    /// The time between probes after a rejected login. Each attempt may count towards locking the account.
+    private static let loginGap = Duration.minutes(1)
+    /// The longest backoff for an upstream that accepts connections and then fails.
+    private static let longestWait = Duration.seconds(30)
+    /// How long before an upstream's certificate expires the warning starts.
+    package static let certificateNotice = Duration.days(14)
+
+    /// After the upstream reports a concurrency limit: the wait before allowing one more connection, and between later increases.
+    private static let firstGrowth = Duration.seconds(5)
+    private static let growthInterval = Duration.seconds(1)
+
+    private var maximumConnections: Int
+    package private(set) var condition = Condition.up
+    /// The current limit on open connections: normally the maximum, but lower while ramping up after an outage.
+    package private(set) var allowedConnections: Int
+    /// When the current series of failures began. Only an answered transaction ends the series, not a mere connection.
+    private var failingSince: Instant?
+    /// True if a connection succeeded after an outage, but no transaction has been answered yet.
+    private var isUntried = false
+    /// How often, in the current series of failures, the upstream accepted a connection and then failed again.
+    private var relapses = 0
+    /// When the upstream last answered a transaction.
+    package private(set) var lastAnswer: Instant?
+    /// When the upstream last replied to anything, including EHLO.
+    package private(set) var lastContact: Instant?
+    /// The reason for the latest failure. Cleared when the upstream is up again.
+    package private(set) var lastFailure: String?
+    package private(set) var failingStage: Stage?
+    /// The reply that refused the login; kept until a login succeeds.
+    package private(set) var loginRefusal: String?
+    /// Whether the upstream has refused many transactions in a row.
+    package var isRefusing = false {
+        didSet { if isRefusing { allowedConnections = 1 } }
+    }
+    /// No new connection is opened before this time, because one was refused while others were working.
+    package private(set) var holdOpeningUntil: Instant?
+    /// When `allowedConnections` may grow next; nil unless a concurrency limit has reduced it.
+    private var nextGrowth: Instant?
+    package var isDisabled = false
+    package var isRemoved = false
+    package private(set) var averages = UpstreamAverages()
+    /// When the last certificate that the upstream presented expires; nil if it presented none.
+    package var certificateExpiry: WallTime?
+    /// A description of the last connection's TLS. Empty for a plaintext connection, and before the first connection.
+    package var tls = ""
+    var probes: UpstreamProbes
+
+    /// - Parameter me: This node's name, in the form in which `absorb` receives its peers' names.
+    package init(maximumConnections: Int, me: String = "") {
+        self.maximumConnections = maximumConnections
+        allowedConnections = maximumConnections
+        probes = UpstreamProbes(me: me)
+    }
+
+    /// Whether the upstream is disabled or removed, and so gets no mail even if it is up.
+    package var isOff: Bool { isDisabled || isRemoved }
+    package var isUsable: Bool { !isOff && condition == .up }
+    package var isRamping: Bool { condition == .up && allowedConnections < maximumConnections }
+    package var isConcurrencyLimited: Bool { nextGrowth != nil }
+
+    package func isCertificateNearExpiry(at now: WallTime) -> Bool {
+        certificateExpiry.map { $0 - now < UpstreamHealth.certificateNotice } ?? false
+    }
+
+    /// The health factor of the upstream's weight, up to 1 (see `UpstreamAverages`). It is 0 if the upstream is not
+    /// usable.
+    package func factor(at now: Instant) -> Double {
+        isUsable ? averages.factor(at: now) : 0
+    }
+
+    /// Whether the fault is specific to this node: the upstream has been down here for some seconds, while peers
+    /// reached it.
+    package func isOwnFault(at now: Instant) -> Bool { !workingPeers(at: now).isEmpty }
+
+    package func problem(at now: Instant) -> Problem? {
+        if let loginRefusal { return .loginFailed(reply: loginRefusal) }
+        guard case .down = condition else { return nil }
+        let working = workingPeers(at: now)
+        return working.isEmpty ? .unreachable : .unreachableHere(working: working)
+    }
+
+    private func workingPeers(at now: Instant) -> [String] {
+        guard case .down(let since, _) = condition, loginRefusal == nil else { return [] }
+        return probes.working(since: since, at: now)
+    }
+
+    mutating func change(maximumConnections new: Int) {
+        let isWhole = allowedConnections >= maximumConnections
+        maximumConnections = new
+        allowedConnections = isWhole ? new : min(allowedConnections, new)
+    }
+
+    // MARK: Connection and transaction results
+
+    /// Marks the upstream down because it is unreachable or rejects all clients. Returns the time until the next probe.
+    /// `spread` is a random number from 0 to 1, for jitter.
+    package mutating func failed(_ reason: String, stage: Stage? = nil, spread: Double, at now: Instant) -> Duration {
+        if condition == .up, stage.map(\.isBeforeMail) ?? true { averages.connectionFailed(at: now) }
+        lastFailure = reason
+        failingStage = stage
+        // Failures before the next probe is due belong to the same round, and count once.
+        if case .down(_, let probe) = condition, now < probe {
+            probes.isProbing = false
+            return probe - now
+        }
+        // After this failure it is unknown whether the login would still be rejected.
+        loginRefusal = nil
+        probes.gap = UpstreamProbes.shortGap
+        goDown(notBefore: relapseWait(spread: spread).map { now + $0 }, at: now)
+        return wait(at: now)
+    }
+
+    /// Marks the upstream down because it rejected the login. That is a configuration error, which must not bounce any
+    /// message. Returns the time until the next probe.
+    package mutating func loginRefused(_ reply: String, stage: Stage, at now: Instant) -> Duration {
+        lastFailure = reply
+        failingStage = stage
+        loginRefusal = reply
+        if case .down(_, let probe) = condition, now < probe, probes.gap >= UpstreamHealth.loginGap {
+            return probe - now
+        }
+        probes.gap = UpstreamHealth.loginGap
+        goDown(notBefore: now + UpstreamHealth.loginGap, at: now)
+        return wait(at: now)
+    }
+
+    /// The exponential backoff for an upstream that fails again before it answers a transaction; nil for other
+    /// failures.
+    private mutating func relapseWait(spread: Double) -> Duration? {
+        guard isUntried else { return nil }
+        isUntried = false
+        relapses += 1
+        return min(.seconds(1 << min(relapses, 5)), UpstreamHealth.longestWait) * (0.8 + 0.4 * spread)
+    }
+
+    private mutating func goDown(notBefore floor: Instant?, at now: Instant) {
+        let since = failingSince ?? now
+        failingSince = since
+        if condition == .up {
+            probes.outageBegan(at: now)
+        } else if !probes.isProbing {
+            probes.last = now
+        }
+        probes.isProbing = false
+        probes.earliest = floor
+        condition = .down(since: since, nextProbe: probes.next(at: now))
+        nextGrowth = nil
+        allowedConnections = 1
+        probes.hasChanged = true
+    }
+
+    private func wait(at now: Instant) -> Duration {
+        guard case .down(_, let probe) = condition else { return .zero }
+        return max(.zero, probe - now)
+    }
+
+    /// A new connection was refused while `open` others work. Limits the upstream to those for a while.
+    package mutating func refusedMore(than open: Int, at now: Instant) {
+        averages.connectionFailed(at: now)
+        allowedConnections = max(1, open)
+        holdOpeningUntil = now + .seconds(5)
+    }
+
+    /// The upstream reported its concurrency limit while `others` further connections were open.
+    package mutating func reachedConcurrencyLimit(others: Int, at now: Instant) {
+        allowedConnections = max(1, min(allowedConnections, others))
+        nextGrowth = now + UpstreamHealth.firstGrowth
+    }
+
+    /// Records a connection that became ready. `connect` is the time for TCP and TLS, `greeting` for the greeting and
+    /// EHLO. Returns true if this ends an outage.
+    package mutating func connected(connect: Duration? = nil, greeting: Duration? = nil, at now: Instant) -> Bool {
+        averages.connected(connect: connect, greeting: greeting, at: now)
+        lastContact = now
+        guard condition != .up else { return false }
+        comeUp()
+        isUntried = true
+        return true
+    }
+
+    /// Records an answered transaction, and allows one more connection, which doubles their number each round trip.
+    /// Returns true if this ends an outage, as can happen on a connection that predates the outage.
+    package mutating func answered(transaction: Duration? = nil, at now: Instant) -> Bool {
+        if let transaction { averages.answered(transaction) }
+        lastAnswer = now
+        lastContact = now
+        relapses = 0
+        isUntried = false
+        failingSince = nil
+        loginRefusal = nil
+        if condition != .up {
+            comeUp()
+            return true
+        }
+        if let nextGrowth {
+            guard nextGrowth <= now else { return false }
+            self.nextGrowth = allowedConnections + 1 < maximumConnections ? now + UpstreamHealth.growthInterval : nil
+        }
+        if allowedConnections < maximumConnections, !isRefusing { allowedConnections += 1 }
+        return false
+    }
+
+    private mutating func comeUp() {
+        condition = .up
+        lastFailure = nil
+        failingStage = nil
+        loginRefusal = nil
+        allowedConnections = isRefusing ? 1 : min(2, maximumConnections)
+        probes.outageEnded()
+    }
+
+    // MARK: Probes
+
+    /// Records the start of a probe connection to an upstream that is down, and schedules the next probe.
+    package mutating func beganProbe(at now: Instant) {
+        guard case .down(let since, _) = condition else { return }
+        probes.began(at: now)
+        condition = .down(since: since, nextProbe: probes.next(at: now))
+    }
+
+    /// Allows a probe or a new connection at once, at an operator's request.
+    package mutating func probeNow(at now: Instant) {
+        if case .down(let since, _) = condition {
+            // Override both the order of turns and the wait after a rejected login.
+            probes.earliest = nil
+            probes.invited = now
+            condition = .down(since: since, nextProbe: now)
+        }
+        nextGrowth = nil
+        holdOpeningUntil = nil
+    }
+
+    /// Whether a new connection may be opened. Clears an expired `holdOpeningUntil`, so that it no longer acts as a
+    /// deadline.
+    package mutating func mayOpen(at now: Instant) -> Bool {
+        guard let until = holdOpeningUntil else { return true }
+        guard until <= now else { return false }
+        holdOpeningUntil = nil
+        return true
+    }
+
+    // MARK: Peers
+
+    /// The new value of the gossip record `health/UPSTREAM`; nil if no update is due. Call this at every heartbeat.
+    package mutating func publish(at now: Instant) -> [UInt8]? {
+        reschedule(at: now)
+        var view = UpstreamProbes.View(heard: now)
+        if case .down(let since, _) = condition { view.downSince = since }
+        view.lastContact = lastContact
+        view.lastProbe = probes.last
+        view.stage = failingStage
+        view.reason = lastFailure ?? ""
+        return probes.publish(view, at: now)
+    }
+
+    /// Applies a peer's gossip record about this upstream. Call this once per version. A malformed value is ignored.
+    package mutating func absorb(from node: String, value: [UInt8], at now: Instant) {
+        guard let view = probes.absorb(from: node, value: value, at: now) else { return }
+        reschedule(at: now)
+        // A peer reached the upstream after this node's last failure, so probe out of turn, but at most once a second.
+        guard case .down(let since, let probe) = condition, view.downSince == nil, loginRefusal == nil, relapses == 0,
+            let contact = view.lastContact, contact > probes.last ?? since
+        else { return }
+        probes.invited = max(now, (probes.last ?? since) + .seconds(1))
+        condition = .down(since: since, nextProbe: min(probe, probes.next(at: now)))
+    }
+
+    /// Whether a peer that cannot use the upstream has asked this node to publish each successful contact with it.
+    package var isWatched: Bool {
+        get { probes.isWatched }
+        set { probes.isWatched = newValue }
+    }
+
+    /// When a peer last reported a response from the upstream; nil if the upstream is down there.
+    package func lastContact(of node: String) -> Instant? {
+        probes.views[node].flatMap { $0.downSince == nil ? $0.lastContact : nil }
+    }
+
+    /// Sets the names of the live nodes, including this one.
+    package mutating func nodes(alive: [String]) { probes.alive = alive.sorted() }
+
+    package mutating func forget(node: String) { probes.forget(node) }
+
+    /// Each peer's latest report on the upstream, sorted by node name, for display.
+    package func peers() -> [(node: String, isDown: Bool, reason: String)] {
+        probes.views.sorted { $0.key < $1.key }.map { ($0.key, $0.value.downSince != nil, $0.value.reason) }
+    }
+
+    /// Recomputes the time of the next probe, because the order of turns may have changed.
+    private mutating func reschedule(at now: Instant) {
+        guard case .down(let since, let probe) = condition, probe > now else { return }
+        condition = .down(since: since, nextProbe: max(now, probes.next(at: now)))
+    }
+}

@@ -1,0 +1,201 @@
+internal import Primitives
+internal import SMTP
+
+/// Coordinates among the nodes the probing of an upstream that is down, and holds the peers' reports on it.
+///
+/// The nodes that see the upstream down form a ring, ordered by name. Each publishes the time of its last probe. The
+/// next node probes one gap later, and the one after that two gaps later. The schedule therefore survives late or lost
+/// gossip, a dead node costs one gap, and the whole cluster sends at most one probe per gap.
+struct UpstreamProbes: Hashable, Sendable {
+    /// One node's report on the upstream.
+    struct View: Hashable, Sendable {
+        var heard: Instant
+        /// Nil while the upstream is up on that node.
+        var downSince: Instant?
+        var lastContact: Instant?
+        var lastProbe: Instant?
+        var stage: Stage?
+        var reason = ""
+    }
+
+    static let shortGap = Duration.milliseconds(1100)
+    /// The gap after an outage has lasted a minute. It is short enough for traffic to resume within 5 s of the
+    /// recovery, even if one node of the ring has died.
+    static let longGap = Duration.milliseconds(1750)
+    static let shortGapEnds = Duration.minutes(1)
+    /// An extra wait before taking over a missed turn, because the report of that probe may still be in transit.
+    static let grace = Duration.milliseconds(500)
+    /// For this long after an outage begins, a node does not yet know which peers also see the upstream down.
+    static let uncertainty = Duration.seconds(2)
+    static let uncertainRanks = 3
+    /// A peer's report is ignored after this time, and the peer loses its turn.
+    static let freshness = Duration.seconds(40)
+    static let refresh = Duration.seconds(15)
+    static let urgentRefresh = Duration.seconds(1)
+    static let maximumPeers = 1024
+    static let maximumReason = 120
+    /// How long an outage must last on this node before peers' successes prove that the fault is local.
+    static let ownFaultAfter = Duration.seconds(3)
+    /// A peer's success this soon after the outage began proves nothing, because it may have been in flight already.
+    static let contactMargin = Duration.seconds(1)
+
+    let me: String
+    var gap = UpstreamProbes.shortGap
+    private var began = Instant(nanoseconds: 0)
+    /// The time of this node's last probe in the current outage.
+    var last: Instant?
+    /// This node does not probe before this time.
+    var earliest: Instant?
+    /// The time at which this node may probe out of turn, because a peer reached the upstream or an operator asked.
+    var invited: Instant?
+    /// True while a probe has begun and its result has not been recorded.
+    var isProbing = false
+    /// The names of the live nodes, sorted.
+    var alive: [String] = []
+    /// True if this node's report has changed and must be published at the next heartbeat.
+    var hasChanged = false
+    /// Whether a peer has asked this node to publish each contact with the upstream, even if that peer does not report it down.
+    var isWatched = false
+    private(set) var views: [String: View] = [:]
+    /// Each peer's last encoded report, so that a repeated one is not mistaken for a new one.
+    private var values: [String: [UInt8]] = [:]
+    private var published: Instant?
+    private var sequence: UInt8 = 0
+
+    init(me: String) { self.me = me }
+
+    mutating func outageBegan(at now: Instant) {
+        began = now
+        last = nil
+    }
+
+    mutating func began(at now: Instant) {
+        last = now
+        earliest = nil
+        invited = nil
+        isProbing = true
+        hasChanged = true
+    }
+
+    mutating func outageEnded() {
+        gap = UpstreamProbes.shortGap
+        last = nil
+        earliest = nil
+        invited = nil
+        isProbing = false
+        hasChanged = true
+    }
+
+    // MARK: Turns
+
+    func next(at now: Instant) -> Instant {
+        let step = now - began >= UpstreamProbes.shortGapEnds ? max(gap, UpstreamProbes.longGap) : gap
+        var before = 0
+        var after = 0
+        for (node, view) in views where isFresh(view, now) && view.downSince != nil {
+            if node < me { before += 1 } else { after += 1 }
+        }
+        let count = before + after + 1
+        var next: Instant
+        if let last {
+            next = last + step * count + (count > 1 ? UpstreamProbes.grace : .zero)
+        } else if now - began < UpstreamProbes.uncertainty {
+            let rank = alive.count { $0 < me }
+            next = began + step * (1 + min(rank, UpstreamProbes.uncertainRanks))
+        } else {
+            next = began + step * (1 + before)
+        }
+        for (node, view) in views where isFresh(view, now) && view.downSince != nil {
+            guard let probe = view.lastProbe else { continue }
+            let rank = views.count { $0.key < node && isFresh($0.value, now) && $0.value.downSince != nil }
+            let its = rank + (me < node ? 1 : 0)
+            let distance = (before - its + count) % count
+            next = max(next, probe + step * distance + (distance > 1 ? UpstreamProbes.grace : .zero))
+        }
+        // After a rejected login this node's gap is long. Peers that probe at short gaps must not postpone its turn forever.
+        if gap > UpstreamProbes.longGap { next = min(next, (last ?? began) + step * (count + 1)) }
+        next = max(next, earliest ?? next)
+        return min(next, invited ?? next)
+    }
+
+    private func isFresh(_ view: View, _ now: Instant) -> Bool { now - view.heard < UpstreamProbes.freshness }
+
+    /// The sorted names of the peers that have had a reply from the upstream since this node's outage began.
+    func working(since: Instant, at now: Instant) -> [String] {
+        guard now - since >= UpstreamProbes.ownFaultAfter else { return [] }
+        return views.filter { _, view in
+            isFresh(view, now) && view.downSince == nil
+                && (view.lastContact.map { $0 > since + UpstreamProbes.contactMargin } ?? false)
+        }.keys.sorted()
+    }
+
+    // MARK: Gossip
+
+    mutating func publish(_ view: View, at now: Instant) -> [UInt8]? {
+        let silence = published.map { now - $0 } ?? .days(1)
+        // Contacts with a healthy upstream are published only for peers that have trouble with it.
+        let isDue =
+            view.downSince == nil
+            ? silence >= UpstreamProbes.urgentRefresh
+                && view.lastContact.map { $0 > published ?? Instant(nanoseconds: .min) } ?? false
+                && (isWatched || views.values.contains { isFresh($0, now) && $0.downSince != nil })
+            : silence >= UpstreamProbes.refresh
+        guard hasChanged || isDue else { return nil }
+        hasChanged = false
+        published = now
+        sequence &+= 1
+        return view.encoded(sequence: sequence, at: now)
+    }
+
+    mutating func absorb(from node: String, value: [UInt8], at now: Instant) -> View? {
+        guard node != me, values[node] != value, values[node] != nil || values.count < UpstreamProbes.maximumPeers,
+            let view = View(value, at: now)
+        else { return nil }
+        values[node] = value
+        views[node] = view
+        return view
+    }
+
+    mutating func forget(_ node: String) {
+        values[node] = nil
+        views[node] = nil
+    }
+}
+
+extension UpstreamProbes.View {
+    private static let version: UInt8 = 1
+    private static let maximumBytes = 512
+
+    /// Times are encoded as ages in milliseconds, because the monotonic clocks of different machines are unrelated.
+    fileprivate func encoded(sequence: UInt8, at now: Instant) -> [UInt8] {
+        var writer = ByteWriter(reserving: 32)
+        writer.write(Self.version)
+        writer.write(sequence)
+        for instant in [downSince, lastContact, lastProbe] {
+            writer.writeVariable(instant.map { UInt64(max(0, (now - $0).milliseconds)) + 1 } ?? 0)
+        }
+        writer.write(stage?.rawValue ?? .max)
+        writer.writeString(reason.utf8.characterSafePrefix(UpstreamProbes.maximumReason))
+        return writer.bytes
+    }
+
+    fileprivate init?(_ value: [UInt8], at now: Instant) {
+        guard value.count <= Self.maximumBytes else { return nil }
+        var reader = ByteReader(value)
+        do {
+            guard try reader.read(UInt8.self) == Self.version else { return nil }
+            _ = try reader.read(UInt8.self)
+            func instant(_ age: UInt64) -> Instant? {
+                age == 0 ? nil : now + .milliseconds(-Int64(clamping: min(age - 1, 1 << 40)))
+            }
+            heard = now
+            downSince = instant(try reader.readVariable())
+            lastContact = instant(try reader.readVariable())
+            lastProbe = instant(try reader.readVariable())
+            stage = Stage(rawValue: try reader.read(UInt8.self))
+            reason = try reader.readText()
+        } catch {
+            return nil
+        }
+    }
+}

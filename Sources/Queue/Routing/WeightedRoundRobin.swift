@@ -1,0 +1,94 @@
+internal import Primitives
+
+/// Smooth weighted round robin among a route's upstreams, with separate state for each mailbox provider.
+///
+/// Each choice credits every candidate with its share, and debits one message from the candidate with the most credit.
+/// As a result, shares hold over any run of choices, an upstream's turns are evenly spaced, and an upstream that was
+/// unavailable for a while gets no catch-up burst. Credits are measured in messages and sum to zero.
+struct WeightedRoundRobin: Sendable {
+    struct Candidate {
+        let upstream: Int
+        /// The candidate's share of the mail, 0 to 1. The shares of all candidates sum to 1.
+        var share: Double
+    }
+
+    private struct Key: Hashable, Comparable {
+        let route: Int
+        let provider: ProviderID
+
+        static func < (a: Key, b: Key) -> Bool { (a.route, a.provider) < (b.route, b.provider) }
+    }
+
+    private struct Pair: Sendable {
+        var credits: [Double]
+        var used: Instant
+    }
+
+    /// The limit on (route, provider) pairs with state. Beyond it the least recently used are evicted, which only
+    /// affects the order of their next few turns.
+    static let maximumPairs = 4096
+    /// How many messages an upstream may get ahead of its share, and another fall behind, to reuse an idle connection.
+    private static let stickiness = 2.0
+    /// Credits that differ by less than this are equal, apart from rounding. The route's earlier upstream wins a tie.
+    private static let tie = 1e-9
+
+    private let upstreamCount: Int
+    private var pairs: [Key: Pair] = [:]
+
+    init(upstreamCount: Int) { self.upstreamCount = upstreamCount }
+
+    var pairCount: Int { pairs.count }
+
+    /// Chooses one of the candidates, which must not be empty.
+    ///
+    /// - Parameter idle: The upstreams that have an idle connection, and so need no handshake.
+    mutating func next(
+        route: Int, provider: ProviderID, among candidates: [Candidate], idle: Router.Mask,
+        random: inout SeededRandom, at now: Instant
+    ) -> Int {
+        if candidates.count == 1 { return candidates[0].upstream }
+        let key = Key(route: route, provider: provider)
+        let place = pairs.index(forKey: key) ?? insert(key, candidates, &random, at: now)
+        pairs.values[place].used = now
+        return WeightedRoundRobin.choose(candidates, idle: idle, &pairs.values[place].credits)
+    }
+
+    private static func choose(_ candidates: [Candidate], idle: Router.Mask, _ credits: inout [Double]) -> Int {
+        var best = -1
+        var bestIdle = -1
+        for candidate in candidates {
+            let index = candidate.upstream
+            credits[index] += candidate.share
+            if best < 0 || credits[index] > credits[best] + tie { best = index }
+            if idle & (1 << Router.Mask(index)) != 0, bestIdle < 0 || credits[index] > credits[bestIdle] + tie {
+                bestIdle = index
+            }
+        }
+        if bestIdle >= 0, credits[bestIdle] > -stickiness, credits[best] < stickiness { best = bestIdle }
+        credits[best] -= 1
+        return best
+    }
+
+    /// Creates a pair's state, advanced by a random number of turns. Most providers get little mail, and would
+    /// otherwise all start with the heaviest upstream. `other` gets much mail, so it starts at the beginning of a
+    /// round.
+    private mutating func insert(
+        _ key: Key, _ candidates: [Candidate], _ random: inout SeededRandom, at now: Instant
+    ) -> Dictionary<Key, Pair>.Index {
+        if pairs.count >= WeightedRoundRobin.maximumPairs { forgetHalf() }
+        var credits = Array(repeating: 0.0, count: upstreamCount)
+        if key.provider != .other {
+            for _ in 0..<Int(random.next() % UInt64(min(16 * candidates.count, 256))) {
+                _ = WeightedRoundRobin.choose(candidates, idle: 0, &credits)
+            }
+        }
+        pairs[key] = Pair(credits: credits, used: now)
+        guard let place = pairs.index(forKey: key) else { preconditionFailure("what was put in is there") }
+        return place
+    }
+
+    private mutating func forgetHalf() {
+        let oldest = pairs.sorted { ($0.value.used, $0.key) < ($1.value.used, $1.key) }.prefix(pairs.count / 2)
+        for (key, _) in oldest { pairs[key] = nil }
+    }
+}

@@ -1,0 +1,55 @@
+internal import Cluster
+internal import Configuration
+package import NodeServices
+internal import Relay
+
+/// The API keys, SMTP users and DKIM keys of the cluster.
+package struct CredentialService: Service {
+    package let services: NodeServices
+    package let caller: Caller
+
+    package init(_ services: NodeServices, for caller: Caller) { (self.services, self.caller) = (services, caller) }
+
+    /// Writes and audits the records, and waits until the nodes use them.
+    func putInEffect(_ writes: [RecordWrite], as subject: String) async throws(ServiceError) {
+        if let size = writes.map(\.value.count).max(), size > ClusterRecords.maximumValue {
+            throw ServiceError(
+                "\(subject) takes \(size) bytes, and the limit is \(ClusterRecords.maximumValue); "
+                    + "shorten a list of senders by using domains or patterns with *")
+        }
+        try await confirm(services.records.write(writes, by: caller.name), as: .init(subject))
+        // Sleeping fails only if the task is cancelled, and the records are stored by now.
+        try? await Task.sleep(for: ClusterCredentials.delay)
+    }
+
+    /// Throws before cluster version 2, because a node of version 0.1.0 would store these records but ignore them.
+    func requireFinalizedCluster(for feature: String) async throws(ServiceError) {
+        guard await services.state.status().versions.mayWrite(2) else {
+            throw ServiceError(
+                "\(feature) need cluster version 2; once all nodes are upgraded, run: \(VersionGate.finalizeCommand)",
+                .conflict)
+        }
+    }
+
+    static func validate(name: String, senders: [String], messages: Int?, recipients: Int?) throws(ServiceError) {
+        if let problem = UsersFile.problem(of: name) { throw ServiceError("\(name): \(problem)") }
+        guard !senders.isEmpty else {
+            throw ServiceError(
+                "senders: expected the addresses or domains that \(name) may send as, or [\"*\"] for any")
+        }
+        if let wrong = senders.first(where: { !UsersFile.isSender($0) }) {
+            throw ServiceError("senders: expected addresses, domains or *, got \(wrong)")
+        }
+        for case (let key, let limit?) in [("messagesPerHour", messages), ("recipientsPerHour", recipients)]
+        where !UsersFile.hourlyLimits.contains(limit) {
+            throw ServiceError("\(key): expected 1 to \(UsersFile.hourlyLimits.upperBound), got \(limit)")
+        }
+    }
+
+    static func randomText(
+        _ count: Int, of letters: String = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
+    ) -> String {
+        var random = SystemRandomNumberGenerator()
+        return String((0..<count).compactMap { _ in letters.randomElement(using: &random) })
+    }
+}

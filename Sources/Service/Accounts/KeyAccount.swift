@@ -1,0 +1,203 @@
+internal import Campaigns
+internal import Events
+internal import HTTP
+internal import History
+internal import MailAPI
+internal import MailEvents
+internal import MailHistory
+internal import Node
+internal import NodeServices
+internal import Primitives
+internal import QueueControl
+internal import SMTP
+internal import SQLiteDatabase
+internal import Submission
+
+/// The part of the cluster that one API key can see and change.
+///
+/// It checks what belongs to the key, and calls the features' services, which audit changes under the key's name.
+struct KeyAccount: Account, CampaignAPI {
+    /// The most messages that one pass of a bulk cancellation selects.
+    private static let cancelledAtOnce = 4000
+    private static let maximumPasses = 250
+    private static let auditReason = "requested with an API key"
+
+    private static let routes = RouteTable(prefix: "/api/v1/", campaignRoutes)
+
+    let services: NodeServices
+    let broadcasts: BroadcastHost
+    let key: SendingKey
+    let client: String
+
+    func caller(_ action: String?, reason: String = "") -> Caller {
+        Caller(name: key.name, reason: reason, origin: client, action: action)
+    }
+
+    var profile: AccountProfile {
+        AccountProfile(
+            name: key.name, created: WallTime(rfc3339: key.at) ?? WallTime(milliseconds: 0), senders: key.senders,
+            hourlyLimit: [key.messagesPerHour, key.recipientsPerHour].compactMap { $0 }.min())
+    }
+
+    func maySend(as identity: String) -> Bool {
+        // Test a bare domain as `*@domain`, which only a pattern that covers the whole domain matches.
+        let address = identity.contains(bytes: "@") ? identity : "*@" + identity
+        return PermittedSenders(key.senders).contains(Address(parsed: Array(address.utf8)))
+    }
+
+    func hasSender(in domain: String) -> Bool {
+        !PermittedSenders(key.senders).isForeignDomain(Address(parsed: Array("postmaster@\(domain)".utf8)))
+    }
+
+    /// Returns 0 if the history is off or unreadable (see `baton status`): clients ask before they send, so it must not fail.
+    func sentInLastDay() async -> Int {
+        var query = ReportQuery(lastDayBefore: await services.state.time(), by: .user)
+        query.user = key.name
+        let report = try? await HistoryService(services).totals(query)
+        return report?.total.accepted ?? 0
+    }
+
+    // MARK: Messages
+
+    func message(_ id: ULID) async throws -> SentMessage? {
+        try await available { try await services.sentMessage(MessageID(id), user: key.name) }
+    }
+
+    func cancel(_ selection: MailSelection) async throws {
+        switch selection {
+        case .message(let id):
+            let outcomes = try await cancel(ids: [id.description])
+            // A message that has left the queue has no outcome.
+            guard outcomes["done"] == 1 || outcomes["nothingToDo"] == 1 else { throw RequestError.tooLate }
+        case .senderDomain(let domain): try await cancelAll(KeyMailQuery(user: key.name, senderDomain: domain))
+        case .batch(let id): try await cancelAll(KeyMailQuery(user: key.name, batch: id))
+        }
+    }
+
+    private func cancelAll(_ query: KeyMailQuery) async throws {
+        for _ in 0..<KeyAccount.maximumPasses {
+            let found = await services.queuedMail(query, limit: KeyAccount.cancelledAtOnce)
+            if !found.ids.isEmpty {
+                _ = try await cancel(ids: found.ids)
+            } else if found.silent.isEmpty {
+                return
+            } else {
+                throw KeyAccount.incomplete(PeerAnswers.note(silent: found.silent))
+            }
+        }
+        throw KeyAccount.incomplete()
+    }
+
+    /// Returns the number of messages by outcome. Empty if any message has left the queue, in which case none was cancelled.
+    private func cancel(ids: [String]) async throws -> [String: Int] {
+        var action = ActionRequest(verb: Command.Verb.cancel.rawValue)
+        (action.ids, action.reason) = (ids, KeyAccount.auditReason)
+        let answer: ActionAnswer
+        do {
+            answer = try await QueueService(services).act(action, for: caller("queue", reason: KeyAccount.auditReason))
+        } catch {
+            guard error.kind == .notFound else { throw RequestError(.notNow, error.text) }
+            return [:]
+        }
+        let settled: Set = ["done", "sent", "unanswered", "notFound", "nothingToDo"]
+        guard settled.isSuperset(of: answer.outcomes.keys) else { throw KeyAccount.incomplete() }
+        return answer.outcomes
+    }
+
+    private static func incomplete(_ detail: String = "") -> RequestError {
+        RequestError(.notNow, "the cancellation is not confirmed for all messages\(detail); repeat the request")
+    }
+
+    // MARK: Suppressions
+
+    func suppressions() async throws -> [SuppressedAddress] {
+        await services.catchUp()
+        let entries = try await available {
+            try await SuppressionSource(services).entries(causedBy: key.name, at: services.state.time())
+        }
+        return entries.map { SuppressedAddress($0) }.sorted { $0.address < $1.address }
+    }
+
+    func suppressions(of addresses: [String]) async throws -> [SuppressedAddress] {
+        guard addresses.count <= SuppressionService.maximumSuppressions else {
+            throw RequestError(.tooLarge, "at most \(SuppressionService.maximumSuppressions) addresses in one request")
+        }
+        await services.catchUp()
+        let records = try await available {
+            try await SuppressionSource(services).find(Set(addresses.map(Suppression.key)), at: services.state.time())
+        }
+        return records.compactMap { Suppression($0) }.filter { $0.isCaused(by: key.name) }.map { SuppressedAddress($0) }
+    }
+
+    func remove(_ suppressions: [SuppressedAddress]) async throws {
+        let list = SuppressionService(services, for: caller("suppressions remove", reason: KeyAccount.auditReason))
+        for addresses in PeerMessage.parts(suppressions.map(\.address)) {
+            _ = try await available { try await list.remove(SuppressionsRequest(addresses.map { .init(address: $0) })) }
+        }
+    }
+
+    // MARK: Events and unsubscribes
+
+    func events(_ query: FeedQuery) async throws -> FeedPage {
+        try await available {
+            try await services.withEvents { events throws(DatabaseError) in
+                try await events.log.page(query, of: key.name)
+            }
+        }
+    }
+
+    func unsubscribes() async throws -> [UnsubscribedAddress] {
+        await services.catchUp()
+        var all: [UnsubscribedAddress] = []
+        var next: String? = key.name + "\t"
+        while let after = next {
+            let page = try await available {
+                try await UnsubscribeService(services, for: caller(nil)).page(
+                    user: key.name, after: after, limit: RequestLimits.listed)
+            }
+            all += page.unsubscribes.map {
+                UnsubscribedAddress(
+                    address: $0.address, list: $0.list,
+                    created: WallTime(rfc3339: $0.at ?? "") ?? WallTime(milliseconds: 0))
+            }
+            next = page.next
+        }
+        return all.sorted { $0.address < $1.address }
+    }
+
+    func remove(_ unsubscribes: [UnsubscribedAddress]) async throws {
+        let entries = unsubscribes.map { UnsubscribesAnswer.Entry(address: $0.address, user: key.name, list: $0.list) }
+        _ = try await available {
+            try await UnsubscribeService(services, for: caller("unsubscribes remove")).change(
+                UnsubscribesRequest(entries, dryRun: false, by: nil), isAdding: false)
+        }
+    }
+
+    // MARK: Lists and broadcasts
+
+    func campaigns(_ request: HTTPRequest) -> CampaignService {
+        CampaignService(broadcasts, for: Caller(of: request, origin: client), apiKey: key.name)
+    }
+
+    func forward(_ call: MailAPIRequest) async -> (status: Int, json: [UInt8]) {
+        let path = "/" + call.path.split(bytes: "/").joined(separator: "/")
+        var request = HTTPRequest(method: call.method, path: path, query: call.query)
+        (request.body, request.user) = (call.body.withBytes(call.body.all) { Array($0) }, key.name)
+        let response = await KeyAccount.routes.respondWithinLimits(
+            to: request, from: .user(name: key.name, role: .operate), in: self)
+        return (response.status, response.body)
+    }
+
+    /// Reports a failure of the history, the store or other nodes as temporary.
+    func available<Value>(_ work: () async throws -> Value) async throws -> Value {
+        do { return try await work() } catch let error as ServiceError { throw RequestError(.notNow, error.text) }
+    }
+}
+
+extension SuppressedAddress {
+    fileprivate init(_ entry: Suppression) {
+        self.init(
+            address: entry.address, isComplaint: entry.cause == .complaint, reason: entry.reason, created: entry.at,
+            expires: entry.until)
+    }
+}

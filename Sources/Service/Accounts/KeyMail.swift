@@ -1,0 +1,138 @@
+package import HTTP
+internal import History
+internal import MailAPI
+internal import MailHistory
+internal import Node
+package import NodeServices
+internal import Primitives
+internal import QueueControl
+internal import SMTP
+
+/// Selects queued mail of one API key. It has its own route between nodes, because an older node would ignore `batch` in the
+/// filter of a queue action, and cancel too much.
+struct KeyMailQuery {
+    var user: String
+    var senderDomain: String?
+    var batch: String?
+}
+
+extension NodeServices {
+    /// Up to `limit` messages that are not cancelled yet, and the live nodes that did not respond. The mail of a dead node is
+    /// listed by its replicas.
+    func queuedMail(_ query: KeyMailQuery, limit: Int) async -> (ids: [String], silent: [String]) {
+        var request = HTTPRequest(method: "GET", path: "/api/v1/key-mail")
+        let parameters = [
+            ("user", query.user), ("senderDomain", query.senderDomain), ("batch", query.batch), ("limit", "\(limit)"),
+        ]
+        request.query = parameters.compactMap { name, value in value.map { (name: name, value: $0) } }
+        let alive = await otherNodes().filter(\.status.isAlive)
+        var peers = await askPeers(request, alive, PeerTimeout.listing)
+        let ids = await queuedMailHere(request) + peers.decoded(as: [String].self).flatMap(\.answer)
+        return (Array(Set(ids).sorted().prefix(limit)), peers.silent)
+    }
+
+    package func queuedMailHere(_ request: HTTPRequest) async -> [String] {
+        var filter = QueueFilter()
+        filter.user = request.value("user")
+        filter.from = request.value("senderDomain").map { "@" + $0 }
+        filter.batch = request.value("batch")
+        filter.unfinishedOnly = true
+        let limit = request.value("limit").flatMap { UInt16($0) }.map(Int.init) ?? RequestLimits.listed
+        return await queue.list(filter, limit: limit).messages.map(\.id.description)
+    }
+}
+
+extension NodeServices {
+    /// Nil if no node knows the message, or it belongs to another user.
+    func sentMessage(_ id: MessageID, user: String) async throws(ServiceError) -> SentMessage? {
+        // Read the queue before the history, so that a message that finishes between the two reads is not missed.
+        var queued = try await QueueService(self).list(.init(), ids: [id.description], limit: 1).messages.first {
+            $0.user == user
+        }
+        // Senders must not learn of the archive copy. In the history it belongs to no user.
+        let policy = relay.presentConfiguration.recipients
+        queued?.recipients.removeAll { policy.isArchive(Address(parsed: Array($0.address.utf8))) }
+        var rows: [FindAnswer.Mail] = []
+        do throws(ServiceError) {
+            if history != nil {
+                rows = try await HistoryService(self).mail(id: id.description, limit: RequestLimits.listed).mail
+            }
+        } catch {
+            if queued == nil { throw error }
+        }
+        rows = rows.filter { $0.user == user }.sorted { $0.index < $1.index }
+        guard var message = SentMessage(id.ulid, history: rows) ?? queued.map({ SentMessage(id.ulid, queued: $0) })
+        else { return nil }
+        if let queued { message.addSchedule(of: queued) }
+        if let trace = await QueueService(self).trace(id).trace { message.addFeedback(of: trace) }
+        if !message.copiesBatches.isEmpty, history != nil { try await addCopies(to: &message, user: user) }
+        return message
+    }
+
+    /// Tracking splits a message into copies. Adds the other copies' recipients, found by Message-ID from this message's time on.
+    private func addCopies(to message: inout SentMessage, user: String) async throws(ServiceError) {
+        var query = MailQuery()
+        (query.messageID, query.user, query.since, query.limit) = (
+            message.messageID, user, message.id.time, RequestLimits.listed
+        )
+        let parameters = [
+            ("messageId", message.messageID), ("user", user), ("since", query.since.rfc3339),
+            ("limit", "\(query.limit)"),
+        ]
+        var seen = Set(message.recipients.map(\.address))
+        let rows = try await HistoryService(self).mail(query, parameters: parameters).mail.sorted { $0.id < $1.id }
+            .filter { seen.insert($0.recipient).inserted }
+        var copies = SentMessage(message.id, history: rows)?.recipients ?? []
+        for index in copies.indices where message.scheduledFor != nil && copies[index].state == .waiting {
+            copies[index].state = .scheduled
+        }
+        message.recipients += copies
+    }
+}
+
+extension SentMessage {
+    fileprivate init?(_ id: ULID, history rows: [FindAnswer.Mail]) {
+        guard let first = rows.first else { return nil }
+        let recipients = rows.map { row in
+            var recipient = Recipient(
+                address: row.recipient, state: State(rawValue: row.state) ?? .waiting,
+                changed: WallTime(rfc3339: row.changed),
+                reply: [row.code.map { "\($0)" }, row.reply].compactMap { $0 }.joined(separator: " "))
+            // Default to the row's time. `addFeedback` sets the complaint's exact time if the trace still exists.
+            if row.complained { recipient.complained = recipient.changed }
+            return recipient
+        }
+        self.init(id: id, messageID: first.messageId, sender: first.sender, recipients: recipients)
+        subject = first.subject ?? ""
+    }
+
+    /// Uses the queue alone, for when the history is disabled or unreadable, or does not have the message yet.
+    fileprivate init(_ id: ULID, queued: MessageAnswer) {
+        let recipients = queued.recipients.map { recipient in
+            Recipient(
+                address: recipient.address,
+                state: recipient.state == "failed" ? .bounced : State(rawValue: recipient.state) ?? .waiting,
+                changed: nil, reply: recipient.lastReply)
+        }
+        self.init(id: id, messageID: queued.messageId, sender: queued.sender, recipients: recipients)
+    }
+
+    /// Adds the scheduled delivery time, which the history does not record.
+    fileprivate mutating func addSchedule(of queued: MessageAnswer) {
+        guard queued.state == MessageStatus.State.scheduled.rawValue else { return }
+        scheduledFor = queued.due.flatMap { WallTime(rfc3339: $0) }
+        for index in recipients.indices where recipients[index].state == .waiting {
+            recipients[index].state = .scheduled
+        }
+    }
+
+    fileprivate mutating func addFeedback(of trace: TraceAnswer) {
+        labels = trace.labels ?? []
+        let indices = Dictionary(recipients.enumerated().map { ($1.address.lowercased(), $0) }, uniquingKeysWith: min)
+        for event in trace.events {
+            guard let address = event.recipient?.lowercased(), let index = indices[address] else { continue }
+            if event.mark == "failed" { recipients[index].bouncedLater = WallTime(rfc3339: event.time) }
+            if event.mark == "complained" { recipients[index].complained = WallTime(rfc3339: event.time) }
+        }
+    }
+}

@@ -1,0 +1,41 @@
+package import Campaigns
+package import MailAPI
+package import MailEvents
+package import NodeServices
+package import Primitives
+package import SendingAPI
+package import Submission
+
+/// Gives the sending API access to the cluster's services.
+package struct SendingBackend: SendingCluster {
+    package let requestCounts = RequestCounts()
+    let services: NodeServices
+    private let broadcasts: BroadcastHost
+
+    package init(_ services: NodeServices, _ broadcasts: BroadcastHost) {
+        (self.services, self.broadcasts) = (services, broadcasts)
+    }
+
+    package func account(of key: SendingKey, client: String) -> any Account {
+        KeyAccount(services: services, broadcasts: broadcasts, key: key, client: client)
+    }
+
+    package func record(_ events: [MailEvent]) async {
+        guard let log = await services.state.eventServices()?.log else { return }
+        // The store logs a failure, and `status` shows it.
+        _ = await log.append(events, within: .zero)
+    }
+
+    package func deliveryStatus(of id: MessageID, user: String) async throws -> DeliveryStatus? {
+        guard let message = try await services.sentMessage(id, user: user) else { return nil }
+        let recipients = message.recipients.map { recipient in
+            DeliveryStatus.Recipient(
+                address: recipient.address, state: recipient.state == .scheduled ? "waiting" : recipient.state.rawValue,
+                changed: recipient.changed?.rfc3339, reply: recipient.reply)
+        }
+        var status = DeliveryStatus(
+            id: id.description, accepted: id.ulid.time.rfc3339, messageId: message.messageID, recipients: recipients)
+        status.labels = message.labels.isEmpty ? nil : message.labels
+        return status
+    }
+}

@@ -1,0 +1,131 @@
+internal import Accounts
+internal import Backup
+package import Campaigns
+internal import Events
+package import HTTP
+internal import History
+internal import NodeServices
+internal import QueueControl
+internal import Relay
+
+/// The HTTP service for operators. `AdminRoutes.swift` lists its routes.
+///
+/// Any node responds for the whole cluster: it sends the request to its peers, merges their responses, and names the nodes
+/// that did not respond. `scope=local` limits a request to one node.
+package struct AdminAPI: HTTPService {
+    /// Where requests come from, which decides how they are authenticated.
+    package enum Scope: Sendable {
+        /// The Unix socket. Anyone who can open it has every permission.
+        case local
+        /// TCP. The dashboard's files, health checks and metrics need no token.
+        case remote(users: AdminUsers)
+        /// Another node, which gets local data only.
+        case peer
+    }
+
+    let features: Features
+    let scope: Scope
+
+    package init(_ features: Features, scope: Scope) {
+        self.features = features
+        self.scope = scope
+    }
+
+    package func refusal(of head: HTTPRequest) -> HTTPResponse? {
+        // Reject early only over TCP: the body then stays unread, so a Unix socket client would often miss the response.
+        guard case .remote = scope, head.path.hasPrefix(bytes: AdminAPI.routes.prefix) else { return nil }
+        do throws(BadRequest) {
+            _ = try AdminAPI.routes.route(for: head, from: authenticate(head))
+            return nil
+        } catch {
+            return error.response
+        }
+    }
+
+    package func isAuthenticated(_ head: HTTPRequest) -> Bool {
+        guard case .remote(let users) = scope else { return true }
+        return head.bearer.flatMap(users.user) != nil
+    }
+
+    package func immediateAnswer(to request: HTTPRequest) -> HTTPResponse? {
+        HealthAPI(features).immediateAnswer(to: request)
+    }
+
+    package func answer(_ request: HTTPRequest) async -> HTTPResponse {
+        if let response = await HealthAPI(features).response(at: request.path) ?? Dashboard.answer(request.path) {
+            return response
+        }
+        guard request.path.hasPrefix(bytes: AdminAPI.routes.prefix) else {
+            return .error(404, "no such route: \(request.method) \(request.path)")
+        }
+        do throws(BadRequest) {
+            let caller = try authenticate(request)
+            var request = request
+            if case .remote = scope, case .user(let name, _) = caller { request.user = name }
+            return await AdminAPI.routes.respondWithinLimits(to: request, from: caller, in: self)
+        } catch {
+            return error.response
+        }
+    }
+
+    private func authenticate(_ request: HTTPRequest) throws(BadRequest) -> RouteTable<AdminAPI>.Caller {
+        switch scope {
+        case .local: return .user(name: "socket", role: .administer)
+        case .peer: return .peer
+        case .remote(let users):
+            guard let user = request.bearer.flatMap(users.user) else {
+                let problem = request.bearer == nil ? "no token" : "wrong token"
+                throw BadRequest(
+                    "\(problem): expected Authorization: Bearer with a token from admin.tokenFile or admin.users",
+                    status: 401)
+            }
+            return .user(name: user.name, role: user.role)
+        }
+    }
+
+    func currentUser(_ request: HTTPRequest) throws(BadRequest) -> UserAnswer {
+        guard case .user(let name, let role) = try authenticate(request) else {
+            throw BadRequest("a peer is not a user", status: 404)
+        }
+        return UserAnswer(name: name, role: role.rawValue)
+    }
+}
+
+/// The services, set up for one request.
+extension AdminAPI: CampaignAPI {
+    var services: NodeServices { features.services }
+    var isPeer: Bool { if case .peer = scope { true } else { false } }
+
+    func isLocal(_ request: HTTPRequest) -> Bool { isPeer || request.value("scope") == "local" }
+
+    func caller(_ request: HTTPRequest) -> Caller {
+        switch scope {
+        case .local: Caller(of: request, origin: "socket")
+        case .remote: Caller(of: request, origin: request.client)
+        case .peer: Caller(of: request, origin: nil)
+        }
+    }
+
+    func queue(_ request: HTTPRequest) -> QueueService { .init(services, reach: isLocal(request) ? .local : .cluster) }
+    func history(_ request: HTTPRequest) -> HistoryService {
+        .init(services, reach: isLocal(request) ? .local : .cluster)
+    }
+    func suppressions(_ request: HTTPRequest) -> SuppressionService { .init(services, for: caller(request)) }
+    func credentials(_ request: HTTPRequest) -> CredentialService { .init(services, for: caller(request)) }
+    func templates(_ request: HTTPRequest) -> TemplateService { .init(services, for: caller(request)) }
+    func webhooks(_ request: HTTPRequest) -> WebhookService { .init(services, for: caller(request)) }
+    func unsubscribes(_ request: HTTPRequest) -> UnsubscribeService { .init(services, for: caller(request)) }
+    func backups(_ request: HTTPRequest) -> BackupService { .init(services, for: caller(request)) }
+    package func campaigns(_ request: HTTPRequest) -> CampaignService {
+        .init(features.broadcasts, for: caller(request))
+    }
+
+    func audit(_ change: AuditedChange, _ request: HTTPRequest) async {
+        await services.audit(change, by: caller(request))
+    }
+
+    func confirm(_ outcome: RecordOutcome, as change: AuditedChange, _ request: HTTPRequest) async throws(ServiceError)
+    {
+        try await services.confirm(outcome, as: change, by: caller(request))
+    }
+}

@@ -1,0 +1,132 @@
+package import Configuration
+internal import Glibc
+package import HTTP
+internal import Platform
+
+/// The whole admin API of one node: the Unix socket in its data directory and, where configured, TCP and health.
+package struct AdminServer: Sendable {
+    package let local: HTTPServer
+    /// Where `local` listens.
+    package let localPath: String
+    package let remote: ReloadableServer
+    package let health: ReloadableServer
+    private let users: AdminUsers
+    private let backgroundTasks: [Task<Void, Never>]
+
+    /// The connection limit per client address: a quarter of the server's total.
+    private static let connectionsOfAddress: UInt32 = 64
+
+    /// Listens at once. Call it when the data directory is locked.
+    package init(_ configuration: Configuration, features: Features) async throws(HTTPServerError) {
+        await features.services.peers.answerPeers(with: { await features.answer(peer: $0) })
+        var stops: [() async -> Void] = []
+        users = AdminUsers([])
+        do throws(HTTPServerError) {
+            localPath = AdminServer.socketPath(configuration)
+            let unix = try HTTPListener.unix(localPath)
+            var options = HTTPServer.Options()
+            options.maximumBody = AdminServer.maximumLocalBody(configuration)
+            let local = try HTTPServer(
+                unix, AdminAPI(features, scope: .local).guarded, options, clients: HTTPClients(listener: "admin.sock"))
+            self.local = local
+            stops.append { await local.stop() }
+            users.replace(by: try AdminServer.users(configuration))
+            let remote = try ReloadableServer(
+                "admin.listen", on: configuration.admin.listen, try AdminServer.options(configuration),
+                AdminAPI(features, scope: .remote(users: users)).guarded)
+            self.remote = remote
+            stops.append { await remote.stop() }
+            health = try ReloadableServer(
+                "health.listen", on: configuration.health.listen, AdminServer.healthOptions,
+                QuarantineGuard(HealthAPI(features), features.services.state.quarantine, stage: "admin"))
+        } catch {
+            for stop in stops { await stop() }
+            throw error
+        }
+        backgroundTasks = features.backgroundWork.map { work in
+            Task(executorPreference: TaskPool.shared) { await work() }
+        }
+    }
+
+    package var clients: [HTTPClients] { [local.clients, remote.clients, health.clients] }
+
+    /// Leaves room for the largest imported message, which arrives base64-encoded in one request.
+    private static func maximumLocalBody(_ configuration: Configuration) -> Int {
+        HTTPServer.Options().maximumBody + Int(configuration.smtp.maximumMessageSize.bytes) * 3 / 2
+    }
+
+    /// In the data directory, or in /tmp if that is read-only, so that the node can still report the problem.
+    private static func socketPath(_ configuration: Configuration) -> String {
+        let isReadOnly = access(configuration.node.dataDirectory, W_OK) != 0 && errno == EROFS
+        return isReadOnly ? "/tmp/baton-\(configuration.node.name).sock" : configuration.adminSocketPath
+    }
+
+    private static func options(_ configuration: Configuration) throws(HTTPServerError) -> HTTPServer.Options {
+        var options = HTTPServer.Options()
+        guard configuration.admin.listen != nil else { return options }
+        options.connectionsOfAddress = connectionsOfAddress
+        options.wantsHeaders = true
+        try options.readCertificate(configuration.admin.certificateFile, configuration.admin.privateKeyFile, "admin")
+        return options
+    }
+
+    private static var healthOptions: HTTPServer.Options {
+        var options = HTTPServer.Options()
+        options.maximumBody = 0
+        options.connectionsOfAddress = connectionsOfAddress
+        return options
+    }
+
+    /// Rereads the tokens and the certificate, and binds changed addresses.
+    package func prepareReload(_ configuration: Configuration) async throws(HTTPServerError) -> PreparedChange {
+        let new = try AdminServer.users(configuration)
+        let moved = try remote.prepare(configuration.admin.listen, try AdminServer.options(configuration))
+        do throws(HTTPServerError) {
+            let checked = try health.prepare(configuration.health.listen, AdminServer.healthOptions)
+            return PreparedChange(
+                commit: { [users, local] in
+                    users.replace(by: new)
+                    local.limitBody(to: AdminServer.maximumLocalBody(configuration))
+                    await moved.commit()
+                    await checked.commit()
+                },
+                cancel: {
+                    await moved.cancel()
+                    await checked.cancel()
+                })
+        } catch {
+            await moved.cancel()
+            throw error
+        }
+    }
+
+    /// Empty without a TCP listener.
+    private static func users(_ configuration: Configuration) throws(HTTPServerError) -> [AdminUsers.User] {
+        guard configuration.admin.listen != nil else { return [] }
+        var users: [AdminUsers.User] = []
+        if let file = configuration.admin.tokenFile {
+            users.append(.init(name: "admin", role: .administer, token: try secret(file, "admin.tokenFile")))
+        }
+        for user in configuration.admin.users {
+            let token = try secret(user.tokenFile, "admin.users: \(user.name)")
+            users.append(.init(name: user.name, role: user.role, token: token))
+        }
+        return users
+    }
+
+    private static func secret(_ file: String, _ name: String) throws(HTTPServerError) -> [UInt8] {
+        if let text = try? SecretFile.readText(file) { return text }
+        // A token that is not text matches no request, but it must not keep the node from starting. `load` warns about it.
+        do throws(SecretFile.Refusal) { return try SecretFile.read(file) } catch {
+            throw HTTPServerError(text: "\(name): \(error.text)")
+        }
+    }
+
+    /// Completes the requests in flight, then closes all sockets.
+    package func stop() async {
+        for task in backgroundTasks { task.cancel() }
+        await local.stop()
+        await remote.stop()
+        await health.stop()
+    }
+}

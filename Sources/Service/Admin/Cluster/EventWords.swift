@@ -1,0 +1,67 @@
+/// Describes the important cluster events in sentences, and the others by their log fields.
+struct EventWords {
+    private let name: String
+    private let fields: [String: String]
+    private let plain: String
+
+    init(_ name: String, _ fields: [(key: String, value: String)]) {
+        self.name = name
+        self.fields = Dictionary(fields.map { ($0.key, $0.value) }) { first, _ in first }
+        plain = fields.map { "\($0.key) \($0.value)" }.joined(separator: " · ")
+    }
+
+    var text: String {
+        switch name {
+        case "takeover":
+            "took over journal \(journal) from \(value("from")), epoch \(value("epoch")): \(value("messages")) messages, "
+                + "\(value("uncertain")) uncertain, after \(value("ms")) ms"
+        case "reclaimed": "first delivery from journal \(journal), \(value("ms")) ms after its takeover"
+        case "ownership-lost": "lost ownership of journal \(journal) (epoch \(value("epoch"))): \(value("reason"))"
+        case "handed-over": "handed over journal \(journal), epoch \(value("epoch"))"
+        case "copy-made": "rebuilt a lost copy of journal \(journal) on \(value("peer"))"
+        case "journal-opened": "opened journal \(journal)"
+        case "journal-retired": "journal \(journal) is retired: all its messages are finished"
+        case "peer-up": "\(value("peer")) is up"
+        case "peer-down":
+            "\(value("peer")) is down: "
+                + (fields["proof"] == "port-closed" ? "its port refuses connections" : "the peer stopped responding")
+        case "upstream-down": "\(value("upstream")) is down: \(value("reason")); next try in \(value("next"))"
+        case "upstream-refusing": "\(value("upstream")) rejects all mail: \(value("reply"))"
+        case "upstream-ejected":
+            "\(value("upstream")) is ejected for \(value("mail")), for \(value("period")): \(value("reply"))"
+        case "upstream-up": "\(value("upstream")) accepts mail again"
+        case "upstream-blocked": "\(value("provider")) is blocking \(value("upstream")): \(value("reply"))"
+        case "upstream-returning":
+            "\(value("upstream")) is back to \(value("percent")) % of its share at \(value("provider"))"
+        case "upstream-unblocked": "\(value("provider")) accepts mail from \(value("upstream")) again"
+        case "bounce-storm":
+            "\(value("upstream")) rejects nearly all mail (\(value("refused"))): "
+                + "the rejected mail is held instead of bounced"
+        case "rule-set": "mail \(value("mail")): \(value("action"))\(rest)"
+        case "rule-ended": "mail \(value("mail")): \(value("action")) rule removed\(rest)"
+        case "banned": "banned logins from \(value("client")) until \(value("until")): \(value("reason"))"
+        case "suppressions-changed":
+            "suppressions: \(value("added")) added, \(value("removed")) removed\(given("address", " (", ")")) by \(value("by"))"
+        case "drain": "started draining"
+        case "drained": "finished draining"
+        case "resume": "is back in service"
+        case "peer-refused": "refused peer \(value("peer")): \(value("reason"))"
+        case "refused-by-peer": "was refused by peer \(value("peer")): \(value("reason"))"
+        default: plain
+        }
+    }
+
+    /// The end of the sentence about a mail rule: its upstream, author, expiry and reason.
+    private var rest: String {
+        given("upstream", " to ") + " by \(value("by"))" + given("until", " until ") + given("reason", ": ")
+    }
+
+    private func given(_ key: String, _ before: String, _ after: String = "") -> String {
+        guard let text = fields[key], !text.isEmpty, text != "-" else { return "" }
+        return before + text + after
+    }
+
+    private func value(_ key: String) -> String { fields[key] ?? "?" }
+
+    private var journal: String { String(value("journal").suffix(4)) }
+}

@@ -1,0 +1,186 @@
+internal import ClusterStatus
+internal import FoundationEssentials
+internal import HTTP
+internal import NodeServices
+internal import Primitives
+
+/// The operator's commands on nodes, upstreams and the cluster. They are stored as records, so they outlive restarts
+/// (`queue.md`, 'Cluster records').
+extension AdminAPI {
+    // MARK: Nodes
+
+    /// Whether the cluster can do without this node, and what work it has in flight.
+    func drainCheck(_ node: String, _ request: HTTPRequest) async throws(ServiceError) -> DrainCheckAnswer {
+        let status = await status(request)
+        guard let found = status.nodes.first(where: { $0.name == node }) else { throw AdminAPI.unknown(node, status) }
+        return DrainCheckAnswer(found, status)
+    }
+
+    func drain(_ node: String, _ request: HTTPRequest) async throws(ServiceError) -> DoneAnswer {
+        let status = await status(request)
+        guard let found = status.nodes.first(where: { $0.name == node }) else { throw AdminAPI.unknown(node, status) }
+        let timeout = try drainTimeout(request)
+        guard !status.drainedNodes.contains(node) || timeout != nil && found.drain != nil else {
+            return DoneAnswer(text: "\(node) is \(found.state); a drain was already requested")
+        }
+        let record = value(request, status, timeout: timeout)
+        try await confirm(services.records.record("drain/\(node)", record), as: .init(node), request)
+        return DoneAnswer(text: "\(node) is handing over its journals")
+    }
+
+    private func drainTimeout(_ request: HTTPRequest) throws(ServiceError) -> String? {
+        struct Body: Decodable { var timeout: String? }
+        let refusal = ServiceError("timeout: expected a duration from 1s to 24h, such as 5m")
+        let text: String?
+        do {
+            text = try JSONDecoder().decode(Body.self, from: Data(request.body)).timeout
+        } catch DecodingError.typeMismatch(_, let context) where !context.codingPath.isEmpty {
+            throw refusal
+        } catch {
+            // The body is optional.
+            return nil
+        }
+        guard let text else { return nil }
+        guard text.utf8.count <= 32, let timeout = Duration(text: text),
+            (Duration.seconds(1)...Duration.hours(24)).contains(timeout)
+        else { throw refusal }
+        return text
+    }
+
+    func resume(_ node: String, _ request: HTTPRequest) async throws(ServiceError) -> DoneAnswer {
+        let status = await status(request)
+        // Only the record matters, so a node that is down or unknown can be resumed too.
+        guard status.drainedNodes.contains(node) else {
+            guard status.nodes.contains(where: { $0.name == node }) else { throw AdminAPI.unknown(node, status) }
+            return DoneAnswer(text: "\(node) is not drained")
+        }
+        try await confirm(services.records.record("drain/\(node)", nil), as: .init(node), request)
+        return DoneAnswer(text: "\(node) is back in service")
+    }
+
+    /// Removes a node permanently, so that no other waits for it. A running node would rejoin at once.
+    func forget(_ node: String, _ request: HTTPRequest) async throws(ServiceError) -> DoneAnswer {
+        let status = await status(request)
+        guard let found = status.nodes.first(where: { $0.name == node }) else { throw AdminAPI.unknown(node, status) }
+        guard !found.alive else {
+            throw ServiceError(
+                "\(node) is still running; drain and stop it first: "
+                    + "baton drain \(node), systemctl stop baton (on \(node))",
+                .conflict)
+        }
+        let only = status.journals.filter { journal in
+            journal.unfinished > 0 && journal.copies.allSatisfy { $0.node == node || $0.lost }
+        }
+        try await confirm(services.records.forget(node), as: .init(node), request)
+        let lost = only.isEmpty ? "" : "; \(only.count) journals had their only copy on its disk"
+        return DoneAnswer(
+            done: true, text: "\(node) was removed from the cluster\(lost)", silent: status.silent.filter { $0 != node }
+        )
+    }
+
+    // MARK: The configuration
+
+    /// Reloads only this node, because each node has its own file.
+    func reload(_ request: HTTPRequest) async throws(ServiceError) -> ReloadAnswer {
+        if isPeer { throw ServiceError("a node cannot be reloaded by another node", .forbidden) }
+        switch await features.node.reload() {
+        case .success(let outcome):
+            let keys = outcome.changed.joined(separator: ", ")
+            await audit(.init(keys.isEmpty ? "no changes" : keys), request)
+            return ReloadAnswer(changed: outcome.changed, restart: outcome.restart)
+        case .failure(let refusal):
+            throw ServiceError("the old configuration stays in effect: \(refusal.text)", .conflict)
+        }
+    }
+
+    // MARK: The cluster
+
+    /// Lets nodes write frames, records and messages of the requested format version. Older binaries cannot run afterwards, so
+    /// every member must have announced that it supports the version.
+    func finalize(_ request: HTTPRequest) async throws(ServiceError) -> DoneAnswer {
+        let body = try? JSONDecoder().decode(CommandBody.self, from: Data(request.body))
+        guard let version = body?.version.flatMap({ UInt32(exactly: $0) }), version > 0 else {
+            throw ServiceError("expected {\"version\": NUMBER}")
+        }
+        try await confirm(
+            services.records.finalize(version, reason: value(request, await status(request))),
+            as: .init("version \(version)"), request)
+        return DoneAnswer(text: "the cluster now writes version \(version)")
+    }
+
+    func switchUpstream(
+        _ name: String, isOn: Bool, _ request: HTTPRequest
+    ) async throws(ServiceError) -> UpstreamsAnswer {
+        let status = await status(request)
+        // An upstream that was removed from the configuration may still be marked as disabled, so allow enabling it.
+        guard status.upstreams.contains(where: { $0.name == name }) || isOn && status.disabledUpstreams.contains(name)
+        else {
+            throw ServiceError("no upstream is named \(name)", .notFound)
+        }
+        let outcome = await services.records.record("upstream/\(name)/off", isOn ? nil : value(request, status))
+        try await confirm(outcome, as: .init(name), request)
+        return await upstreams(request)
+    }
+
+    // MARK: Records
+
+    /// The value of a command's record: its author, time and reason.
+    private func value(_ request: HTTPRequest, _ status: StatusAnswer, timeout: String? = nil) -> [UInt8] {
+        let (by, reason) = request.attribution
+        var words = ["by": by, "at": status.time, "reason": reason]
+        words["timeout"] = timeout
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+        return Array((try? encoder.encode(words)) ?? Data("{}".utf8))
+    }
+
+    static func unknown(_ node: String, _ status: StatusAnswer) -> ServiceError {
+        ServiceError(
+            "no node is named \(node); known: \(status.nodes.map(\.name).joined(separator: ", "))", .notFound)
+    }
+}
+
+extension DrainCheckAnswer {
+    init(_ found: StatusAnswer.NodeAnswer, _ status: StatusAnswer) {
+        let name = found.name
+        let owned = status.journals.filter { $0.owner == name }
+        // A node with a stalled disk counts as failed.
+        let live = Set(status.nodes.filter { $0.alive && $0.state != "stalled" && $0.name != name }.map(\.name))
+        let liveAfter = live.count
+        let serving = status.nodes.count { $0.state == "serving" && $0.name != name }
+        var reasons: [String] = []
+        if serving == 0 { reasons.append("no other node is serving, so no node would accept mail") }
+        if liveAfter < status.copies.needed, status.copies.wanted > 1 {
+            reasons.append(
+                "\(liveAfter) of \(status.copies.nodes) nodes would be left, but \(status.copies.needed) are needed")
+        }
+        let short = status.journals.filter { journal in
+            let left = journal.copies.count { !$0.lost && live.contains($0.node) }
+            return journal.copies.contains { $0.node == name } && journal.unfinished > 0
+                && left < journal.copies.count / 2 + 1
+        }
+        if !short.isEmpty {
+            let messages = short.reduce(0) { $0 + $1.unfinished }
+            reasons.append(
+                "\(messages) messages would wait: \(short.count) journals have no majority of copies without \(name)")
+        }
+        let healing = short.filter(\.isLackingCopy).reduce(0) { $0 + $1.unfinished }
+        if healing > 0 {
+            reasons.append(
+                "\(healing) messages would be lost with the disk of \(name), because copies lost on other "
+                    + "nodes are still being rebuilt; wait for them with: baton wait --for can-lose-one")
+        }
+        // Draining is unsafe while another node is copying the history, because the drained node may be its source.
+        let copying = status.nodes.filter { $0.name != name && $0.history?.state == .copying }.map(\.name)
+        if !copying.isEmpty {
+            reasons.append(
+                "the message history is still being copied to \(copying.joined(separator: ", ")), and could be lost "
+                    + "with the disk of \(name); wait for the copy with: baton wait --for can-lose-one")
+        }
+        self.init(
+            node: name, state: found.state, safe: reasons.isEmpty, reasons: reasons,
+            drained: status.drainedNodes.contains(name), liveNodesAfter: liveAfter, needed: status.copies.needed,
+            journals: owned.count, messages: owned.reduce(0) { $0 + $1.unfinished },
+            clients: found.clientConnections ?? 0, drain: found.drain)
+    }
+}

@@ -1,0 +1,134 @@
+internal import ClusterStatus
+internal import HTTP
+internal import Node
+internal import NodeServices
+internal import Primitives
+
+/// The cluster's status, and what is derived from it.
+extension AdminAPI {
+    /// The status of all nodes, within a second (`commands.md`, 'baton status'). A peer gets only this node's unmerged report.
+    func status(_ request: HTTPRequest) async -> StatusAnswer {
+        let (status, facts) = await (features.status(), services.state.facts())
+        var own = StatusAnswer(status, facts)
+        own.nodes[0].history = services.history.map {
+            features.replicator.progress(Membership(status, me: facts.name).others, $0)
+        }
+        if isPeer {
+            if status.versions.mayWrite(2) { own.groupJournals() }
+            return own
+        }
+        guard !isLocal(request) else { return StatusMerge(own).answer }
+        let question = HTTPRequest(method: "GET", path: "/api/v1/status")
+        let now = await services.state.time()
+        let peers = await services.askPeers(question, Membership(status, me: facts.name).others, PeerTimeout.glance)
+        var answered = peers
+        let reports = answered.decoded(as: StatusAnswer.self)
+        var offsets: [String: Double] = [:]
+        for (node, report) in reports {
+            guard let time = WallTime(rfc3339: report.time) else { continue }
+            // Assume that the peer read its clock halfway between request and response.
+            let took = peers.answers.first { $0.node == node }?.took ?? .zero
+            offsets[node] = (time - (now + took / 2)).inSeconds
+        }
+        var all = StatusMerge(
+            own, others: reports.map(\.answer), silent: answered.silent, clockOffsets: offsets
+        ).answer
+        all.peers = nil
+        return all
+    }
+
+    /// The cluster's status from this node's knowledge alone, without requests to peers, for `/readyz` and metrics.
+    static func ownView(_ status: NodeStatus, _ facts: NodeFacts, clocks: [String: Double] = [:]) -> StatusAnswer {
+        StatusMerge(StatusAnswer(status, facts), clockOffsets: clocks).answer
+    }
+
+    func upstreams(_ request: HTTPRequest) async -> UpstreamsAnswer {
+        let status = await status(request)
+        return UpstreamsAnswer(upstreams: status.upstreams, silent: status.silent)
+    }
+
+    func upstream(_ name: String, _ request: HTTPRequest) async throws(ServiceError) -> UpstreamStatus {
+        guard let found = await upstreams(request).upstreams.first(where: { $0.name == name }) else {
+            throw ServiceError("no upstream is named \(name)", .notFound)
+        }
+        return found
+    }
+
+    /// The cluster events of all nodes, oldest first. The parameter `after` is the cursor from an earlier response.
+    func events(_ request: HTTPRequest) async throws(ServiceError) -> EventsAnswer {
+        let me = await services.state.facts().name
+        let after = try AdminAPI.cursor(request.value("after") ?? "")
+        let own = await features.node.events(after: after[me] ?? 0)
+        var all = EventsAnswer(events: own, cursor: "", silent: [])
+        if !isLocal(request) {
+            var peers = await services.askPeers(request, timeout: PeerTimeout.glance)
+            for (_, answer) in peers.decoded(as: EventsAnswer.self) { all.events += answer.events }
+            all.silent = peers.silent
+        }
+        all.events.sort { ($0.time, $0.node, $0.sequence) < ($1.time, $1.node, $1.sequence) }
+        // A restarted node counts from 1 again, so its new position may be lower than the old one.
+        let newest = Dictionary(all.events.map { ($0.node, $0.sequence) }, uniquingKeysWith: max)
+        let last = after.merging(newest) { _, new in new }
+        all.cursor = last.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }.joined(separator: ",")
+        let limit = try request.limit(otherwise: RequestLimits.listed)
+        all.events = Array(all.events.suffix(limit))
+        return all
+    }
+
+    /// Parses a cursor such as `a=12,b=7`: for each node, the sequence number of the last event that was read.
+    private static func cursor(_ text: String) throws(ServiceError) -> [String: UInt64] {
+        var result: [String: UInt64] = [:]
+        for part in text.split(separator: ",") {
+            let words = part.split(separator: "=")
+            guard words.count == 2, let number = UInt64(words[1]) else {
+                throw ServiceError("after: expected the cursor from an earlier response, got \(text)")
+            }
+            result[String(words[0])] = number
+        }
+        return result
+    }
+}
+
+extension NodeServices {
+    /// How far each peer's clock is ahead, in seconds. Measured at each scrape, with a short timeout.
+    func clockOffsets(_ status: NodeStatus, _ facts: NodeFacts) async -> [String: Double] {
+        guard !status.peers.isEmpty else { return [:] }
+        let question = HTTPRequest(method: "GET", path: "/api/v1/time")
+        // Read just before the request, because the time in `status` is already old.
+        let now = await state.time()
+        let peers = await askPeers(question, Membership(status, me: facts.name).others, .milliseconds(300))
+        var offsets: [String: Double] = [:]
+        for one in peers.answers where one.response.status == 200 {
+            let text = String(decoding: one.response.body, as: UTF8.self).filter { $0 != "\n" }
+            guard let time = WallTime(rfc3339: text) else { continue }
+            offsets[one.node] = (time - (now + one.took / 2)).inSeconds
+        }
+        return offsets
+    }
+}
+
+extension NodesAnswer {
+    init(_ status: StatusAnswer) {
+        self.init(time: status.time, from: status.from, nodes: status.nodes, silent: status.silent)
+    }
+}
+
+extension LeasesAnswer {
+    init(_ status: StatusAnswer) {
+        let leases = status.journals.map { journal in
+            Lease(
+                journal: journal.id, epoch: journal.epoch, owner: journal.owner, state: journal.state,
+                leaseSeconds: ["open", "sealed"].contains(journal.state) ? journal.leaseSeconds : nil,
+                members: journal.copies.map(\.node), unfinished: journal.unfinished)
+        }
+        self.init(time: status.time, from: status.from, leases: leases, silent: status.silent)
+    }
+}
+
+extension JournalsAnswer {
+    init(_ status: StatusAnswer) {
+        self.init(
+            time: status.time, from: status.from, wanted: status.copies.wanted, journals: status.journals,
+            silent: status.silent)
+    }
+}

@@ -1,0 +1,41 @@
+internal import ClusterStatus
+internal import HTTP
+internal import NodeServices
+internal import Primitives
+
+/// `baton doctor`: each node checks its own machine and connections (`MachineExamination`). Clocks are compared with
+/// the clock of the node that received the request.
+extension AdminAPI {
+    func examination(_ request: HTTPRequest) async -> ExaminationAnswer {
+        let own = await features.node.examine()
+        guard !isLocal(request) else { return ExaminationAnswer(lines: own, silent: []) }
+        let members = await services.otherNodes()
+        let question = HTTPRequest(method: "GET", path: "/api/v1/examination")
+        var peers = await services.askPeers(question, members, PeerTimeout.examination)
+        let others = peers.decoded(as: ExaminationAnswer.self).flatMap(\.answer.lines)
+        let all = await self.status(HTTPRequest(method: "GET", path: "/api/v1/status"))
+        let lines =
+            own + others + AdminAPI.clocks(all)
+            + peers.silent.map { silent in
+                .init(
+                    silent, .fail, "answer", "does not respond to \(all.from): is it running? \(address(silent, all))")
+            }
+        return ExaminationAnswer(lines: lines.sorted { $0.node < $1.node }, silent: peers.silent)
+    }
+
+    private func address(_ node: String, _ status: StatusAnswer) -> String {
+        status.nodes.first { $0.name == node }.map { "address: \($0.address)" } ?? ""
+    }
+
+    private static func clocks(_ status: StatusAnswer) -> [ExaminationAnswer.Line] {
+        status.nodes.compactMap { node in
+            guard let offset = node.clockOffsetSeconds else { return nil }
+            let far = Duration.seconds(abs(offset).rounded()).short
+            let text = "\(far) \(offset < 0 ? "behind" : "ahead of") \(status.from)"
+            if abs(offset) > ClusterProblems.clockTolerance {
+                return .init(node.name, .fail, "clock", text + ": timedatectl")
+            }
+            return .init(node.name, abs(offset) > 1 ? .warn : .pass, "clock", text)
+        }
+    }
+}

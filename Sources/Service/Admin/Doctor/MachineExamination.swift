@@ -1,0 +1,194 @@
+internal import Configuration
+internal import EventLoop
+internal import Glibc
+internal import Node
+internal import Platform
+internal import Primitives
+internal import Relay
+internal import Routing
+
+/// Checks the machine that a node runs on. Each check that blocks has its own thread.
+struct MachineExamination: Sendable {
+    private static let syncs = 20
+    private static let connectTimeout: Int32 = 3000
+
+    private let configuration: Configuration
+    private let syncTimes: Histogram
+    private let status: NodeStatus
+    private let certificates: [ShownCertificate]
+
+    init(
+        _ configuration: Configuration, syncTimes: Histogram, status: NodeStatus, certificates: [ShownCertificate]
+    ) {
+        self.configuration = configuration
+        self.certificates = certificates
+        self.syncTimes = syncTimes
+        self.status = status
+    }
+
+    /// Checks the upstreams in parallel, because one that does not respond takes three seconds.
+    func lines() async -> [ExaminationAnswer.Line] {
+        let places = configuration.upstreams.flatMap { upstream in upstream.addresses.map { (upstream, $0) } }
+        return await withTaskGroup(of: (Int, [ExaminationAnswer.Line]).self) { group in
+            group.addTask {
+                (-1, await onThread { [sync, space, files].compactMap { $0 } + certificates.map(line) + [hostname] })
+            }
+            for (index, (upstream, address)) in places.enumerated() {
+                group.addTask { (index, [await onThread { self.upstream(upstream, address) }]) }
+            }
+            var all: [(Int, [ExaminationAnswer.Line])] = []
+            for await found in group { all.append(found) }
+            return all.sorted { $0.0 < $1.0 }.flatMap(\.1)
+        }
+    }
+
+    private func line(_ result: ExaminationAnswer.Result, _ check: String, _ text: String) -> ExaminationAnswer.Line {
+        ExaminationAnswer.Line(configuration.node.name, result, check, text)
+    }
+
+    // MARK: The disk
+
+    /// Every acknowledgement waits for a sync, so the sync time decides the latency for clients.
+    private var sync: ExaminationAnswer.Line? {
+        let path = configuration.node.dataDirectory + "/examination.tmp"
+        let descriptor = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
+        guard descriptor >= 0 else { return line(.fail, "sync", "\(path): \(systemError())") }
+        defer {
+            close(descriptor)
+            unlink(path)
+        }
+        var times = Histogram()
+        let block = [UInt8](repeating: 0x61, count: 4096)
+        for _ in 0..<MachineExamination.syncs {
+            let began = Clock.instant()
+            guard write(descriptor, block, block.count) == block.count, fdatasync(descriptor) == 0 else {
+                return line(.fail, "sync", "\(path): \(systemError())")
+            }
+            times.record(Clock.instant() - began)
+        }
+        let p99 = times.quantile(0.99)
+        let since = syncTimes.count > 0 ? "; p99 since startup \(syncTimes.quantile(0.99).short)" : ""
+        let text = "4 KiB: median \(times.quantile(0.5).short), p99 \(p99.short)\(since)"
+        if p99 > .milliseconds(250) { return line(.fail, "sync", text + ": this delays every 250 reply") }
+        return line(p99 > .milliseconds(50) ? .warn : .pass, "sync", text)
+    }
+
+    private var space: ExaminationAnswer.Line {
+        let share = status.diskTotal.bytes > 0 ? Double(status.diskFree.bytes) / Double(status.diskTotal.bytes) : 0
+        let text = "\(status.diskFree) of \(status.diskTotal) free in \(configuration.node.dataDirectory)"
+        if status.problems.contains(where: { $0.kind == .diskLow }) {
+            return line(.fail, "space", text + ": below node.minimumFree, so no mail is accepted")
+        }
+        return line(share < 0.15 ? .warn : .pass, "space", text)
+    }
+
+    /// The limit on file descriptors also limits connections.
+    private var files: ExaminationAnswer.Line {
+        let allowed = OpenFiles.limit
+        let wanted = configuration.smtp.maximumConnections + configuration.filesBesideClients
+        let text = "\(allowed) open files allowed, up to \(wanted) needed"
+        guard allowed < wanted else { return line(.pass, "files", text) }
+        return line(.warn, "files", text + ": fewer clients can connect; raise LimitNOFILE= in the systemd unit")
+    }
+
+    /// Describes the certificate in use, and whether its file has been renewed since.
+    private func line(_ shown: ShownCertificate) -> ExaminationAnswer.Line {
+        guard let present = TLSCertificate(file: shown.file) else {
+            return line(.fail, "certificate", "\(shown.file) is no longer readable: the next start would fail")
+        }
+        let left = (shown.certificate.expiry ?? status.time) - status.time
+        let names = shown.certificate.names.prefix(3).joined(separator: ", ")
+        let text = "\(shown.file) (\(names)) " + (left > .zero ? "expires in \(left.short)" : "has expired")
+        if present.fingerprint != shown.certificate.fingerprint {
+            return line(
+                .warn, "certificate",
+                "\(text); the file now holds a different certificate, load it with: systemctl reload baton")
+        }
+        return line(left < .days(3) ? .fail : left < .days(14) ? .warn : .pass, "certificate", text)
+    }
+
+    // MARK: The network
+
+    /// Many servers refuse a relay whose HELO name does not resolve, although RFC 5321 §4.1.4 forbids such a refusal.
+    private var hostname: ExaminationAnswer.Line {
+        let name = configuration.smtp.hostname
+        let reserved = [".invalid", ".test", ".example", ".localhost"]
+        if reserved.contains(where: name.hasSuffix) {
+            return line(.pass, "name", "\(name) is reserved for testing and was not looked up")
+        }
+        do throws(ResolveError) {
+            let found = try SocketAddress.lookUp(name, port: 25)
+            return line(.pass, "name", "smtp.hostname \(name) resolves to \(found.first?.host ?? "an address")")
+        } catch {
+            return line(.warn, "name", "smtp.hostname \(error); upstreams may reject this HELO name")
+        }
+    }
+
+    private func upstream(_ upstream: Upstream, _ address: String) -> ExaminationAnswer.Line {
+        guard let place = HostPort(text: address) else {
+            return line(.fail, "upstream", "\(upstream.name): \(address) is not a valid address")
+        }
+        let found: [SocketAddress]
+        do throws(ResolveError) {
+            found = try SocketAddress.lookUp(place.host, port: place.port)
+        } catch {
+            return line(.fail, "upstream", "\(upstream.name): \(error)")
+        }
+        var last = "no address"
+        for address in found {
+            let began = Clock.instant()
+            switch greeting(of: address, isSilent: upstream.implicitTLS) {
+            case .success(let said):
+                let words = "\(upstream.name): \(place) responded in \((Clock.instant() - began).short): \(said)"
+                return line(said.hasPrefix("2") || upstream.implicitTLS ? .pass : .fail, "upstream", words)
+            case .failure(let failure): last = failure.text
+            }
+        }
+        return line(.fail, "upstream", "\(upstream.name): \(place): \(last)")
+    }
+
+    private struct Failure: Error { var text: String }
+
+    /// Connects and reads the greeting, unless the server expects TLS first.
+    private func greeting(of address: SocketAddress, isSilent: Bool) -> Result<String, Failure> {
+        let descriptor = socket(
+            address.family, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue) | Int32(SOCK_NONBLOCK.rawValue),
+            0)
+        guard descriptor >= 0 else { return .failure(Failure(text: systemError())) }
+        defer { close(descriptor) }
+        let result = address.connect(descriptor)
+        guard result == 0 || errno == EINPROGRESS else { return .failure(Failure(text: systemError())) }
+        guard wait(descriptor, POLLOUT) else { return .failure(Failure(text: "no response within 3 s")) }
+        var error: Int32 = 0
+        var length = socklen_t(MemoryLayout<Int32>.size)
+        getsockopt(descriptor, SOL_SOCKET, SO_ERROR, &error, &length)
+        guard error == 0 else { return .failure(Failure(text: String(cString: strerror(error)))) }
+        if isSilent { return .success("connected") }
+        guard wait(descriptor, POLLIN) else { return .failure(Failure(text: "connected, but no greeting within 3 s")) }
+        var buffer = [UInt8](repeating: 0, count: 512)
+        let count = read(descriptor, &buffer, buffer.count)
+        guard count > 0 else { return .failure(Failure(text: "connection closed without a greeting")) }
+        _ = send(descriptor, "QUIT\r\n", 6, Int32(MSG_NOSIGNAL))
+        let said = buffer[..<count].prefix { $0 != 0x0d && $0 != 0x0a }
+        return .success(String(decoding: said.prefix(80), as: UTF8.self))
+    }
+
+    private func wait(_ descriptor: Int32, _ events: Int32) -> Bool {
+        var poll = pollfd(fd: descriptor, events: Int16(events), revents: 0)
+        return Glibc.poll(&poll, 1, MachineExamination.connectTimeout) > 0
+    }
+}
+
+private func systemError() -> String { String(cString: strerror(errno)) }
+
+/// Runs blocking work on a new thread, which exits afterwards.
+func onThread<Result: Sendable>(_ work: @escaping @Sendable () -> Result) async -> Result {
+    await withCheckedContinuation { continuation in
+        do {
+            try detachThread { continuation.resume(returning: work()) }
+        } catch {
+            // Without a new thread, the work blocks this one.
+            continuation.resume(returning: work())
+        }
+    }
+}

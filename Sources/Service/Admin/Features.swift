@@ -1,0 +1,96 @@
+package import Accounts
+package import Campaigns
+internal import Events
+internal import History
+internal import Node
+package import NodeServices
+internal import Primitives
+internal import Relay
+internal import Routing
+
+/// The features of one node, with the state that outlives a request.
+package struct Features: Sendable {
+    package let services: NodeServices
+    package let broadcasts: BroadcastHost
+    package let sending: SendingBackend
+    let node: any NodeOperations
+    let replicator: HistoryReplicator
+    let sweeper: ErasureSweeper
+    let complaints: ComplaintWatch
+    let domains: DomainWatch
+
+    init(_ services: NodeServices, node: any NodeOperations) {
+        (self.services, self.node) = (services, node)
+        (replicator, sweeper) = (HistoryReplicator(services), ErasureSweeper(services))
+        (complaints, domains) = (ComplaintWatch(services), DomainWatch(services))
+        broadcasts = BroadcastHost(services)
+        sending = SendingBackend(services, broadcasts)
+    }
+
+    /// Each returns when its task is cancelled.
+    var backgroundWork: [@Sendable () async -> Void] {
+        [replicator.run, complaints.run, domains.run, sweeper.run, broadcasts.run, broadcasts.runUpkeep, catchUp]
+    }
+
+    /// Periodically fetches the audit and idempotency entries that this node missed.
+    private func catchUp() async {
+        // At first the node is still connecting to its peers.
+        var pause = Duration.seconds(10)
+        while (try? await Task.sleep(for: pause)) != nil {
+            await AdminAPI(self, scope: .peer).catchUpAudit()
+            await sending.catchUpRequests()
+            pause = .minutes(10)
+        }
+    }
+
+    /// Handles another node's request from local data only.
+    func answer(peer what: [UInt8]) async -> [UInt8] {
+        guard let request = PeerMessage.decode(request: what) else {
+            return PeerMessage.encode(.error(400, "malformed request from a peer"))
+        }
+        return PeerMessage.encode(await AdminAPI(self, scope: .peer).guarded.answer(request))
+    }
+}
+
+/// The node operations that only the admin API uses.
+protocol NodeOperations: Sendable {
+    /// The cluster events that this node saw after this sequence number, oldest first.
+    func events(after sequence: UInt64) async -> [EventsAnswer.Event]
+    /// Checks the machine's disk, limits, DNS and upstreams. Takes seconds.
+    func examine() async -> [ExaminationAnswer.Line]
+    /// How the node sends mail from this author domain.
+    func sending(of domain: String) async -> SendingAnswer.Node?
+    func reload() async -> Result<ReloadOutcome, ReloadRefusal>
+    /// Where a message with these properties would be routed now, and why.
+    func explain(_ subject: RouteSubject) async -> RouteExplanation
+    /// Describes the `rewrite` entry that applies to a message with these properties.
+    func rewrite(of subject: RouteSubject) async -> String?
+    /// Nil for an unknown upstream or provider.
+    func trust(of upstream: String, at provider: String?) async -> UpstreamTrust?
+    /// Resets reputation on all nodes. Nil means all upstreams, or all providers.
+    func resetTrust(of upstream: String?, at provider: String?) async
+}
+
+extension Features {
+    /// The node's status, including the problems of its SQLite databases.
+    func status() async -> NodeStatus {
+        let databases = [
+            (services.audit.health.failure, "operator actions are not recorded in this node's audit log"),
+            (services.idempotencyLog.health.failure, "this node recognises repeated API requests for only 15 minutes"),
+            (services.history?.failure, "this node's message history is incomplete"),
+        ]
+        var status = await services.state.status()
+        status.problems += complaints.problems + domains.problems + broadcasts.problems
+        for case (let error?, let effect) in databases {
+            status.problems.append(
+                Problem(
+                    .databaseFailed, severity: .warning, summary: error.description, effect: effect,
+                    baton: "accepts and delivers mail as usual; the queue does not depend on this file",
+                    you: error.isDamaged
+                        ? "stop the node, move the file and its -wal and -shm files away, and start the node"
+                        : "check the file's permissions and the free space: df -h"))
+        }
+        status.problems += services.history?.condition.problems(at: status.time) ?? []
+        return status
+    }
+}

@@ -1,0 +1,70 @@
+internal import ClusterStatus
+package import HTTP
+internal import NodeServices
+internal import Primitives
+
+/// Health checks and metrics, which need no token. On `health.listen` every other request gets an empty 404.
+package struct HealthAPI: HTTPService {
+    private static let paths: Set<String> = ["/healthz", "/readyz", "/metrics"]
+    /// A turn of the event loop normally takes milliseconds.
+    private static let loopTimeout = Duration.seconds(5)
+
+    private let features: Features
+    private var services: NodeServices { features.services }
+
+    package init(_ features: Features) { self.features = features }
+
+    package func refusal(of head: HTTPRequest) -> HTTPResponse? {
+        head.method == "GET" && HealthAPI.paths.contains(head.path) ? nil : .text("", status: 404)
+    }
+
+    /// Responds to `/healthz` without the event loop or a task, so other requests cannot delay it. While the loop is blocked,
+    /// all three paths get 503 here, because `/readyz` and `/metrics` would otherwise wait for it.
+    package func immediateAnswer(to request: HTTPRequest) -> HTTPResponse? {
+        guard HealthAPI.paths.contains(request.path) else { return nil }
+        let delay = services.state.loopDelay
+        if delay >= HealthAPI.loopTimeout {
+            return .text("the event loop has not run for \(delay.short)\n", status: 503)
+        }
+        return request.path == "/healthz" ? .text("ok\n") : nil
+    }
+
+    package func answer(_ request: HTTPRequest) async -> HTTPResponse {
+        if let refusal = refusal(of: request) { return refusal }
+        return await response(at: request.path) ?? .text("", status: 404)
+    }
+
+    /// Nil for other paths.
+    func response(at path: String) async -> HTTPResponse? {
+        if let response = immediateAnswer(to: HTTPRequest(method: "GET", path: path)) { return response }
+        return switch path {
+        case "/readyz": await readiness()
+        case "/metrics": await metrics()
+        default: nil
+        }
+    }
+
+    /// 200 while the node accepts mail, 404 while it drains (HAProxy then sends no new sessions), otherwise 503. Balancers
+    /// call it twice a second, so it contacts no other node.
+    private func readiness() async -> HTTPResponse {
+        let status = await features.status()
+        let isDraining = status.state == .draining || status.state == .drained
+        var text = isDraining ? "draining\n" : status.isReady ? "ready\n" : "not ready\n"
+        for problem in await AdminAPI.ownView(status, services.state.facts()).problems {
+            text += "\(problem.name)  \(problem.summary)\n"
+            if let says = problem.says { text += "  it says \(says)\n" }
+            text += "  effect  \(problem.effect)\n"
+            text += "  baton   \(problem.baton)\n  you     \(problem.you)\n"
+        }
+        return .readiness(text, status: isDraining ? 404 : status.isReady ? 200 : 503)
+    }
+
+    private func metrics() async -> HTTPResponse {
+        let (status, facts) = await (features.status(), services.state.facts())
+        let clocks = await services.clockOffsets(status, facts)
+        let text = Metrics.render(
+            status, facts, AdminAPI.ownView(status, facts, clocks: clocks), clocks: clocks,
+            requests: features.sending.requestCounts.all, events: await services.state.eventServices()?.log.counts)
+        return HTTPResponse(contentType: "text/plain; version=0.0.4; charset=utf-8", body: Array(text.utf8))
+    }
+}

@@ -1,0 +1,87 @@
+internal import Cluster
+internal import ClusterStatus
+internal import HTTP
+internal import History
+internal import Node
+internal import NodeServices
+internal import Primitives
+internal import QueueControl
+internal import SMTP
+
+/// An erasure concerns every feature: the history and the lists erase, and the others report what they keep.
+extension AdminAPI {
+    func erase(_ request: HTTPRequest) async throws(ServiceError) -> EraseAnswer {
+        let asked: EraseRequest = try request.json(like: #"{"address": "ann@example.net"}"#)
+        var answer = try await history(request).erase(
+            asked, at: isPeer ? request.time("at") : nil, key: isPeer ? request.value("key") : nil,
+            for: caller(request),
+            eraseContacts: campaigns(request).erase)
+        if isPeer { answer.rewritesFiles = true }
+        guard !isLocal(request) else { return answer }
+        // Search for the address after erasing, because the reason in the erasure's own audit entry may contain it.
+        answer.remains =
+            try await remains(of: Parse.mailbox(asked.address, "address"), caller(request)) + answer.remains
+        return answer
+    }
+
+    /// The places in the cluster that still contain the address after erasure, and those that could not be checked.
+    private func remains(of address: String, _ caller: Caller) async -> [String] {
+        var remains: [String] = []
+        for spelling in spellings(of: address) {
+            for place in await places(naming: spelling, caller) where !remains.contains(place) { remains.append(place) }
+        }
+        if await !services.state.status().versions.mayWrite(2) {
+            remains.append(
+                "finished messages in journals that are still in use; to drop them: \(VersionGate.finalizeCommand)")
+        }
+        return remains + ["the log, wherever it is stored"]
+    }
+
+    private func places(naming address: String, _ caller: Caller) async -> [String] {
+        var remains: [String] = []
+        let quoted = address.shellQuoted
+        func look(in place: String, _ find: () async throws(ServiceError) -> String?) async -> [String] {
+            do throws(ServiceError) { return try await find().map { [$0] } ?? [] } catch {
+                return error.kind == .notFound ? [] : ["possibly \(place), which could not be checked: \(error.text)"]
+            }
+        }
+        let queued = [
+            ("to", address, "", "queued messages to this address"),
+            ("from", address, "", "queued messages from this address"),
+            ("to", address, "cancelled", "cancelled messages to this address, while they can be restored"),
+            ("from", address, "cancelled", "cancelled messages from this address, while they can be restored"),
+            ("from", "<>", "", "queued bounces, which may quote this address"),
+        ]
+        for (name, value, state, what) in queued {
+            remains += await look(in: "the queue") { () throws(ServiceError) in
+                let filter = [(name: name, value: value), (name: "state", value: state)].filter { !$0.value.isEmpty }
+                let count = try await QueueService(services).list(.init(query: filter), ids: [], limit: 1).matched
+                let options = filter.map { "--\($0.name) \($0.value.shellQuoted)" }.joined(separator: " ")
+                return count == 0 ? nil : "\(count) \(what): baton queue list \(options)"
+            }
+        }
+        remains += await look(in: "the suppression list") { () throws(ServiceError) in
+            // An entry for the whole domain does not name the person.
+            let entry = try await SuppressionService(services, for: caller).find(address)
+            guard asciiSpelling(of: entry.address) == asciiSpelling(of: address) else { return nil }
+            return "a suppression list entry: baton suppressions remove \(quoted)"
+        }
+        remains += await look(in: "store/store.db") { () throws(ServiceError) in
+            try await SuppressionSource(services).hasEnded(Suppression.key(address), at: services.state.time())
+                ? "the address of a removed or expired suppression in store/store.db, which keeps it from returning"
+                : nil
+        }
+        if await services.state.status().rules.contains(where: {
+            RuleAnswer($0).value.lowercased() == address.lowercased()
+        }) {
+            remains.append("a rule for future mail: baton queue suspend --list")
+        }
+        remains += await look(in: "the audit log") { () throws(ServiceError) in
+            let query = [(name: "text", value: address), (name: "limit", value: "\(RequestLimits.listed)")]
+            let count = try await auditEntries(HTTPRequest(method: "GET", path: "/api/v1/audit", query: query)).entries
+                .count
+            return count == 0 ? nil : "\(count) audit entries, kept for 400 days: baton audit \(quoted)"
+        }
+        return remains
+    }
+}

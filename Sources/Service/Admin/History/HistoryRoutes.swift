@@ -1,0 +1,138 @@
+internal import HTTP
+internal import History
+internal import MailHistory
+internal import NodeServices
+internal import Primitives
+internal import Routing
+
+/// Reads the queries of the message history.
+extension AdminAPI {
+    private static let maximumFilledRows: Int64 = 10_000
+
+    func findMail(_ request: HTTPRequest) async throws(ServiceError) -> FindAnswer {
+        if let list = request.value("ids"), isLocal(request) {
+            let rows = try await services.history?.find(named: (request.value("rows") ?? list).split(bytes: ","))
+            return FindAnswer(mail: rows ?? [])
+        }
+        var answer = try await history(request).mail(mailQuery(request), parameters: request.query)
+        if isPeer { return answer }
+        await history(request).addVisits(to: &answer)
+        return answer
+    }
+
+    private func mailQuery(_ request: HTTPRequest) async throws(ServiceError) -> MailQuery {
+        var query = MailQuery()
+        let now = await services.state.time()
+        for (name, value) in request.query {
+            switch name {
+            case "to": query.to = value
+            case "from": query.from = value
+            case "subject":
+                // SQLite limits a query's conditions, and only 255 bytes of a subject are stored.
+                guard value.utf8.count <= 500 else {
+                    throw ServiceError("subject: longer than 500 bytes; give fewer words")
+                }
+                query.subject = value
+            case "messageId": query.messageID = value
+            case "queueId":
+                guard !value.isEmpty else {
+                    throw ServiceError("queueId: expected the id from an upstream's reply, got nothing")
+                }
+                query.queueID = value
+            case "user": query.user = value
+            case "upstream": query.upstream = value
+            case "reply": query.reply = value
+            case "complained": query.isComplaint = value != "0" && value != "false"
+            case "state":
+                guard let state = MailRow.State(name: value) else {
+                    let names = MailRow.State.allCases.map(\.name).joined(separator: ", ")
+                    throw ServiceError("state: expected one of \(names), got \(value)")
+                }
+                query.state = state
+            case "late":
+                guard let duration = Duration(text: value) else {
+                    throw ServiceError("late: expected a duration such as 1h, got \(value)")
+                }
+                query.laterThan = duration
+            case "since": query.since = try Parse.past(value, name, now)
+            case "until": query.until = try Parse.past(value, name, now)
+            case "id": query.ids = try Parse.idRange(value)
+            case "limit", "scope": break
+            default: throw ServiceError("unknown parameter \(name)")
+            }
+        }
+        query.limit = try request.limit(otherwise: 100)
+        return query
+    }
+
+    func report(_ request: HTTPRequest) async throws(ServiceError) -> ReportAnswer {
+        let query = try await reportQuery(request)
+        if isPeer { return try await history(request).totals(query) }
+        return try await history(request).report(query, compares: request.value("compare") != nil)
+    }
+
+    private func reportQuery(_ request: HTTPRequest) async throws(ServiceError) -> ReportQuery {
+        let now = await services.state.time()
+        var query = ReportQuery(since: now + .days(-30), until: now)
+        for (name, value) in request.query {
+            switch name {
+            case "by":
+                guard let by = ReportQuery.Grouping(rawValue: value) else {
+                    let names = ReportQuery.Grouping.allCases.map(\.rawValue).joined(separator: ", ")
+                    throw ServiceError("by: expected one of \(names), got \(value)")
+                }
+                query.by = by
+            case "since": query.since = try Parse.past(value, name, now)
+            case "until": query.until = try Parse.past(value, name, now)
+            case "provider": query.provider = try AdminAPI.historyProvider(value)
+            case "upstream": query.upstream = value
+            case "user": query.user = value
+            case "tag": query.tag = value
+            case "fill": query.fillsGaps = value != "0" && value != "false"
+            case "nodes": query.nodes = value.split(separator: ",").map(String.init)
+            case "counters":
+                for pair in value.split(separator: ",") {
+                    let parts = pair.split(separator: "=").map(String.init)
+                    if parts.count == 2 { query.counters[parts[0]] = parts[1] }
+                }
+            case "compare", "scope": break
+            default: throw ServiceError("unknown parameter \(name)")
+            }
+        }
+        if request.value("since") == nil, query.by == .minute { query.since = query.until + .hours(-1) }
+        if request.value("since") == nil, query.by == .month {
+            let month = (query.until + .days(-365)).rfc3339.prefix(7)
+            query.since = WallTime(rfc3339: "\(month)-01T00:00:00.000Z") ?? query.since
+        }
+        guard query.since < query.until else { throw ServiceError("since: must be earlier than until") }
+        // Totals are stored by the hour.
+        let unit: Int64 = query.by == .minute ? 60_000 : 3_600_000
+        query.since = WallTime(milliseconds: query.since.milliseconds / unit * unit)
+        let length = query.until.milliseconds - query.since.milliseconds
+        guard query.by != .minute || length < Duration.hours(24).milliseconds + unit else {
+            throw ServiceError("since: a report by minute covers at most 24 hours; give a later start, such as 1h")
+        }
+        guard query.fillsGaps else { return query }
+        guard let interval = query.by.interval else { throw ServiceError("fill: needs by=minute, hour, day or month") }
+        guard length / interval.milliseconds < AdminAPI.maximumFilledRows else {
+            throw ServiceError(
+                "fill: more than \(AdminAPI.maximumFilledRows) rows; shorten the period, or use a longer interval")
+        }
+        return query
+    }
+
+    /// The provider under which the history counts mail to this provider or domain.
+    private static func historyProvider(_ text: String) throws(ServiceError) -> String {
+        let name = (text.split(atLast: "@")?.after ?? text).lowercased()
+        guard let provider = Providers.builtIn.name(for: name) else {
+            throw ServiceError(
+                "provider: expected a mailbox provider such as google or other, or a provider's domain such as gmail.com, "
+                    + "got \(text.isEmpty ? "nothing" : text); for other domains use baton report --by domain")
+        }
+        return provider
+    }
+}
+
+extension HTTPRequest {
+    func time(_ name: String) -> WallTime? { value(name).flatMap { WallTime(rfc3339: $0) } }
+}

@@ -1,0 +1,146 @@
+internal import Cluster
+internal import HTTP
+internal import Node
+internal import NodeServices
+internal import Primitives
+internal import QueueControl
+
+/// `GET /api/v1/quarantine`.
+package struct QuarantineAnswer: Codable, Hashable, Sendable {
+    package struct Item: Codable, Hashable, Sendable {
+        package var id: String
+        /// `message`, `broadcast`, `request`, `submission`, or `none` for a crash without an item.
+        package var kind: String
+        package var client: String?
+        package var cancelled: Bool
+        package var until: String?
+        package var crashes: [CrashAnswer]
+    }
+
+    package struct CrashAnswer: Codable, Hashable, Sendable {
+        package var node, at, version, signal, thread: String
+        package var stage: String?
+        package var stack: [String]
+    }
+
+    package var items: [Item]
+}
+
+extension QuarantineAnswer.Item {
+    fileprivate init(_ entry: Quarantine.Entry) {
+        self.init(
+            id: entry.id.description, kind: entry.item?.kind.rawValue ?? "none", client: entry.item?.client,
+            cancelled: entry.isCancelled, until: entry.until?.rfc3339,
+            crashes: entry.crashes.map {
+                .init(
+                    node: $0.node, at: $0.time.rfc3339, version: $0.version, signal: $0.signalName, thread: $0.thread,
+                    stage: $0.item?.stage, stack: $0.stack)
+            })
+    }
+}
+
+/// The quarantine's routes. Crash records are replicated, so they are read locally. Releasing or cancelling a message is
+/// forwarded to the node that owns it.
+extension AdminAPI {
+    /// This API behind the quarantine's request filter. The quarantine routes are exempt, so the operator can always release.
+    var guarded: some HTTPService {
+        QuarantineGuard(self, services.state.quarantine, stage: "admin") {
+            $0.path.hasPrefix(bytes: "/api/v1/quarantine") ? nil : $0.client
+        }
+    }
+
+    func quarantineList() async -> QuarantineAnswer { QuarantineAnswer(items: await quarantined().map { .init($0) }) }
+
+    func quarantinedItem(_ request: HTTPRequest) async throws(ServiceError) -> QuarantineAnswer.Item {
+        .init(try await entry(named: request.parameter))
+    }
+
+    func releaseFromQuarantine(_ request: HTTPRequest) async throws(ServiceError) -> DoneAnswer {
+        try request.fields { _ in }
+        let entry = try await entry(named: request.parameter)
+        try await write(entry.release, of: entry, request)
+        let text: String
+        switch entry.item?.kind {
+        case .message where entry.isCancelled:
+            text = "stays cancelled; to send it, run baton queue restore and then baton queue release"
+        case .message: text = try await act(.release, onQuarantined: entry.id, request) ?? "is due now"
+        case .broadcast where !entry.isCancelled:
+            let outcome = try await campaigns(request).broadcastStore().setPaused(JournalID(entry.id), false)
+            text = outcome == .done ? "continues" : "continues once a majority of the nodes responds"
+        case .broadcast: text = "stays cancelled"
+        case .request, .submission:
+            text = "is no longer refused; a retry may repeat messages that were accepted before the crash"
+        case nil: text = "is dismissed"
+        }
+        return DoneAnswer(text: "released: \(entry.name) \(text)")
+    }
+
+    func cancelQuarantined(_ request: HTTPRequest) async throws(ServiceError) -> DoneAnswer {
+        try request.fields { _ in }
+        let entry = try await entry(named: request.parameter)
+        let text: String
+        switch entry.item?.kind {
+        case .message: text = try await act(.cancel, onQuarantined: entry.id, request) ?? "will not be delivered"
+        case .broadcast:
+            let outcome = try await campaigns(request).broadcastStore().cancel(JournalID(entry.id))
+            text = outcome == .done ? "sends no more mail" : "ends once a majority of the nodes responds"
+        case .request, .submission: text = "stays refused until \(entry.until?.rfc3339 ?? "it is released")"
+        case nil: text = "is dismissed"
+        }
+        try await write(entry.cancellation(at: services.state.time()), of: entry, request)
+        return DoneAnswer(text: "cancelled: \(entry.name) \(text)")
+    }
+
+    private func quarantined() async -> [Quarantine.Entry] {
+        Quarantine(await services.records.records(prefix: Quarantine.prefix).map { RecordWrite($0) }).sorted
+    }
+
+    private func entry(named text: String) async throws(ServiceError) -> Quarantine.Entry {
+        let range = ULID.range(prefix: text)
+        let found = await quarantined().filter { range?.contains($0.id) == true }
+        guard found.count < 2 else {
+            throw ServiceError("\(text) matches \(found.count) ids; give more characters", .conflict)
+        }
+        guard let entry = found.first else {
+            throw ServiceError("\(text.prefix(100)) is not in quarantine; see baton quarantine list", .notFound)
+        }
+        return entry
+    }
+
+    private func write(_ records: [RecordWrite], of entry: Quarantine.Entry, _ request: HTTPRequest)
+        async throws(ServiceError)
+    {
+        try await confirm(services.records.write(records, by: ""), as: .init(entry.id.description), request)
+    }
+
+    /// Returns nil if the action was applied, and otherwise a text that describes the message's state.
+    private func act(_ verb: Command.Verb, onQuarantined id: ULID, _ request: HTTPRequest) async throws(ServiceError)
+        -> String?
+    {
+        var action = ActionRequest(verb: verb.rawValue)
+        (action.ids, action.by, action.reason) = (
+            [id.description], request.attribution.by, "quarantine \(verb.rawValue)"
+        )
+        // The owner may be taking over, or may not have heard of the release yet.
+        for _ in 0..<25 {
+            let found = try await QueueService(services).list(.init(), ids: [id.description], limit: 1)
+            if found.messages.isEmpty, found.silent.isEmpty { return "is no longer queued" }
+            if let owner = found.messages.first?.owner {
+                var answer = ActionAnswer(action, matched: 1)
+                await QueueService(services).forward(owner, [id.description], action, into: &answer)
+                if ActionAnswer.doneOutcomes.contains(where: { answer.outcomes[$0] != nil }) { return nil }
+                if answer.outcomes[CommandAnswer.nothingToDo.rawValue] != nil {
+                    return "is unchanged; see baton queue show \(id)"
+                }
+            } else if found.messages.isEmpty {
+                return "was not found, and \(found.silent.joined(separator: ", ")) did not respond"
+            }
+            do { try await Task.sleep(for: .milliseconds(200)) } catch { break }
+        }
+        throw ServiceError("the message's owner did not confirm; run: baton queue \(action.verb) \(id)", .unavailable)
+    }
+}
+
+extension Quarantine.Entry {
+    fileprivate var name: String { "the \(item?.kind.rawValue ?? "crash") \(id)" }
+}

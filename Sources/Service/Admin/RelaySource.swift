@@ -1,0 +1,177 @@
+package import Cluster
+internal import Crashes
+internal import EventLoop
+package import Feedback
+package import Node
+internal import NodeServices
+internal import Platform
+package import Primitives
+package import Relay
+internal import Routing
+internal import SendingAPI
+
+extension Features {
+    /// The features of a running node. Create them once, since they open its audit and request databases.
+    package init(_ relay: RelayHandle) {
+        let directory = relay.directory.path
+        let services = NodeServices(
+            RelaySource(relay: relay), relay, audit: AuditStore(path: directory + "/audit.db", log: relay.log),
+            idempotencyLog: IdempotencyLog(path: directory + "/requests.db", log: relay.log))
+        self.init(services, node: relay)
+    }
+}
+
+/// The state of a running node.
+private struct RelaySource: NodeState {
+    let relay: RelayHandle
+
+    var history: HistoryFollower? { relay.mail?.isKept == true ? relay.mail : nil }
+    var quarantine: QuarantinedItems { relay.pipeline.quarantine }
+    var loopDelay: Duration { relay.health.loopDelay }
+
+    func suppressionStore() async -> SuppressionStore? { await relay.suppressionStore() }
+
+    func eventServices() async -> EventServices? { await relay.eventServices() }
+
+    func status() async -> NodeStatus {
+        var status = await relay.status()
+        // The node may be ready while no listener takes connections.
+        if status.isReady { status.isReady = await relay.isReady() }
+        if status.state == .serving, await relay.isDraining() { status.state = .draining }
+        return status
+    }
+
+    func time() async -> WallTime { Clock.wall() }
+
+    func facts() async -> NodeFacts { await NodeFacts(relay) }
+}
+
+/// The protocol requirements that `RelayHandle` does not implement itself.
+extension RelayHandle: NodeQueue, NodeOperations, RecordService, PeerTransport {
+    package func message(_ id: MessageID) async -> MessageStatus? {
+        await read { $0.message(id, at: $1) }
+    }
+
+    package func content(of message: MessageStatus) async -> [UInt8]? { await readContent(message.id) }
+
+    package func perform(_ command: Command) async -> CommandAnswer { await self.command(command) }
+
+    func rewrite(of subject: RouteSubject) async -> String? {
+        presentConfiguration.rewrites
+            .matching(
+                user: subject.facts.user, sender: subject.sender, client: subject.facts.client,
+                recipients: [subject.recipient])?.description
+    }
+
+    func trust(of upstream: String, at provider: String?) async -> UpstreamTrust? {
+        await read { $0.trust(of: upstream, at: provider, $1) }
+    }
+
+    package func feedback(on id: MessageID) async -> [FeedbackRecord] { await feedback.outcomes(of: id) }
+
+    func sending(of domain: String) async -> SendingAnswer.Node? {
+        SendingAnswer.Node(presentConfiguration, keys: await keys(for: domain))
+    }
+
+    package func ask(_ peer: ReplicaID, _ what: [UInt8], timeout: Duration) async -> [UInt8]? {
+        await ask(peer, what: what, timeout: timeout)
+    }
+
+    package func answerPeers(with answer: @escaping @Sendable ([UInt8]) async -> [UInt8]) async {
+        await answerPeers { (what: [UInt8], _: ReplicaID) in
+            // Leave the node's event loop, where encoding a long listing as JSON would delay heartbeats.
+            await Task.detached(executorPreference: TaskPool.shared) { await answer(what) }.value
+        }
+    }
+
+    package func record(_ key: String, _ value: [UInt8]?) async -> RecordOutcome {
+        await record(key: key, value: value)
+    }
+
+    package func records(prefix: String) async -> [ClusterRecord] {
+        await read { $0.records(prefix: prefix, at: $1) }
+    }
+
+    package func undecidedMessages(in journals: Set<JournalID>) async -> [MessageID] {
+        await read { node, _ in node.undecidedMessages(in: journals) }
+    }
+
+    func reload() async -> Result<ReloadOutcome, ReloadRefusal> {
+        guard let reload = reloading.withLock({ $0 }) else {
+            return .failure(ReloadRefusal(text: "the node is starting, try again"))
+        }
+        return await reload()
+    }
+
+    func events(after sequence: UInt64) async -> [EventsAnswer.Event] {
+        events.events(after: sequence).map { event in
+            let fields = event.fields.map { (key: $0.key.description, value: $0.value) }
+            return EventsAnswer.Event(
+                sequence: event.sequence, time: event.time.rfc3339, node: event.node, name: event.name,
+                text: EventWords(event.name, fields).text)
+        }
+    }
+
+    func examine() async -> [ExaminationAnswer.Line] {
+        let node = configuration.node.name
+        let connections = await peers().connections
+        let peers = connections.map { peer in
+            ExaminationAnswer.Line(
+                node, peer.isReached && peer.isHeard ? .pass : .fail, "peer", PeerWords(peer, from: node).text)
+        }
+        let machine = MachineExamination(
+            presentConfiguration, syncTimes: syncTimes, status: await RelaySource(relay: self).status(),
+            certificates: await certificates())
+        return peers + (await machine.lines()) + (await names(node)) + (await logins(node))
+    }
+
+    private func names(_ node: String) async -> [ExaminationAnswer.Line] {
+        switch await examineNames() {
+        case nil: []
+        case .success(let words): [.init(node, .pass, "mx", words)]
+        case .failure(let failure): [.init(node, .fail, "mx", "direct delivery cannot work: \(failure.text)")]
+        }
+    }
+
+    /// Logs in to the upstreams in parallel, because one that does not respond takes its full timeout.
+    private func logins(_ node: String) async -> [ExaminationAnswer.Line] {
+        await withTaskGroup(of: ExaminationAnswer.Line.self) { group in
+            for upstream in presentConfiguration.upstreams {
+                guard let login = upstream.login else { continue }
+                group.addTask {
+                    switch await self.examine(upstream: upstream.name) {
+                    case .success(let there):
+                        .init(node, .pass, "login", "\(upstream.name): logged in as \(login.user) (\(there))")
+                    case .failure(let failure): .init(node, .fail, "login", "\(upstream.name): \(failure)")
+                    }
+                }
+            }
+            var lines: [ExaminationAnswer.Line] = []
+            for await line in group { lines.append(line) }
+            return lines.sorted { $0.text < $1.text }
+        }
+    }
+}
+
+/// What `baton doctor` says of one connection between nodes.
+private struct PeerWords {
+    private let peer: PeerStatus
+    private let node: String
+
+    init(_ peer: PeerStatus, from node: String) {
+        self.peer = peer
+        self.node = node
+    }
+
+    var text: String {
+        let problem = peer.problem.map { ": \($0)" } ?? ""
+        guard let name = peer.id?.node else { return "no node has responded at \(peer.address)\(problem)" }
+        return switch (peer.isReached, peer.isHeard) {
+        case (true, true): "\(name) (\(peer.address)): connected in both directions"
+        case (true, false):
+            "\(name) (\(peer.address)) is reachable, but cannot connect to \(node); check the firewall in that direction"
+        case (false, true): "\(name) can connect to \(node), but is not reachable at \(peer.address)\(problem)"
+        case (false, false): "\(name) (\(peer.address)) is not connected\(problem)"
+        }
+    }
+}

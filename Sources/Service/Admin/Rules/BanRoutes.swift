@@ -1,0 +1,62 @@
+internal import Cluster
+internal import FoundationEssentials
+internal import HTTP
+package import Node
+internal import NodeServices
+internal import Primitives
+
+/// `GET /api/v1/bans`: addresses from which logins are refused for a while. The keys are stable.
+package struct BansAnswer: Codable, Hashable, Sendable {
+    package struct One: Codable, Hashable, Sendable {
+        /// `192.0.2.1`, or an IPv6 network.
+        package var address: String
+        package var reason: String
+        package var at: String
+        package var until: String
+
+        package init(_ ban: Ban) {
+            address = ban.address
+            reason = ban.reason
+            at = ban.at.rfc3339
+            until = ban.until.rfc3339
+        }
+    }
+
+    package var bans: [One]
+}
+
+/// `POST /api/v1/bans/lift`.
+package struct BansRequest: Codable, Hashable, Sendable {
+    package var addresses: [String]
+    package var by: String?
+
+    package init(_ addresses: [String], by: String?) {
+        self.addresses = addresses
+        self.by = by
+    }
+}
+
+/// Every node has all bans, so no other node is asked.
+extension AdminAPI {
+    func bans() async -> BansAnswer {
+        let bans = await services.records.records(prefix: Ban.prefix).compactMap { Ban($0) }
+        return BansAnswer(bans: bans.sorted { ($0.at, $0.address) < ($1.at, $1.address) }.map { BansAnswer.One($0) })
+    }
+
+    func liftBans(_ request: HTTPRequest) async throws(ServiceError) -> DoneAnswer {
+        guard let asked = try? JSONDecoder().decode(BansRequest.self, from: Data(request.body)),
+            !asked.addresses.isEmpty
+        else {
+            throw ServiceError("expected JSON such as {\"addresses\": [\"192.0.2.1\"]}")
+        }
+        let known = Set(await bans().bans.map(\.address))
+        if let other = asked.addresses.first(where: { !known.contains($0) }) {
+            throw ServiceError("\(other) is not banned", .notFound)
+        }
+        let addresses = Set(asked.addresses).sorted()
+        let writes = addresses.map { RecordWrite(key: Ban.prefix + $0, value: nil) }
+        try await confirm(
+            services.records.write(writes, by: request.person(asked.by)), as: .init(listing: addresses), request)
+        return DoneAnswer(text: "logins are allowed again from \(asked.addresses.joined(separator: ", "))")
+    }
+}

@@ -1,0 +1,30 @@
+internal import HTTP
+internal import NodeServices
+internal import QueueControl
+
+extension AdminAPI {
+    func listSuppressions(_ request: HTTPRequest) async throws(ServiceError) -> SuppressionsAnswer {
+        let now = await services.state.time()
+        var filter = SuppressionFilter(now: now)
+        var (after, isCounted) = ("", true)
+        for (name, value) in request.query {
+            switch name {
+            case "match": filter.match(value)
+            case "cause": filter.causes.append(try SuppressionService.cause(value))
+            case "olderThan":
+                guard let age = Duration(text: value) else {
+                    throw ServiceError("olderThan: expected a duration such as 60d, got \(value)")
+                }
+                filter.ages.append(age)
+            case "after": after = value.lowercased()
+            case "count":
+                guard let flag = Bool(value) else { throw ServiceError("count: expected true or false, got \(value)") }
+                isCounted = flag
+            case "limit", "scope": break
+            default: throw ServiceError("unknown parameter \(name)")
+            }
+        }
+        return try await suppressions(request).list(
+            filter, after: after, limit: request.limit(otherwise: 100), isCounted: isCounted)
+    }
+}

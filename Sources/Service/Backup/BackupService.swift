@@ -1,0 +1,151 @@
+internal import Cluster
+internal import FoundationEssentials
+package import HTTP
+internal import Node
+package import NodeServices
+internal import Platform
+internal import Primitives
+internal import SQLiteDatabase
+
+/// The node's side of `baton backup`. The command reads bounded pages, so a node keeps no state and needs no disk space.
+package struct BackupService: Service {
+    package let services: NodeServices
+    package let caller: Caller
+
+    package init(_ services: NodeServices, for caller: Caller) { (self.services, self.caller) = (services, caller) }
+
+    package func beginBackup(_ asked: BackupRequest) async throws(ServiceError) -> BackupStart {
+        let now = await services.state.time()
+        let survey = try await BackupSurvey(services)
+        guard survey.gaps.isEmpty || asked.allowIncomplete == true else {
+            throw ServiceError(BackupManifest.refusal(of: survey.gaps), .unavailable)
+        }
+        let id = ULID(high: UInt64(max(0, now.milliseconds)) << 16, low: randomBits())
+        var manifest = BackupManifest(
+            id: id.description, cluster: await services.state.facts().cluster, created: now.rfc3339,
+            nodes: survey.overviews.keys.sorted(), gaps: survey.gaps)
+        manifest.contents.suppressions = survey.overviews.values.compactMap(\.store?.suppressions).max() ?? 0
+        await audit(.init(manifest.id + (asked.queue == true ? ", with the queue" : "")))
+        return BackupStart(manifest: manifest, queueEnd: survey.overviews.values.map(\.nextMessageId).max() ?? "")
+    }
+
+    /// A page of this node's data, or of the node that the parameter `node` names. Nodes forward the request as it is.
+    package func page(_ request: HTTPRequest) async throws(ServiceError) -> HTTPResponse {
+        let me = await services.state.facts().name
+        guard let node = request.value("node"), node != me else { return try await services.backupPage(request) }
+        guard await services.otherNodes().map(\.name).contains(node) else {
+            throw ServiceError("no node is named \(node); see baton nodes", .notFound)
+        }
+        let forwarded = HTTPRequest(
+            method: "GET", path: request.path, query: request.query.filter { $0.name != "node" })
+        guard let response = await services.ask(node, forwarded, timeout: PeerTimeout.command) else {
+            throw ServiceError("\(node) did not respond; see baton status", .unavailable)
+        }
+        return response
+    }
+}
+
+extension BackupManifest {
+    package static func refusal(of gaps: [String]) -> String {
+        "the backup could be incomplete: \(gaps.joined(separator: "; ")). See baton status, or add --allow-incomplete"
+    }
+}
+
+extension NodeServices {
+    private static let recordsPerPage = 2000
+    private static let idsPerPage = 5000
+    private static let messagesPerPage = 100
+    private static let auditedListsPerPage = 20
+    /// The most bytes of message content in one page. A larger message gets a page of its own.
+    private static let contentPerPage: UInt64 = 1 << 20
+
+    fileprivate func backupPage(_ request: HTTPRequest) async throws(ServiceError) -> HTTPResponse {
+        let after = request.value("after") ?? ""
+        switch request.parameter {
+        case "overview": return .json(try await backupOverview())
+        case "days":
+            // The empty write waits until the history is current: its thread reads all committed frames before any change.
+            try await history?.add([]).fromHistory()
+            return .json(try await historyDays())
+        case "records": return .json(try await recordPage(after: after))
+        case "store":
+            guard after.isEmpty || after.split(bytes: "_").compactMap({ Int64($0) }).count == 2 else {
+                throw ServiceError("after: expected next from an earlier response, got \(after)")
+            }
+            let page = try await backup.store()?.page(after: after).fromStore()
+            return .json(BackupStorePage(entries: Data(page?.entries ?? []), next: page?.next))
+        case "queue": return .json(try await queuePage(after: after, through: request.value("through") ?? ""))
+        case "messages": return .json(try await messagePage(request.value("ids") ?? ""))
+        case "audited-messages":
+            // `from` is inclusive, so append "0" to skip the key `after` and no other.
+            return .json(try await audit.lists(from: after + "0", limit: NodeServices.auditedListsPerPage).fromAudit())
+        case "erasures":
+            // Use `relay.mail` instead of `history`, because erasures are kept even while the history is off.
+            let entries = try await relay.mail?.export { files throws(DatabaseError) in
+                try files.erasures.load()
+                return files.erasures.entries(after: after, limit: NodeServices.recordsPerPage)
+            }.fromHistory()
+            return .json(entries ?? [])
+        default: return try await exportHistory(request)
+        }
+    }
+
+    private func recordPage(after: String) async throws(ServiceError) -> [BackupRecord] {
+        var records: [ClusterRecord] = []
+        for kind in BackupRecord.kinds {
+            records += await backup.records(ofKind: kind).filter {
+                after.utf8.lexicographicallyPrecedes($0.key.utf8)
+            }
+        }
+        records.sort { $0.key.utf8.lexicographicallyPrecedes($1.key.utf8) }
+        return records.prefix(NodeServices.recordsPerPage).map(BackupRecord.init)
+    }
+
+    private func queuePage(after: String, through: String) async throws(ServiceError) -> BackupQueuePage {
+        let (first, last) = (try Parse.id(after, "after"), try Parse.id(through, "through"))
+        guard first <= last else { throw ServiceError("after: must not be higher than through") }
+        var filter = QueueFilter()
+        filter.ids = [first...last]
+        let before = await state.status().journals
+        let (messages, matched) = await queue.list(filter, limit: NodeServices.idsPerPage)
+        let epochs = Dictionary(
+            await state.status().journals.filter { $0.role == .owner }.map { ($0.id, $0.epoch) }, uniquingKeysWith: max)
+        let owned = Set(before.filter { $0.role == .owner && epochs[$0.id] == $0.epoch }.map(\.id))
+        let me = await state.facts().name
+        let held = before.filter { $0.unfinished > 0 && $0.copies.contains { $0.replica.node == me } }
+        let listed = messages.filter {
+            $0.id.ulid > first && owned.contains($0.journal) && !$0.pendingRecipients.isEmpty
+        }
+        return BackupQueuePage(
+            ids: listed.map(\.id.description),
+            end: matched > NodeServices.idsPerPage ? messages.last?.id.description ?? after : nil,
+            owned: owned.map(\.description), held: held.map(\.id.description))
+    }
+
+    private func messagePage(_ list: String) async throws(ServiceError) -> BackupMessagePage {
+        let ids = try list.split(bytes: ",").prefix(NodeServices.messagesPerPage).map { text throws(ServiceError) in
+            MessageID(try Parse.id(text, "ids"))
+        }
+        let found = await backup.queued(ids)
+        return await withTaskGroup(of: BackupMessage?.self) { group in
+            var page = BackupMessagePage()
+            var size: UInt64 = 0
+            for one in found {
+                if let (message, options) = one, !message.pendingRecipients.isEmpty {
+                    size += message.size.bytes + message.recipients.reduce(0) { $0 + UInt64($1.address.utf8.count) }
+                    if size > NodeServices.contentPerPage, page.covered > 0 { break }
+                    group.addTask {
+                        guard let content = await queue.content(of: message),
+                            let fields = await backup.storedFields(of: message)
+                        else { return nil }
+                        return BackupMessage(message, options, fields: fields, content: content)
+                    }
+                }
+                page.covered += 1
+            }
+            for await case let message? in group { page.messages.append(message) }
+            page.messages.sort { $0.id < $1.id }
+            return page
+        }
+    }
+}

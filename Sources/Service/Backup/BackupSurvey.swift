@@ -1,0 +1,106 @@
+internal import EventLoop
+internal import HTTP
+internal import NodeServices
+internal import Platform
+internal import Primitives
+internal import Relay
+internal import Submission
+
+/// The state of all nodes at the start of a backup or restore.
+struct BackupSurvey: Sendable {
+    /// `GET /api/v1/backup/overview`
+    struct Overview: Codable, Sendable {
+        var nextMessageId: String
+        var store: BackupStore.State?
+        var history: BackupHistoryDays
+        /// The kinds of data that the node has, in words.
+        var contents: [String]
+    }
+
+    /// The sum of these two timeouts stays below the client's timeout.
+    private static let overviewTimeout = Duration.seconds(15)
+    private static let storeTimeout = Duration.seconds(10)
+
+    /// By node name, for the nodes that responded.
+    private(set) var overviews: [String: Overview] = [:]
+    /// Why data of other nodes may be out of this node's reach.
+    private(set) var unreachable: [String] = []
+
+    /// Also waits until this node's store has every change that any node had acknowledged.
+    init(_ services: NodeServices) async throws(ServiceError) {
+        let facts = await services.state.facts()
+        let members = Membership(await services.state.status(), me: facts.name).others
+        let request = HTTPRequest(method: "GET", path: "/api/v1/backup/overview")
+        async let asked = services.askPeers(request, members, BackupSurvey.overviewTimeout)
+        overviews[facts.name] = try await services.backupOverview()
+        let responses = await asked
+        unreachable = responses.silent.map { "\($0) did not respond" }
+        for one in responses.answers {
+            if one.response.status == 200, let overview: Overview = one.response.decode() {
+                overviews[one.node] = overview
+            } else if one.response.status == 404 {
+                unreachable.append("\(one.node) runs a release without backups")
+            } else {
+                unreachable.append("\(one.node) failed: \((one.response.decode() as ErrorAnswer?)?.error ?? "")")
+            }
+        }
+        if members.count + 1 < facts.replicas {
+            unreachable.append("\(facts.name) has met only \(members.count) other nodes")
+        }
+        let heads = overviews.filter { $0.key != facts.name }.compactMapValues(\.store?.head)
+        let ahead = try await BackupSurvey.waitForStore(toReach: heads, services)
+        unreachable += ahead.map { "the store of \(facts.name) has not caught up with \($0)" }
+    }
+
+    /// Why a backup may be incomplete.
+    var gaps: [String] {
+        unreachable
+            + overviews.sorted { $0.key < $1.key }.flatMap { node, overview in
+                overview.history.gaps
+                    + (overview.store?.isSalvaging == true ? ["\(node) is recovering its damaged store"] : [])
+            }
+    }
+
+    /// Returns the peers that are still ahead when the time is up.
+    private static func waitForStore(
+        toReach heads: [String: Int64], _ services: NodeServices
+    ) async throws(ServiceError) -> [String] {
+        let (deadline, sleeper) = (Clock.instant() + storeTimeout, Sleeper("backup-timer"))
+        var ahead = heads
+        while !ahead.isEmpty, Clock.instant() < deadline {
+            let reached = try await services.backup.store()?.state().fromStore().caughtUp ?? [:]
+            ahead = ahead.filter { reached[$0.key] ?? -1 < $0.value }
+            if !ahead.isEmpty { await sleeper.sleep(seconds: 0.05) }
+        }
+        return ahead.keys.sorted()
+    }
+}
+
+extension NodeServices {
+    var backup: BackupAccess { BackupAccess(relay) }
+
+    func backupOverview() async throws(ServiceError) -> BackupSurvey.Overview {
+        let (store, history) = (try await backup.store()?.state().fromStore(), try await historyDays())
+        let status = await state.status()
+        let contents = [
+            ("queued mail", status.journals.contains { $0.unfinished > 0 }), ("history", !history.days.isEmpty),
+            ("suppressions", status.suppressions + (store?.suppressions ?? 0) > 0), ("rules", !status.rules.isEmpty),
+            ("API keys", await !records.records(prefix: SendingKey.prefix).isEmpty),
+            ("users", await !records.records(prefix: StoredUser.prefix).isEmpty),
+            ("domains", await !records.records(prefix: StoredDomainKey.prefix).isEmpty),
+        ]
+        return BackupSurvey.Overview(
+            nextMessageId: await backup.allotMessageIDs(1)[0].description, store: store, history: history,
+            contents: contents.filter(\.1).map(\.0))
+    }
+
+    func historyDays() async throws(ServiceError) -> BackupHistoryDays {
+        guard let history else { return BackupHistoryDays() }
+        let days = try await history.overview().fromHistory().stamps.keys.sorted()
+        let damaged = try await history.extent().fromHistory().damaged
+        let node = await state.facts().name
+        let failures = history.failure.map { ["the history on \(node) failed: \($0)"] } ?? []
+        return BackupHistoryDays(
+            days: days, gaps: damaged.map { "the history of \($0) is damaged on \(node)" } + failures)
+    }
+}

@@ -1,0 +1,260 @@
+internal import Cluster
+package import FoundationEssentials
+package import Node
+package import Primitives
+
+/// Describes a backup. It is stored in the file, and printed by `--json`.
+package struct BackupManifest: Codable, Hashable, Sendable {
+    package struct Contents: Codable, Hashable, Sendable {
+        package var suppressions = 0
+        /// API keys, rules and other cluster records.
+        package var records = 0
+        package var historyDays = 0
+        /// One per recipient.
+        package var historyRows = 0
+        package var erasures = 0
+        package var auditEntries = 0
+        /// Nil if the queue was not saved.
+        package var messages: Int?
+    }
+
+    package var id: String
+    package var cluster: String
+    /// When the backup began. It contains everything that was acknowledged before this time.
+    package var created: String
+    /// The nodes that were read.
+    package var nodes: [String]
+    /// Why the backup may be incomplete; always empty without `allowIncomplete`.
+    package var gaps: [String]
+    package var contents = Contents()
+}
+
+/// A backup is a sequence of parts. The raw values are stored in the file.
+package enum BackupPartKind: String, Codable, Sendable, CaseIterable {
+    /// A page of the store's log.
+    case store
+    /// JSON: `[BackupRecord]`, `[Erasures.Entry]`, `SegmentRows`, `[SegmentTotals]`, `[AuditAnswer.Entry]`, `[BackupMessage]`.
+    case records, erasures, rows, totals, audit, messages
+    /// JSON: `[AuditedMessages]`.
+    case auditedMessages
+}
+
+package struct BackupRecord: Codable, Hashable, Sendable {
+    /// The record kinds that are backed up. The others describe nodes, disks or a temporary outage of this cluster only.
+    static let kinds = [
+        "ban", "count", "crash", "dkim", "dkim-active", "key", "rule", "spent", "suppression", "upstream", "user",
+        "warmup", "webhook",
+    ]
+
+    package var key: String
+    /// Empty in a removal marker.
+    package var value: Data
+    /// Milliseconds since 1970.
+    package var time: Int64
+    package var expiry: Int64?
+
+    init(_ record: ClusterRecord) {
+        key = record.key
+        value = Data(record.value)
+        time = record.version.wall.milliseconds
+        expiry = record.expiry?.milliseconds
+    }
+
+    /// Before cluster version 2, the suppression list is in the records.
+    package var isSuppression: Bool { key.hasPrefix(bytes: Suppression.prefix) }
+
+    func record(writer: ReplicaID) -> ClusterRecord {
+        ClusterRecord(
+            key: key, value: Array(value), version: RecordVersion(wall: WallTime(milliseconds: time), node: writer),
+            expiry: expiry.map { WallTime(milliseconds: $0) })
+    }
+}
+
+/// A queued message with its unfinished recipients.
+package struct BackupMessage: Codable, Hashable, Sendable {
+    struct Recipient: Codable, Hashable, Sendable {
+        var address: String
+        var notify: UInt8?
+        var originalRecipient: Data?
+    }
+
+    package var id: String
+    /// Empty for the null reverse-path.
+    var sender: String
+    var user: String
+    var recipients: [Recipient]
+    var wasHeld: Bool
+    // As in `EnvelopeOptions`.
+    var returned: UInt8?
+    var envelopeId: Data?
+    var tls: UInt8?
+    var priority: Int8?
+    package var sendAt: Int64?
+    /// The list, tags, labels and other stored fields (`StoredField.exported`).
+    var fields: [String]?
+    var content: Data
+
+    package init(_ message: MessageStatus, _ options: EnvelopeOptions, fields: [String], content: [UInt8] = []) {
+        self.fields = fields.isEmpty ? nil : fields
+        id = message.id.description
+        sender = message.sender == "<>" ? "" : message.sender
+        user = message.user
+        recipients = message.pendingRecipients.map { index in
+            let asked = options.recipient(index)
+            return Recipient(
+                address: message.recipients[index].address, notify: asked.notify?.rawValue,
+                originalRecipient: asked.originalRecipient.isEmpty ? nil : Data(asked.originalRecipient))
+        }
+        wasHeld = message.recipients.contains { $0.state == MessageStatus.State.held.rawValue }
+        returned = options.returned?.rawValue
+        envelopeId = options.envelopeID.isEmpty ? nil : Data(options.envelopeID)
+        tls = options.tls?.rawValue
+        priority = options.priority
+        sendAt = options.release(accepted: message.accepted)?.milliseconds
+        self.content = Data(content)
+    }
+
+    var options: EnvelopeOptions {
+        var options = EnvelopeOptions()
+        options.returned = returned.flatMap(EnvelopeOptions.Returned.init)
+        options.envelopeID = Array(envelopeId ?? Data())
+        options.tls = tls.flatMap(EnvelopeOptions.TLS.init)
+        options.priority = priority
+        options.hold = sendAt.map { .until(WallTime(milliseconds: $0)) }
+        for (index, recipient) in recipients.enumerated() {
+            options.set(
+                RecipientOptions(
+                    notify: recipient.notify.map(RecipientOptions.Notify.init),
+                    originalRecipient: Array(recipient.originalRecipient ?? Data())), of: index)
+        }
+        return options
+    }
+}
+
+extension MessageStatus {
+    /// The positions of the recipients that are neither finished nor cancelled.
+    var pendingRecipients: [Int] {
+        recipients.indices.filter { !["delivered", "failed", "cancelled", "expired"].contains(recipients[$0].state) }
+    }
+}
+
+// MARK: Requests and responses
+
+/// `POST /api/v1/backup`
+package struct BackupRequest: Codable, Sendable {
+    package var queue: Bool?
+    package var allowIncomplete: Bool?
+    package var by: String?
+    package var reason: String?
+
+    package init() {}
+}
+
+package struct BackupStart: Codable, Sendable {
+    package var manifest: BackupManifest
+    /// Every message that was accepted before the backup has a lower id.
+    package var queueEnd: String
+}
+
+/// `GET /api/v1/backup/store`
+package struct BackupStorePage: Codable, Sendable {
+    package var entries = Data()
+    /// The `after` of the next page; nil after the last.
+    package var next: String?
+}
+
+/// `GET /api/v1/backup/days`
+package struct BackupHistoryDays: Codable, Sendable {
+    package var days: [Int] = []
+    package var gaps: [String] = []
+}
+
+/// `GET /api/v1/backup/queue`
+package struct BackupQueuePage: Codable, Sendable {
+    /// The ids of the messages in the journals that `owned` lists, sorted.
+    package var ids: [String]
+    /// The last id that the page covers; nil if it covers the whole range.
+    package var end: String?
+    /// The journals that the node owned during the whole listing.
+    package var owned: [String]
+    /// The journals with queued mail of which the node has a copy.
+    package var held: [String]
+}
+
+/// `GET /api/v1/backup/messages`
+package struct BackupMessagePage: Codable, Sendable {
+    /// Omits the requested messages that are finished or cannot be read.
+    package var messages: [BackupMessage] = []
+    /// How many of the requested ids the page covers.
+    package var covered = 0
+}
+
+/// `POST /api/v1/restore` and `POST /api/v1/restore/finish`
+package struct RestoreRequest: Codable, Sendable {
+    package var manifest: BackupManifest
+    /// Allows a cluster that is not empty.
+    package var merge: Bool?
+    package var dryRun: Bool?
+    package var by: String?
+    package var reason: String?
+
+    package init(_ manifest: BackupManifest) { self.manifest = manifest }
+}
+
+package struct RestoreStart: Codable, Sendable {
+    package var dryRun: Bool
+    /// A restore of this backup was begun here before.
+    package var repeated: Bool
+}
+
+/// `POST /api/v1/restore/parts`
+package struct RestorePartRequest: Codable, Sendable {
+    /// The id of the backup.
+    package var backup: String
+    package var kind: BackupPartKind
+    /// For `rows` and `totals` parts: their day, in days since 1970.
+    package var day: Int?
+    /// For `totals` parts: whether some history rows of that day were skipped.
+    package var lacksRows: Bool?
+    /// Empty for messages.
+    package var body: Data
+    /// Messages are sent here instead of in `body`, where their content would be base64-encoded twice.
+    package var messages: [BackupMessage]?
+
+    package init(backup: String, kind: BackupPartKind, day: Int?, body: Data) {
+        self.backup = backup
+        self.kind = kind
+        self.day = day
+        self.body = body
+    }
+}
+
+/// The outcomes of restoring the messages and history rows of one part, or of the whole backup.
+package struct RestoreCounts: Codable, Hashable, Sendable {
+    /// Messages that were queued and held.
+    package var held = 0
+    /// The messages in `held` that were already held when the backup was made.
+    package var heldBefore = 0
+    /// Messages that were restored before, or are still queued.
+    package var repeated = 0
+    /// Recipients of queued messages that were skipped, because they or the sender were erased.
+    package var erased = 0
+    /// History rows beyond the retention period, or for which the disk has no room.
+    package var skippedRows = 0
+
+    package init() {}
+
+    package mutating func add(_ other: RestoreCounts) {
+        held += other.held
+        heldBefore += other.heldBefore
+        repeated += other.repeated
+        erased += other.erased
+        skippedRows += other.skippedRows
+    }
+}
+
+package struct RestorePartAnswer: Codable, Sendable {
+    package var counts = RestoreCounts()
+    /// The reason for each message that the node rejected permanently, by id.
+    package var rejected: [String: String] = [:]
+}

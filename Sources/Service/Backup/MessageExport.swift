@@ -1,0 +1,30 @@
+internal import HTTP
+package import NodeServices
+internal import Primitives
+package import Submission
+
+// An export carries a message's options and stored fields in the form of a backup, but without the content.
+
+extension NodeServices {
+    /// `GET /api/v1/queue/ID/stored`. Any node with a copy of the message can respond.
+    package func storedMessage(_ id: String, isLocal: Bool) async throws(ServiceError) -> BackupMessage {
+        let id = MessageID(try Parse.id(id, "id"))
+        if let (message, options) = await backup.queued([id])[0], let fields = await backup.storedFields(of: message) {
+            return BackupMessage(message, options, fields: fields)
+        }
+        let request = HTTPRequest(method: "GET", path: "/api/v1/queue/\(id)/stored")
+        var peers = isLocal ? PeerAnswers() : await askPeers(request, timeout: PeerTimeout.listing)
+        if let found = peers.decoded(as: BackupMessage.self).first { return found.answer }
+        throw ServiceError("no node can read the message \(id)\(PeerAnswers.note(silent: peers.silent))", .notFound)
+    }
+}
+
+extension ImportedMessage {
+    /// Recipients are matched by address, because the operator may have edited them in the exported file.
+    package mutating func adopt(_ exported: BackupMessage) {
+        var stored = exported
+        let known = Dictionary(stored.recipients.map { ($0.address, $0) }) { first, _ in first }
+        stored.recipients = recipients.map { known[$0] ?? .init(address: $0) }
+        (options, fields) = (stored.options, stored.fields ?? [])
+    }
+}

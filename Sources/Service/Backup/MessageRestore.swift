@@ -1,0 +1,142 @@
+internal import Cluster
+internal import MailHistory
+internal import Node
+internal import NodeServices
+internal import Primitives
+internal import QueueControl
+internal import Relay
+internal import SMTP
+internal import SQLiteDatabase
+internal import Submission
+
+/// Queues the messages of a backup, held and under new ids, each at most once.
+///
+/// Before a message is submitted, its new id is noted in the store; afterwards the note says `done`. After a crash in between,
+/// the queue shows whether the message was accepted.
+struct MessageRestore: Sendable {
+    private static let done = "done"
+    private static let maximumMessages = 1000
+
+    let services: NodeServices
+    let store: BackupStore
+
+    func restore(_ messages: [BackupMessage]) async throws(ServiceError) -> RestorePartAnswer {
+        guard messages.count <= MessageRestore.maximumMessages, Set(messages.map(\.id)).count == messages.count else {
+            throw ServiceError("expected at most \(MessageRestore.maximumMessages) different messages in a part")
+        }
+        var answer = RestorePartAnswer()
+        let messages = messages.filter { message in
+            do throws(ServiceError) {
+                try message.imported(as: MessageID(try Parse.id(message.id, "id"))).checkEnvelope()
+                return true
+            } catch {
+                answer.rejected[message.id] = error.text
+                return false
+            }
+        }
+        let notes = try await store.notes(messages.map(\.noteKey)).fromStore()
+        let open = messages.filter { notes[$0.noteKey] != MessageRestore.done }
+        let queued = try await queued(among: open.map(\.id) + open.compactMap { notes[$0.noteKey] })
+        var finished: [String: String] = [:]
+        var missing: [BackupMessage] = []
+        for message in open {
+            if notes[message.noteKey].map(queued.contains) == true {
+                finished[message.noteKey] = MessageRestore.done
+            } else if !queued.contains(message.id) {
+                missing.append(message)
+            }
+        }
+        let kept = try await withoutErased(missing)
+        answer.counts.repeated = messages.count - missing.count
+        answer.counts.erased = missing.flatMap(\.recipients).count - kept.flatMap(\.recipients).count
+        let due = zip(kept, await services.backup.allotMessageIDs(kept.count)).map {
+            (message: $0, id: $1)
+        }
+        if !due.isEmpty {
+            try await store.note(Dictionary(uniqueKeysWithValues: due.map { ($0.message.noteKey, "\($0.id)") }))
+        }
+        try await moveQuarantine(to: due)
+        var delay: Reply?
+        for (message, outcome) in await submit(due) {
+            switch outcome {
+            case .queued(_, isRepeat: true): answer.counts.repeated += 1
+            case .queued:
+                answer.counts.held += 1
+                answer.counts.heldBefore += message.wasHeld ? 1 : 0
+            case .refused(let reply):
+                if reply.isTransient { delay = reply } else { answer.rejected[message.id] = "\(reply)" }
+                continue
+            }
+            finished[message.noteKey] = MessageRestore.done
+        }
+        if !finished.isEmpty { try await store.note(finished) }
+        if let delay { throw ServiceError("the node cannot accept mail now: \(delay)", .unavailable) }
+        return answer
+    }
+
+    /// Gives the crash records of quarantined messages their new ids. The records were restored before the messages.
+    private func moveQuarantine(to due: [(message: BackupMessage, id: MessageID)]) async throws(ServiceError) {
+        let records = await services.records.records(prefix: Quarantine.prefix)
+        let quarantine = Quarantine(records.map { RecordWrite($0) })
+        var writes: [RecordWrite] = []
+        for (message, id) in due {
+            guard let entry = ULID(text: message.id).flatMap({ quarantine.entries[$0] }) else { continue }
+            writes += entry.release
+            for var crash in entry.crashes {
+                crash.item?.id = id.ulid
+                writes.append(RecordWrite(key: crash.key, value: crash.line))
+            }
+        }
+        guard !writes.isEmpty, await services.records.write(writes, by: "") != .done else { return }
+        throw ServiceError("the quarantine could not be stored; see baton status, and repeat the restore", .unavailable)
+    }
+
+    private func queued(among ids: [String]) async throws(ServiceError) -> Set<String> {
+        guard !ids.isEmpty else { return [] }
+        let found = try await QueueService(services).listAll(.init(), ids: ids)
+        guard found.silent.isEmpty else {
+            throw ServiceError("cannot check the queue\(PeerAnswers.note(silent: found.silent))", .unavailable)
+        }
+        return Set(found.messages.map(\.id))
+    }
+
+    /// Drops erased recipients and erased senders' mail. Under a new id they would count as later mail, and re-enter the history.
+    private func withoutErased(_ messages: [BackupMessage]) async throws(ServiceError) -> [BackupMessage] {
+        let times = try messages.map { message throws(ServiceError) in try Parse.id(message.id, "id").time }
+        guard let history = services.relay.mail else { return messages }
+        return try await history.export { files throws(DatabaseError) in
+            try files.erasures.load()
+            return zip(messages, times).compactMap { message, accepted -> BackupMessage? in
+                var rest = message
+                rest.recipients.removeAll { files.isErased($0.address, since: accepted) }
+                return rest.recipients.isEmpty || files.isErased(rest.sender, since: accepted) ? nil : rest
+            }
+        }.fromHistory()
+    }
+
+    /// Submits the messages in parallel, so that they share disk syncs.
+    private func submit(_ due: [(message: BackupMessage, id: MessageID)]) async -> [(BackupMessage, ImportOutcome)] {
+        await withTaskGroup(of: (BackupMessage, ImportOutcome).self) { group in
+            for (message, id) in due {
+                group.addTask { (message, await services.queue.submit(message.imported(as: id))) }
+            }
+            return await group.reduce(into: []) { $0.append($1) }
+        }
+    }
+}
+
+extension BackupMessage {
+    fileprivate var noteKey: String { "message/\(id)" }
+
+    /// Only messages that were not held are marked uncertain, so that releasing those leaves earlier holds in place.
+    fileprivate func imported(as newID: MessageID) -> ImportedMessage {
+        var message = ImportedMessage(
+            id: id, sender: sender, recipients: recipients.map(\.address), user: user, content: Array(content),
+            holdReason: "restored from a backup, where it was \(wasHeld ? "held" : "queued") as \(id)")
+        message.isUncertain = !wasHeld
+        (message.options, message.fields) = (options, fields ?? [])
+        message.client = MailHistory.restoreClient
+        message.newID = newID
+        return message
+    }
+}

@@ -1,0 +1,223 @@
+internal import Cluster
+internal import FoundationEssentials
+internal import HTTP
+package import History
+internal import MailHistory
+package import NodeServices
+internal import Primitives
+internal import Relay
+internal import SQLiteDatabase
+
+/// The node's side of `baton restore`. Every part can be applied twice, so an interrupted restore is simply repeated.
+///
+/// All parts go to one node. The other nodes then copy the store and the history from it, as a replacement node would.
+extension BackupService {
+    /// A request between nodes is limited to 256 KiB.
+    private static let peerRequestBytes = 250 << 10
+
+    package func beginRestore(_ asked: RestoreRequest) async throws(ServiceError) -> RestoreStart {
+        let manifest = asked.manifest
+        try await checkSettings(for: manifest)
+        let survey = try await BackupSurvey(services)
+        guard survey.unreachable.isEmpty else {
+            throw ServiceError(
+                "a restore needs all nodes: \(survey.unreachable.joined(separator: "; ")). See baton status",
+                .unavailable)
+        }
+        let store = try await restoreStore()
+        let isRepeated = try await store.hasBegun(manifest.id)
+        let contents = Set(survey.overviews.values.flatMap(\.contents)).sorted()
+        guard contents.isEmpty || isRepeated || asked.merge == true else {
+            throw ServiceError(
+                "the cluster is not empty: it has \(contents.joined(separator: ", ")). To add the backup to them, use --merge",
+                .conflict)
+        }
+        if asked.dryRun != true {
+            try await store.note([BackupStore.key(ofBackup: manifest.id): manifest.created])
+            await audit(.init(manifest.summary + (asked.merge == true ? ", merged" : "")))
+        }
+        return RestoreStart(dryRun: asked.dryRun == true, repeated: isRepeated)
+    }
+
+    private func checkSettings(for manifest: BackupManifest) async throws(ServiceError) {
+        guard ULID(text: manifest.id) != nil else { throw ServiceError("\(manifest.id) is not the id of a backup") }
+        try RequestLimits.check(manifest.created, "created", atMost: RequestLimits.name)
+        guard manifest.contents.historyDays == 0 || services.history != nil else {
+            throw ServiceError(
+                "the backup has message history, but history.retention is \"off\"; enable it for the restore",
+                .conflict)
+        }
+    }
+
+    private func restoreStore() async throws(ServiceError) -> BackupStore {
+        guard let store = await services.backup.store() else {
+            throw ServiceError(
+                "a restore needs cluster version 2. A new cluster reaches it once all its nodes have met; "
+                    + "on an upgraded one, run \(VersionGate.finalizeCommand)", .conflict)
+        }
+        return store
+    }
+
+    /// Throws unless `beginRestore` was called for this backup, so that no part can bypass the audit entry written there.
+    private func restoreStore(of backup: String) async throws(ServiceError) -> BackupStore {
+        let store = try await restoreStore()
+        guard try await store.hasBegun(backup) else {
+            throw ServiceError("no restore of the backup \(backup) has begun", .conflict)
+        }
+        return store
+    }
+
+    package func restore(_ part: RestorePartRequest) async throws(ServiceError) -> RestorePartAnswer {
+        let store = try await restoreStore(of: part.backup)
+        var answer = RestorePartAnswer()
+        switch part.kind {
+        case .store:
+            let result: Result<Void, DatabaseError>
+            do { result = try await store.merge(page: Array(part.body)) } catch { throw part.malformed(error.reason) }
+            try result.fromStore()
+        case .records: try await restore(records: part.decoded(), store)
+        case .erasures:
+            guard let follower = services.relay.mail else {
+                throw ServiceError("this node records no erasures", .notFound)
+            }
+            try await follower.add(part.decoded()).intoHistory()
+        case .rows:
+            let (history, day, rows) = (
+                try services.requireHistory(), try part.historyDay(), try part.decoded() as SegmentRows
+            )
+            if await history.wantsRows(of: day) {
+                try part.check(await history.store(rows, day: day))
+            } else {
+                answer.counts.skippedRows = rows.count
+            }
+        case .totals:
+            let history = try services.requireHistory()
+            let result = try await history.store(
+                part.decoded(), day: part.historyDay(), hasRows: part.lacksRows != true,
+                quarantines: history.condition.quarantines)
+            try part.check(result)
+        case .audit: try await restore(audit: part.decoded())
+        case .auditedMessages: try await restore(auditedMessages: part.decoded())
+        case .messages: answer = try await MessageRestore(services: services, store: store).restore(part.messages ?? [])
+        }
+        return answer
+    }
+
+    package func finishRestore(of manifest: BackupManifest, _ replicator: HistoryReplicator) async throws(ServiceError)
+        -> DoneAnswer
+    {
+        // The empty write waits until a majority has stored the restored pages.
+        try await restoreStore(of: manifest.id).note([:])
+        // Makes `wait --for can-lose-one` wait for the copies of restored history.
+        replicator.noteRestore()
+        let compare = HTTPRequest(method: "POST", path: "/api/v1/history/compare")
+        let silent = await services.askPeers(compare, timeout: PeerTimeout.listing).silent
+        await audit(.init(manifest.summary, verb: "finished"))
+        return DoneAnswer(done: true, text: "restored \(manifest.summary)", silent: silent)
+    }
+
+    /// A record that was written or removed here after the backup's version stays as it is.
+    private func restore(records: [BackupRecord], _ store: BackupStore) async throws(ServiceError) {
+        let nobody = ReplicaID(node: "", disk: DiskID(.zero))
+        let suppressions = records.filter(\.isSuppression).map { $0.record(writer: nobody) }
+        try await store.merge(suppressions: suppressions).fromStore()
+        var present: [String: ClusterRecord] = [:]
+        for kind in BackupRecord.kinds {
+            for record in await services.backup.records(ofKind: kind) { present[record.key] = record }
+        }
+        let now = await services.state.time()
+        var writes: [RecordWrite] = []
+        for record in records.filter({ !$0.isSuppression }).map({ $0.record(writer: nobody) }) {
+            guard BackupRecord.kinds.contains(where: { record.key.hasPrefix(bytes: $0 + "/") }) else {
+                throw ServiceError("\(record.key) is not a record that can be restored")
+            }
+            // The later record wins, except that the backup's warm-up always replaces the one that a new cluster has just begun.
+            let wins = present[record.key].map { $0.version.wall < record.version.wall } ?? true
+            guard record.isVisible(at: now), wins || record.key.hasPrefix(bytes: "warmup/") else { continue }
+            writes.append(RecordWrite(key: record.key, value: record.value, expiry: record.expiry))
+        }
+        guard !writes.isEmpty else { return }
+        switch await services.records.write(writes, by: "restore") {
+        case .done: break
+        case .refused(let reason): throw ServiceError(reason, .conflict)
+        case .unanswered: throw ServiceError.noMajority
+        }
+    }
+
+    private func restore(auditedMessages lists: [AuditedMessages]) async throws(ServiceError) {
+        guard lists.allSatisfy(\.isValid) else {
+            throw ServiceError("a list of audited messages has a malformed id, or too many ids")
+        }
+        if let error = await services.audit.add([], lists) {
+            throw ServiceError("cannot write the audit log: \(error)", .failed)
+        }
+        for list in lists {
+            let silent = await services.send(list, timeout: PeerTimeout.command)
+            guard silent.isEmpty else {
+                throw ServiceError("the audit log was not stored on \(silent.joined(separator: ", "))", .unavailable)
+            }
+        }
+    }
+
+    /// Sends the entries to every node now, because the periodic catch-up between nodes fetches only recent entries.
+    private func restore(audit listed: [AuditEntry]) async throws(ServiceError) {
+        let entries = listed.compactMap(\.validated)
+        guard entries.count == listed.count else { throw ServiceError("an audit entry has a malformed id") }
+        let body = HTTPResponse.json(entries).body
+        guard body.count <= Self.peerRequestBytes || listed.count == 1 else {
+            try await restore(audit: Array(listed[..<(listed.count / 2)]))
+            return try await restore(audit: Array(listed[(listed.count / 2)...]))
+        }
+        if let error = await services.audit.add(entries) {
+            throw ServiceError("cannot write the audit log: \(error)", .failed)
+        }
+        var peers = await services.askPeers(
+            HTTPRequest(method: "POST", path: "/api/v1/audit", body: body), timeout: PeerTimeout.command)
+        _ = peers.decoded(as: DoneAnswer.self)
+        guard peers.silent.isEmpty else {
+            throw ServiceError("the audit log was not stored on \(peers.silent.joined(separator: ", "))", .unavailable)
+        }
+    }
+}
+
+extension BackupStore {
+    fileprivate static func key(ofBackup id: String) -> String { "backup/\(id)" }
+
+    fileprivate func hasBegun(_ backup: String) async throws(ServiceError) -> Bool {
+        try await !notes([BackupStore.key(ofBackup: backup)]).fromStore().isEmpty
+    }
+
+    func note(_ notes: [String: String]) async throws(ServiceError) {
+        guard try await write(notes: notes).fromStore() else { throw ServiceError.noMajority }
+    }
+}
+
+extension ServiceError {
+    fileprivate static let noMajority = ServiceError(
+        "a majority of the nodes did not confirm the change in time; see baton status", .unavailable)
+}
+
+extension BackupManifest {
+    fileprivate var summary: String { "backup \(id) of \(cluster), taken \(created)" }
+}
+
+extension RestorePartRequest {
+    fileprivate func malformed(_ reason: String) -> ServiceError {
+        ServiceError("a part with \(kind) is malformed: \(reason)")
+    }
+
+    /// Malformed history is the client's error, not the node's.
+    fileprivate func check<Value>(_ result: Result<Value, DatabaseError>) throws(ServiceError) {
+        if case .failure(let error) = result, error.isMalformedHistory { throw malformed("an id or a row is invalid") }
+        _ = try result.intoHistory()
+    }
+
+    fileprivate func decoded<Body: Decodable>() throws(ServiceError) -> Body {
+        do { return try JSONDecoder().decode(Body.self, from: body) } catch { throw malformed("\(error)") }
+    }
+
+    fileprivate func historyDay() throws(ServiceError) -> Int {
+        guard let day, UInt16(exactly: day) != nil else { throw malformed("expected day, in days since 1970") }
+        return day
+    }
+}

@@ -1,0 +1,119 @@
+internal import Contacts
+internal import MailAPI
+internal import Primitives
+internal import SendingAPI
+internal import Templates
+
+/// A broadcast as the store describes it (`store.md`, 'Broadcasts').
+struct Broadcast: Sendable {
+    /// The settings that are fixed when the broadcast is created.
+    struct Definition: Codable, Sendable {
+        var list: ListID
+        var filter: String?
+        var template: String
+        var templateVersion: Int
+        var from: String
+        var replyTo: [String]
+        var tags: [String]
+        var trackOpens, trackClicks: Bool?
+        var sendAt: String?
+        var contacts: Int
+        var by: String
+    }
+
+    /// Written by the owner of the journal. The journal's cursor, not this copy, decides who gets mail.
+    struct Progress: Codable, Equatable, Sendable {
+        struct Failure: Codable, Equatable, Sendable {
+            /// The contact's id instead of its address, so that erasure need not search here.
+            var contact: String
+            var reason: String
+        }
+
+        var cursor = BroadcastCursor()
+        var inQueue = 0
+        var waitingFor: String?
+        /// Whether `waitingFor` needs the operator.
+        var isBlocked = false
+        var failures: [Failure] = []
+        /// The time by which every message had been queued and attempted once; nil until then.
+        var sent: String?
+    }
+
+    /// The journal's owner rewrites even unchanged progress this often, to show that the journal still exists.
+    static let heartbeat = Duration.seconds(10)
+    /// How far ahead it can be scheduled.
+    static let longestDelay = Duration.days(90)
+    private static let silenceLimit = Duration.minutes(1)
+
+    /// Also the id of its journal.
+    let id: JournalID
+    var definition: Definition
+    var progress = Progress()
+    /// When `progress` was written.
+    var updated: WallTime
+    var isPaused = false
+    var isCancelled = false
+    /// Its journal is closed.
+    var isFinished = false
+    /// The time at which this value was read from the store.
+    var now: WallTime
+
+    var start: WallTime { definition.sendAt.flatMap { WallTime(rfc3339: $0) } ?? id.ulid.time }
+
+    /// Whether no node has reported on it lately.
+    var isOrphaned: Bool { !isFinished && now - updated > Broadcast.silenceLimit }
+
+    var state: BroadcastAnswer.State {
+        if isFinished, progress.sent != nil { return .sent }
+        if isCancelled { return progress.sent == nil ? .cancelled : .sent }
+        if isOrphaned, progress.sent == nil { return .interrupted }
+        if isPaused { return .paused }
+        return progress.sent != nil ? .sent : definition.sendAt != nil && now < start ? .scheduled : .sending
+    }
+
+    var needsList: Bool { !isCancelled && progress.cursor.position < definition.contacts }
+
+    /// The prefix of the tag that identifies a broadcast's messages in the event log.
+    static let tagPrefix = "broadcast-"
+
+    var tag: String { Broadcast.tagPrefix + id.description }
+
+    var answer: BroadcastAnswer {
+        BroadcastAnswer(
+            id: id.description, state: state, key: definition.list.key, list: definition.list.name,
+            filter: definition.filter,
+            template: definition.template, templateVersion: definition.templateVersion, from: definition.from,
+            created: id.ulid.time.rfc3339, by: definition.by, sendAt: definition.sendAt,
+            finished: progress.sent ?? (isFinished ? updated.rfc3339 : nil), contacts: definition.contacts,
+            progress: progress.cursor, inQueue: progress.inQueue,
+            waitingFor: state == .sending ? progress.waitingFor : nil)
+    }
+}
+
+/// The copy of the template that a broadcast keeps.
+struct BroadcastContent: Sendable {
+    var template: TemplateContent
+    var layout: TemplateContent?
+
+    func mail(_ definition: Broadcast.Definition, tag: String?) -> BulkMail {
+        var mail = BulkMail(
+            from: definition.from, list: definition.list.name, template: definition.template, template, layout: layout)
+        (mail.replyTo, mail.tags) = (definition.replyTo, definition.tags + (tag.map { [$0] } ?? []))
+        (mail.trackOpens, mail.trackClicks) = (definition.trackOpens, definition.trackClicks)
+        return mail
+    }
+}
+
+extension BulkSender.Recipient {
+    /// Turns a contact's attributes into template values. The texts `true` and `false` become Booleans, for `#if`.
+    init(_ contact: Contact, as address: String? = nil) {
+        var values: [(name: String, value: TemplateValue)] = [("email", .text(address ?? contact.address))]
+        for attribute in contact.attributes {
+            let flag = attribute.value.utf8.count <= 5 ? Bool(attribute.value.lowercased()) : nil
+            let value = flag.map(TemplateValue.boolean) ?? .text(attribute.value)
+            values.append((attribute.name.lowercased(), value))
+        }
+        // Resend's templates write `contact.first_name`.
+        self.init(address ?? contact.address, [("contact", .object(.init(values, ignoresCase: true)))] + values)
+    }
+}

@@ -1,0 +1,89 @@
+package import EventStore
+package import History
+
+/// The body of `POST /api/v1/broadcasts` and `broadcasts/test`.
+package struct BroadcastRequest: Encodable, Sendable {
+    package var list, key, segment, template, templateVersion, from: String?
+    package var replyTo: [String] = []
+    package var tags: [String] = []
+    package var trackOpens, trackClicks: Bool?
+    package var sendAt: String?
+    /// Allows the broadcast even if a recent one had the same audience and template.
+    package var again: Bool?
+    /// The count that the operator confirmed.
+    package var expectedContacts: Int?
+    /// The recipients of a test.
+    package var to: [String]?
+    package var dryRun: Bool?
+    package var by: String?
+
+    package init() {}
+}
+
+/// `GET /api/v1/broadcasts/ID`
+package struct BroadcastAnswer: Codable, Sendable {
+    package enum State: String, Codable, Sendable { case scheduled, sending, paused, sent, cancelled, interrupted }
+
+    package struct Failure: Codable, Sendable {
+        /// Nil if the contact has been removed since.
+        package var email: String?
+        package var reason: String
+    }
+
+    /// Nil in a dry run.
+    package var id: String?
+    package var state: State
+    package var key, list: String
+    package var filter: String?
+    package var template: String
+    package var templateVersion: Int
+    package var from: String
+    package var created, by: String
+    package var sendAt, finished: String?
+    /// The size of the audience.
+    package var contacts: Int
+    package var progress: BroadcastCursor
+    /// Its messages that are still in the queue.
+    package var inQueue: Int
+    /// Why it makes no progress at present.
+    package var waitingFor: String?
+    /// The first contacts for whom no message could be queued. Only for a single broadcast.
+    package var failures: [Failure]?
+
+    // Only in the response to `POST /api/v1/broadcasts`.
+    /// Those of `contacts` who have unsubscribed so far.
+    package var unsubscribed: Int?
+    /// The template variables for which some contacts in a sample have no value.
+    package var missing: [String]?
+    /// Warnings about attribute values that the filter cannot compare.
+    package var warnings: [String]?
+}
+
+/// `GET /api/v1/broadcasts`: newest first.
+package struct BroadcastsAnswer: Codable, Sendable {
+    package var broadcasts: [BroadcastAnswer]
+    /// The `before` of the next page; nil on the last one.
+    package var next: String?
+}
+
+/// `GET /api/v1/broadcasts/ID/report`
+package struct BroadcastReport: Codable, Sendable {
+    package var broadcast: BroadcastAnswer
+    package var total: ReportAnswer.Row
+    /// The most clicked first.
+    package var links: [EventReport.Link]
+    /// When the figures were counted. Those of a broadcast whose events have expired no longer change.
+    package var counted: String
+}
+
+/// `POST /api/v1/broadcasts/test`
+package struct BroadcastTest: Codable, Sendable {
+    package struct Message: Codable, Sendable {
+        package var id, to: String
+        /// The contact whose attributes were used to render this test message.
+        package var contact: String
+    }
+
+    package var messages: [Message]
+    package var missing: [String]
+}

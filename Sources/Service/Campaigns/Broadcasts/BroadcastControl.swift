@@ -1,0 +1,93 @@
+package import NodeServices
+internal import Primitives
+internal import Relay
+
+/// Showing and controlling broadcasts. Commands go into the store, where the journal's owner finds them.
+extension CampaignService {
+    func broadcasts(key: String?, before: String?, limit: Int) async throws(ServiceError) -> BroadcastsAnswer {
+        var answer = BroadcastsAnswer(broadcasts: [])
+        guard let store = await services.relay.store().map(BroadcastStore.init) else { return answer }
+        try await store.forEach(before: before ?? "~", of: owner(key), at: services.state.time()) {
+            broadcast in
+            let hasRoom = answer.broadcasts.count < limit
+            if hasRoom { answer.broadcasts.append(broadcast.answer) } else { answer.next = answer.broadcasts.last?.id }
+            return hasRoom
+        }
+        return answer
+    }
+
+    func broadcast(_ id: String) async throws(ServiceError) -> BroadcastAnswer {
+        let store = try await broadcastStore()
+        return try await describe(find(id, store), store)
+    }
+
+    func broadcastReport(_ id: String) async throws(ServiceError) -> BroadcastReport {
+        let store = try await broadcastStore()
+        let broadcast = try await find(id, store)
+        let report = try await BroadcastReports(services: services, store: store).report(of: broadcast)
+        return BroadcastReport(
+            broadcast: try await describe(broadcast, store), total: report.total, links: report.links,
+            counted: report.counted)
+    }
+
+    func pauseBroadcast(_ id: String, isPaused: Bool) async throws(ServiceError) -> BroadcastAnswer {
+        try await control(id) { broadcast, store throws(ServiceError) in
+            guard !broadcast.isCancelled, !broadcast.isFinished else { throw Self.isOver(broadcast) }
+            guard isPaused || !services.state.quarantine.contains(broadcast.id.ulid) else {
+                throw ServiceError(
+                    "the broadcast crashed a node and is quarantined; see baton quarantine show \(broadcast.id)",
+                    .conflict)
+            }
+            return try await store.setPaused(broadcast.id, isPaused)
+        }
+    }
+
+    func cancelBroadcast(_ id: String) async throws(ServiceError) -> BroadcastAnswer {
+        try await control(id) { broadcast, store throws(ServiceError) in
+            guard broadcast.isCancelled || !broadcast.isFinished else { throw Self.isOver(broadcast) }
+            return try await store.cancel(broadcast.id)
+        }
+    }
+
+    private func control(
+        _ id: String, _ change: (Broadcast, BroadcastStore) async throws(ServiceError) -> RecordOutcome
+    ) async throws(ServiceError) -> BroadcastAnswer {
+        await services.catchUp()
+        let store = try await broadcastStore()
+        let broadcast = try await find(id, store)
+        let subject = "\(broadcast.id) to \(broadcast.definition.list.subject)"
+        try await confirm(try await change(broadcast, store), as: .init(subject))
+        host.wake()
+        return try await describe(find(id, store), store)
+    }
+
+    private static func isOver(_ broadcast: Broadcast) -> ServiceError {
+        ServiceError("the broadcast \(broadcast.id) is already \(broadcast.state.rawValue)", .conflict)
+    }
+
+    package func broadcastStore() async throws(ServiceError) -> BroadcastStore {
+        BroadcastStore(store: try await services.requireStore(for: "broadcasts"))
+    }
+
+    private func find(_ text: String, _ store: BroadcastStore) async throws(ServiceError) -> Broadcast {
+        let unknown = ServiceError("no broadcast has the id \(text.prefix(100)); see baton broadcast list", .notFound)
+        guard let id = ULID(text: text).map({ JournalID($0) }) else { throw unknown }
+        var found = try await store.find(id, at: services.state.time())
+        if found == nil {
+            try await services.waitForStore()
+            found = try await store.find(id, at: services.state.time())
+        }
+        guard let found, apiKey == nil || apiKey == found.definition.list.key else { throw unknown }
+        return found
+    }
+
+    private func describe(_ broadcast: Broadcast, _ store: BroadcastStore) async throws(ServiceError) -> BroadcastAnswer
+    {
+        let failures = broadcast.progress.failures
+        let contacts = try await ListStore(store: store.store).contacts(
+            failures.map(\.contact), in: broadcast.definition.list)
+        var answer = broadcast.answer
+        answer.failures = failures.map { .init(email: contacts[$0.contact]??.address, reason: $0.reason) }
+        return answer
+    }
+}

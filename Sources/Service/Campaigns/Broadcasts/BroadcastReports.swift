@@ -1,0 +1,42 @@
+internal import History
+internal import MailHistory
+internal import NodeServices
+internal import Primitives
+
+/// Counts the outcomes of a broadcast's messages from the event log, and saves the figures so that they outlast the events.
+struct BroadcastReports {
+    let services: NodeServices
+    let store: BroadcastStore
+
+    func report(of broadcast: Broadcast) async throws(ServiceError) -> BroadcastStore.SavedReport {
+        // Message ids have the time of whichever node owned the journal, so the range allows for wrong clocks.
+        let end = broadcast.isFinished ? broadcast.updated : broadcast.now
+        var query = ReportQuery(since: broadcast.start + .hours(-1), until: end + .hours(1))
+        (query.by, query.user, query.tag) = (.node, broadcast.definition.list.key, broadcast.tag)
+        let events = try await services.eventReport(query)
+        var total = ReportAnswer.Row("", events.total.sums, isShared: false)
+        total.complete(with: events.total.engagement)
+        if let saved = try await store.savedReport(of: broadcast.id), saved.total.accepted > total.accepted {
+            return saved
+        }
+        return .init(total: total, links: events.links, counted: broadcast.now.rfc3339)
+    }
+
+    /// Saves each report again once it is older than a quarter of its broadcast's age. Whichever node notices first does so.
+    func saveDue() async throws(ServiceError) {
+        let (now, retention) = (await services.state.time(), services.relay.presentConfiguration.events.retention)
+        try await store.forEach(at: now) { broadcast throws(ServiceError) in
+            let age = now - broadcast.start
+            guard age < retention, broadcast.progress.cursor.queued > 0 else {
+                return now - broadcast.id.ulid.time < retention + Broadcast.longestDelay
+            }
+            let saved = try await store.savedReport(of: broadcast.id).flatMap { WallTime(rfc3339: $0.counted) }
+            guard saved.map({ now - $0 > age / 4 }) ?? true else { return true }
+            var report = try await report(of: broadcast)
+            // Erasure does not look at saved reports, so they keep no link that may contain an address.
+            report.links.removeAll { $0.url.contains(bytes: "@") || $0.url.contains(bytes: "%40") }
+            if report.counted == now.rfc3339 { try await store.save(report, of: broadcast.id) }
+            return true
+        }
+    }
+}

@@ -1,0 +1,215 @@
+internal import Journal
+internal import MailAPI
+internal import Node
+internal import NodeServices
+internal import Primitives
+internal import SendingAPI
+
+/// Sends one broadcast while this node owns its journal. All that another owner needs is in the journal and the store.
+struct BroadcastRun {
+    /// The most messages that may be waiting for their first delivery attempt, or be in it.
+    private static let window = 500
+    private static let batchSize = 100
+    /// Limits the queue, since `window` ignores deferred mail: this many unfinished messages, plus one per four finished ones.
+    private static let deferredAllowance = 1000
+    private static let maximumFailures = 20
+    /// How long a broadcast may be missing from the store before it is abandoned: long enough to refill a damaged store.
+    private static let missingTimeout = Duration.hours(1)
+    private static let progressInterval = Duration.milliseconds(500)
+
+    private let host: BroadcastHost
+    private let store: BroadcastStore
+    private var mail: BulkMail?
+    private var progress: Broadcast.Progress?
+    private var missingSince: WallTime?
+    /// No more contacts are processed before this time. Set after an error, or when a limit is reached.
+    private var retryAt: WallTime?
+
+    init(_ host: BroadcastHost, _ store: BroadcastStore) { (self.host, self.store) = (host, store) }
+
+    /// Does the next piece of work. Returns whether the journal has changed.
+    mutating func step(_ status: ProducerStatus, at now: WallTime) async throws(ServiceError) -> Bool {
+        // A store that lags could lack a pause, a cancellation or an unsubscribe.
+        if progress == nil, await !host.relay.isStoreCurrent() { return false }
+        guard var broadcast = try await store.find(status.journal, at: now) else {
+            return await abandon(status, at: now)
+        }
+        missingSince = nil
+        if !broadcast.isPaused, host.relay.pipeline.quarantine.contains(broadcast.id.ulid) {
+            // Store a quarantined broadcast as paused, so that older releases stop it too. On failure the next step retries.
+            _ = try await store.setPaused(broadcast.id, true)
+            broadcast.isPaused = true
+        }
+        var progress = progress ?? broadcast.progress
+        do { progress.cursor = try BroadcastCursor(encoded: status.cursor.value) } catch {
+            throw ServiceError(
+                "the cursor of the broadcast \(status.journal) cannot be read: \(error.reason)", .failed)
+        }
+        progress.inQueue = status.unfinished
+        defer { self.progress = progress }
+        let isExpanded = progress.cursor.position >= broadcast.definition.contacts
+        // Mark it as sent only once its events are in the log, so that a report requested right afterwards is complete.
+        if isExpanded, status.inFlight == 0, status.isCollected, !broadcast.isCancelled {
+            progress.sent = progress.sent ?? now.rfc3339
+        }
+        if status.unfinished == 0, progress.sent != nil || broadcast.isCancelled {
+            return try await finish(broadcast, progress, status)
+        }
+        var hasChanged = false
+        if status.cursor.isPaused != (broadcast.isPaused || broadcast.isCancelled) {
+            hasChanged = await move(status, to: CursorRecord(status.cursor.value, isPaused: !status.cursor.isPaused))
+        } else if broadcast.isCancelled {
+            hasChanged = await cancelMessages(of: broadcast)
+        } else if isExpanded {
+            (progress.waitingFor, progress.isBlocked) = (nil, false)
+        } else if !broadcast.isPaused, broadcast.state != .scheduled, now >= retryAt ?? now {
+            hasChanged = await expand(broadcast, status, &progress, at: now)
+        }
+        let interval = progress == broadcast.progress ? Broadcast.heartbeat : BroadcastRun.progressInterval
+        // Also publish if `updated` is in the future, so that setting the clock back does not stop the heartbeat.
+        if !broadcast.isFinished, !(.zero..<interval).contains(now - broadcast.updated) {
+            try await store.publish(progress, of: broadcast.id)
+        }
+        return hasChanged
+    }
+
+    /// Appends messages and the new cursor. False if the cursor or the owner has changed; the next step then rereads the cursor.
+    private func move(_ status: ProducerStatus, adding messages: [ProducedMessage] = [], to cursor: CursorRecord) async
+        -> Bool
+    {
+        await host.relay.produce(.append(status.journal, old: status.cursor, messages, new: cursor)) == .done
+    }
+
+    /// Gives up a broadcast that stays missing from the store. That implies damage: it was stored before its journal was opened.
+    private mutating func abandon(_ status: ProducerStatus, at now: WallTime) async -> Bool {
+        let since = missingSince ?? now
+        missingSince = since
+        guard now - since > BroadcastRun.missingTimeout, await host.relay.isStoreCurrent() else { return false }
+        let reason = "\(status.journal) is not in the store, so its remaining contacts get no mail"
+        host.relay.log.log("broadcast-failed", .error, [.init("reason", reason)])
+        return await move(status, to: CursorRecord())
+    }
+
+    private func finish(_ broadcast: Broadcast, _ progress: Broadcast.Progress, _ status: ProducerStatus)
+        async throws(ServiceError) -> Bool
+    {
+        guard try await store.finish(broadcast, progress) == .done, await move(status, to: CursorRecord()) else {
+            return false
+        }
+        host.relay.log.log(
+            "broadcast-finished", .info,
+            [
+                .init("id", broadcast.id.description), .init("state", progress.sent == nil ? "cancelled" : "sent"),
+                .init("queued", String(progress.cursor.queued)), .init("failed", String(progress.cursor.failed)),
+            ])
+        return true
+    }
+
+    private func cancelMessages(of broadcast: Broadcast) async -> Bool {
+        let ids = await host.relay.read { node, _ in
+            node.unfinishedMessages(in: broadcast.id).prefix(BroadcastRun.window)
+        }
+        return await withTaskGroup(of: CommandAnswer.self) { [relay = host.relay] group in
+            for id in ids {
+                group.addTask {
+                    await relay.command(Command(.cancel, id, by: "broadcast", reason: "the broadcast was cancelled"))
+                }
+            }
+            return await group.reduce(false) { $0 || $1 == .done }
+        }
+    }
+
+    // MARK: Expanding
+
+    private mutating func expand(
+        _ broadcast: Broadcast, _ status: ProducerStatus, _ progress: inout Broadcast.Progress, at now: WallTime
+    ) async -> Bool {
+        let allowed =
+            BroadcastRun.deferredAllowance + (progress.cursor.queued - status.unfinished) / 4 - status.unfinished
+        (progress.isBlocked, retryAt) = (false, nil)
+        guard status.inFlight + BroadcastRun.batchSize <= BroadcastRun.window, allowed > 0, status.room > 0 else {
+            progress.waitingFor =
+                allowed <= 0
+                ? "deferred or held messages to leave the queue" : status.room == 0 ? "room in the queue" : "upstreams"
+            return false
+        }
+        do throws(ServiceError) {
+            progress.waitingFor = nil
+            let hasChanged = try await sendBatch(
+                of: broadcast, status, limit: min(BroadcastRun.batchSize, status.room), &progress)
+            if progress.waitingFor != nil { retryAt = now + .seconds(1) }
+            return hasChanged
+        } catch {
+            (progress.waitingFor, progress.isBlocked) = (error.text, !error.isTransient)
+            retryAt = now + .seconds(1)
+            return false
+        }
+    }
+
+    private mutating func sendBatch(
+        of broadcast: Broadcast, _ status: ProducerStatus, limit: Int, _ progress: inout Broadcast.Progress
+    ) async throws(ServiceError) -> Bool {
+        let (list, lists) = (broadcast.definition.list, ListStore(store: store.store))
+        let sender = try await host.sender(of: mail(of: broadcast), key: list.key)
+        let ids = try await store.audience(of: broadcast.id, from: progress.cursor.position, limit: limit)
+        let found = try await lists.contacts(ids, in: list)
+        guard found.count == ids.count else {
+            throw ServiceError("this node's store lacks some of its contacts", .failed)
+        }
+        let present = ids.compactMap { id in found[id]?.map { (id: id, contact: $0) } }
+        let times = try await lists.unsubscribed(present.map(\.contact.address), from: list)
+        let subscribed = zip(present, times).filter { $1 == nil }.map(\.0)
+        let outcomes: [String: BulkSender.Outcome]
+        do {
+            let prepared = try await sender.prepare(subscribed.map { .init($0.contact) })
+            outcomes = Dictionary(zip(subscribed.map(\.id), prepared)) { $1 }
+        } catch {
+            throw ServiceError(error)
+        }
+        let subscribedIDs = Set(subscribed.map(\.id))
+        var (cursor, messages) = (progress.cursor, [ProducedMessage]())
+        var failures: [(id: String, address: String, reason: String)] = []
+        batch: for id in ids {
+            switch (found[id] ?? nil, outcomes[id]) {
+            case (nil, _): cursor.removed += 1
+            case (_, nil) where subscribedIDs.contains(id): break batch
+            case (_, nil): cursor.unsubscribed += 1
+            case (_, .suppressed): cursor.suppressed += 1
+            case (let contact?, .failed(let reason)):
+                cursor.failed += 1
+                failures.append((id, contact.address, reason))
+            case (let contact?, .deferred(let reason)):
+                progress.waitingFor = reason.omitting(contact.address)
+                break batch
+            case (_, .prepared(let submission)):
+                cursor.queued += 1
+                messages.append(ProducedMessage(submission, cursor: cursor.encoded))
+            }
+        }
+        guard cursor != progress.cursor, await move(status, adding: messages, to: CursorRecord(cursor.encoded)) else {
+            return false
+        }
+        progress.cursor = cursor
+        progress.inQueue += messages.count
+        for (id, address, reason) in failures {
+            host.relay.log.log(
+                "broadcast-contact-failed", .warning,
+                [.init("id", broadcast.id.description), .init("to", address), .init("reason", reason)])
+            guard progress.failures.count < BroadcastRun.maximumFailures else { continue }
+            progress.failures.append(.init(contact: id, reason: reason.omitting(address)))
+        }
+        return true
+    }
+
+    private mutating func mail(of broadcast: Broadcast) async throws(ServiceError) -> BulkMail {
+        if let mail { return mail }
+        let loaded = try await store.content(of: broadcast.id).mail(broadcast.definition, tag: broadcast.tag)
+        mail = loaded
+        return loaded
+    }
+}
+
+extension String {
+    /// Replaces the address in a failure reason, because erasure does not search the stored progress.
+    fileprivate func omitting(_ address: String) -> String { replacing(bytes: address, with: "the recipient") }
+}

@@ -1,0 +1,219 @@
+internal import Contacts
+internal import Journal
+internal import MailAPI
+internal import NodeServices
+internal import Primitives
+internal import SendingAPI
+internal import Submission
+
+/// Checking, testing and starting a broadcast.
+extension CampaignService {
+    private static let maximumUnfinishedBroadcasts = 50
+    private static let maximumTestRecipients = 10
+
+    /// A request with its names resolved and its audience selected.
+    private struct Draft {
+        var definition: Broadcast.Definition
+        let content: BroadcastContent
+        let selection: Selection
+        let sender: BulkSender
+        let missing: [String]
+    }
+
+    func startBroadcast(_ asked: BroadcastRequest) async throws(ServiceError) -> BroadcastAnswer {
+        let store = try await broadcastStore()
+        // The broadcast's own tag counts towards the limits on labels. It has no id yet, but all ids are equally long.
+        let tag = Broadcast.tagPrefix + ULID(high: 0, low: 0).description
+        let draft = try await draft(asked, tag: tag, keepingIDs: asked.dryRun != true, store)
+        let list = draft.definition.list
+        guard host.starting.withLock({ $0.insert(list).inserted }) else {
+            throw ServiceError(
+                "another broadcast to \(list.name) is being started; see baton broadcast list", .conflict)
+        }
+        defer { host.starting.withLock { _ = $0.remove(list) } }
+        try await checkAgainstOthers(draft.definition, isRepeatAllowed: asked.again == true, store)
+        if let expected = asked.expectedContacts, expected != draft.definition.contacts {
+            throw ServiceError(
+                "the audience now has \(draft.definition.contacts) contacts instead of \(expected), so nothing was sent; try again",
+                .conflict)
+        }
+        let (id, now) = await host.relay.read { ($0.allotJournalID(at: $1), $1.wall) }
+        let broadcast = Broadcast(id: id, definition: draft.definition, updated: now, now: now)
+        var answer = broadcast.answer
+        (answer.unsubscribed, answer.missing) = (draft.selection.unsubscribed, draft.missing)
+        answer.warnings = draft.selection.warnings
+        guard asked.dryRun != true else {
+            answer.id = nil
+            return answer
+        }
+        try await start(broadcast, draft, store)
+        let subject = "\(id): \(draft.definition.template) to \(list.subject)"
+        await audit(.init(subject, count: draft.definition.contacts))
+        return answer
+    }
+
+    /// Stores the broadcast, then opens its journal. Only this call opens one, so there is at most one, and never without its data.
+    private func start(_ broadcast: Broadcast, _ draft: Draft, _ store: BroadcastStore)
+        async throws(ServiceError)
+    {
+        var outcome = try await store.create(broadcast, draft.content, audience: draft.selection.ids)
+        if outcome == .done {
+            outcome = await host.relay.produce(.open(broadcast.id, CursorRecord(BroadcastCursor().encoded)))
+        }
+        guard outcome != .done else { return host.wake() }
+        // The journal may still open later, so cancel the broadcast. Its owner gets the cancellation even without a majority now.
+        _ = try await store.cancel(broadcast.id)
+        let reason = if case .refused(let text) = outcome { text } else { "too few nodes responded" }
+        throw ServiceError(
+            "the broadcast could not be started, and is cancelled: \(reason); see baton status", .unavailable)
+    }
+
+    func testBroadcast(_ asked: BroadcastRequest) async throws(ServiceError) -> BroadcastTest {
+        let addresses = try (asked.to ?? []).map { text throws(ServiceError) in try Parse.mailbox(text, "to") }
+        guard (1...Self.maximumTestRecipients).contains(addresses.count) else {
+            throw ServiceError("to: expected 1 to \(Self.maximumTestRecipients) addresses")
+        }
+        let store = try await broadcastStore()
+        let draft = try await draft(asked, tag: nil, keepingIDs: false, store)
+        let (list, lists) = (draft.definition.list, ListStore(store: store.store))
+        var answer = BroadcastTest(messages: [], missing: draft.missing)
+        for address in addresses {
+            guard try await lists.unsubscribed([address], from: list) == [nil] else {
+                throw ServiceError(
+                    "\(address) has unsubscribed from this list; see baton unsubscribes remove", .conflict)
+            }
+            let own = try await lists.contacts([list.id(of: address)], in: list).values.first ?? nil
+            let contact = own ?? draft.selection.sample[0]
+            do {
+                let id = try await draft.sender.sendTest(to: .init(contact, as: address))
+                answer.messages.append(.init(id: id.description, to: address, contact: contact.address))
+            } catch {
+                throw ServiceError("\(address): \(error.sentence)", ServiceError(error).kind)
+            }
+        }
+        await audit(.init("\(draft.definition.template) for \(list.subject)", count: addresses.count))
+        return answer
+    }
+
+    // MARK: Resolving a request
+
+    private func draft(_ asked: BroadcastRequest, tag: String?, keepingIDs: Bool, _ store: BroadcastStore)
+        async throws(ServiceError) -> Draft
+    {
+        guard let listName = asked.list, let templateName = asked.template else {
+            throw ServiceError("expected list and template")
+        }
+        // Wait for lists and templates that were just saved through another node.
+        try await services.waitForStore()
+        let (lists, now) = (ListStore(store: store.store), await services.state.time())
+        let list = try await existingList(listName, key: asked.key, lists).id
+        let (version, content) = try await template(templateName, version: asked.templateVersion, for: list.key, store)
+        let from = if let from = asked.from { from } else { try await defaultSender(of: list, at: now, store) }
+        var definition = Broadcast.Definition(
+            list: list, filter: try await filter(of: asked.segment, in: list, lists), template: version.name,
+            templateVersion: version.version, from: from, replyTo: asked.replyTo, tags: asked.tags,
+            trackOpens: asked.trackOpens,
+            trackClicks: asked.trackClicks, sendAt: try Self.sendTime(asked.sendAt, now: now), contacts: 0,
+            by: caller.name)
+        let sender = try await host.sender(of: content.mail(definition, tag: tag), key: list.key)
+        let selection = try await Selection(
+            of: list, filter: definition.filter, keepingIDs: keepingIDs, at: now, store.store)
+        guard !selection.sample.isEmpty else {
+            let reason = selection.contacts == 0 ? "is empty" : "has no subscribed contact that matches"
+            throw ServiceError("the list \(list.name) \(reason), so there is nobody to send to", .conflict)
+        }
+        definition.contacts = selection.matched
+        do {
+            let missing = try await sender.check(selection.sample.map { .init($0) })
+            return Draft(
+                definition: definition, content: content, selection: selection, sender: sender, missing: missing)
+        } catch {
+            throw ServiceError(error)
+        }
+    }
+
+    private func template(_ name: String, version: String?, for key: String, _ store: BroadcastStore)
+        async throws(ServiceError) -> (TemplateVersion, BroadcastContent)
+    {
+        let templates = TemplateStore(store: store.store)
+        guard let entry = try await templates.find(name, version: version, for: key) else {
+            let wanted = name + (version.map { " with the version \($0)" } ?? "")
+            throw ServiceError("the key \(key) has no template \(wanted); see baton template list", .notFound)
+        }
+        var content = BroadcastContent(template: try await templates.content(of: entry))
+        guard content.template.subject?.isEmpty == false else {
+            throw ServiceError("the template \(name) has no subject; save it again with --subject")
+        }
+        if let layout = content.template.layout {
+            content.layout = try await templates.content(of: layout, version: nil, for: key)
+        }
+        if let tag = ([content.template, content.layout].lazy.compactMap { $0.flatMap(BulkMail.foreignTag) }).first {
+            throw ServiceError(
+                "the template \(name) contains \(tag), which a broadcast does not fill in; write {{NAME}} or {{unsubscribe_url}}"
+            )
+        }
+        return (entry.version, content)
+    }
+
+    /// The sender of the list's last broadcast, or else the API key's only permitted address.
+    private func defaultSender(of list: ListID, at now: WallTime, _ store: BroadcastStore) async throws(ServiceError)
+        -> String
+    {
+        var last: String?
+        try await store.forEach(of: list.key, at: now) { broadcast in
+            if broadcast.definition.list.name == list.name { last = broadcast.definition.from }
+            return last == nil
+        }
+        if let last { return last }
+        let senders = await services.stored(SendingKey.self).first { $0.name == list.key }?.senders ?? []
+        guard senders.count == 1, senders[0].contains(bytes: "@"), !senders[0].contains(bytes: "*") else {
+            throw ServiceError(
+                "from: the first broadcast to a list needs a sender, such as --from 'News <news@example.com>'")
+        }
+        return senders[0]
+    }
+
+    private static func sendTime(_ text: String?, now: WallTime) throws(ServiceError) -> String? {
+        guard let text else { return nil }
+        guard let time = WallTime(rfc3339: text) else {
+            throw ServiceError(
+                "sendAt: expected a time with its zone, such as 2027-01-15T08:00:00Z, got \(text.prefix(100))")
+        }
+        guard time >= now + .minutes(-5) else { throw ServiceError("the start time \(time.rfc3339) is in the past") }
+        guard time <= now + Broadcast.longestDelay else {
+            throw ServiceError("the start time \(time.rfc3339) is more than \(Broadcast.longestDelay.short) away")
+        }
+        return time.rfc3339
+    }
+
+    /// Rejects a duplicate of a recent broadcast, so that a client that retries its request does not mail everyone twice.
+    private func checkAgainstOthers(_ new: Broadcast.Definition, isRepeatAllowed: Bool, _ store: BroadcastStore)
+        async throws(ServiceError)
+    {
+        let now = await services.state.time()
+        var others = try await store.unfinished(at: now).filter { $0.definition.list.key == new.list.key }
+        guard others.count < Self.maximumUnfinishedBroadcasts else {
+            throw ServiceError(
+                "a key can have at most \(Self.maximumUnfinishedBroadcasts) unfinished broadcasts; wait, or cancel one",
+                .conflict)
+        }
+        guard !isRepeatAllowed else { return }
+        try await store.forEach(at: now) { broadcast in
+            others.append(broadcast)
+            return now - broadcast.id.ulid.time < .days(1)
+        }
+        let start = new.sendAt.flatMap { WallTime(rfc3339: $0) } ?? now
+        for other in others where !other.isCancelled || other.progress.cursor.queued > 0 {
+            let old = other.definition
+            guard
+                (old.list, old.template, old.templateVersion) == (new.list, new.template, new.templateVersion),
+                old.filter.map({ try? Filter($0) }) == new.filter.map({ try? Filter($0) }),
+                max(start - other.start, other.start - start) < .hours(12) || other.state == .sending
+                    || other.state == .paused
+            else { continue }
+            throw ServiceError(
+                "the broadcast \(other.id) (\(other.state.rawValue)) has the same audience and template; to repeat it, add --again",
+                .conflict)
+        }
+    }
+}

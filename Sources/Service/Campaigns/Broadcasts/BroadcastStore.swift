@@ -1,0 +1,180 @@
+internal import Contacts
+internal import EventStore
+internal import History
+package import NodeServices
+package import Primitives
+package import Relay
+internal import SQLiteDatabase
+internal import Store
+internal import Templates
+
+/// Broadcasts in the replicated store (`store.md`, 'Broadcasts').
+package struct BroadcastStore: Sendable {
+    struct SavedReport: Codable, Sendable {
+        var total: ReportAnswer.Row
+        var links: [EventReport.Link]
+        var counted: String
+    }
+
+    /// Each part has its own store entry, so that no concurrent write can undo a cancellation or the final progress.
+    private enum Part: String { case active, paused, cancelled, progress, final, template, layout, report }
+
+    private static let definitions = "broadcasts"
+    private static let parts = "broadcast-parts"
+    private static let audiences = "broadcast-audiences"
+    /// The number of contact ids in one store entry of an audience.
+    private static let chunkSize = 10_000
+    private static let chunksPerWrite = 8
+    /// Only the `active` part has this far-future expiry, so the store's expiry index lists exactly the unfinished broadcasts.
+    private static let never = WallTime(milliseconds: 1 << 50)
+
+    let store: Store
+
+    private static func key(_ id: JournalID, _ part: Part) -> String { "\(id) \(part.rawValue)" }
+
+    private static func marker(_ id: JournalID, _ part: Part, isSet: Bool = true) -> StoreEntry {
+        StoreEntry(
+            collection: parts, key: key(id, part), value: isSet ? [1] : [], expiry: part == .active ? never : nil)
+    }
+
+    // MARK: Reading
+
+    func find(_ id: JournalID, at now: WallTime) async throws(ServiceError) -> Broadcast? {
+        let wanted = [Part.paused, .cancelled, .progress, .final].map { BroadcastStore.key(id, $0) }
+        let (stored, parts) = try await store.query { file throws(DatabaseError) in
+            try (
+                file.entry(id.description, in: BroadcastStore.definitions),
+                file.entries(wanted, in: BroadcastStore.parts)
+            )
+        }
+        guard let stored else { return nil }
+        func entry(_ part: Part) -> StoreEntry? {
+            parts.first { $0.key == BroadcastStore.key(id, part) && !$0.value.isEmpty }
+        }
+        let progress = entry(.final) ?? entry(.progress)
+        let broadcast = Broadcast(
+            id: id, definition: try stored.decoded(), progress: try progress?.decoded() ?? .init(),
+            updated: (progress ?? stored).time, isPaused: entry(.paused) != nil, isCancelled: entry(.cancelled) != nil,
+            isFinished: entry(.final) != nil, now: now)
+        // Validate the counts, because a restored backup can contain arbitrary numbers.
+        let counts = broadcast.progress.cursor.counts + [broadcast.definition.contacts, broadcast.progress.inQueue]
+        guard counts.allSatisfy((0...Int(Int32.max)).contains) else {
+            throw ServiceError("the stored counts of the broadcast \(id) are out of range", .failed)
+        }
+        return broadcast
+    }
+
+    /// Visits the broadcasts from the newest to the oldest, while `visit` returns true.
+    func forEach(
+        before: String = "~", of key: String? = nil, at now: WallTime,
+        _ visit: (Broadcast) async throws(ServiceError) -> Bool
+    ) async throws(ServiceError) {
+        var next: String? = before
+        while let before = next {
+            let page = try await store.query { file throws(DatabaseError) in
+                try file.entries(
+                    in: BroadcastStore.definitions, after: "", before: before, descending: true, limit: 100)
+            }
+            for entry in page {
+                if let key, try (entry.decoded() as Broadcast.Definition).list.key != key { continue }
+                guard let id = ULID(text: entry.key), let broadcast = try await find(JournalID(id), at: now) else {
+                    continue
+                }
+                guard try await visit(broadcast) else { return }
+            }
+            next = page.last?.key
+        }
+    }
+
+    func unfinished(at now: WallTime) async throws(ServiceError) -> [Broadcast] {
+        let active = try await store.query { file throws(DatabaseError) in
+            try file.scanExpiring(BroadcastStore.parts, after: .init(after: now), containing: nil, limit: 10_000)
+                .entries
+        }
+        var found: [Broadcast] = []
+        for case let id? in active.map({ ULID(text: $0.key.prefix(ULID.textSize)) }) {
+            if let broadcast = try await find(JournalID(id), at: now) { found.append(broadcast) }
+        }
+        return found
+    }
+
+    func content(of id: JournalID) async throws(ServiceError) -> BroadcastContent {
+        guard
+            let template: TemplateContent = try await store.value(
+                BroadcastStore.key(id, .template), in: BroadcastStore.parts)
+        else { throw ServiceError("this node's store lacks its template", .failed) }
+        return BroadcastContent(
+            template: template, layout: try await store.value(BroadcastStore.key(id, .layout), in: BroadcastStore.parts)
+        )
+    }
+
+    /// The next contact ids: at least one, and at most `limit`.
+    func audience(of id: JournalID, from position: Int, limit: Int) async throws(ServiceError) -> [String] {
+        let (chunk, index) = position.quotientAndRemainder(dividingBy: BroadcastStore.chunkSize)
+        let bytes = try await store.bytes("\(id) \(chunk)", in: BroadcastStore.audiences) ?? []
+        let ids = stride(from: index * Contact.idLength, to: bytes.count, by: Contact.idLength).prefix(limit).map {
+            String(decoding: bytes[$0...].prefix(Contact.idLength), as: UTF8.self)
+        }
+        guard !ids.isEmpty else { throw ServiceError("this node's store lacks a part of its audience", .failed) }
+        return ids
+    }
+
+    func savedReport(of id: JournalID) async throws(ServiceError) -> SavedReport? {
+        try await store.value(BroadcastStore.key(id, .report), in: BroadcastStore.parts)
+    }
+
+    // MARK: Writing
+
+    /// The definition comes first, so that the other entries are cleaned up even if this is interrupted.
+    func create(_ broadcast: Broadcast, _ content: BroadcastContent, audience: [UInt8]) async throws(ServiceError)
+        -> RecordOutcome
+    {
+        let id = broadcast.id
+        var entries = try [
+            StoreEntry(id.description, in: BroadcastStore.definitions, json: broadcast.definition),
+            BroadcastStore.marker(id, .active),
+            StoreEntry(BroadcastStore.key(id, .template), in: BroadcastStore.parts, json: content.template),
+        ]
+        if let layout = content.layout {
+            entries.append(try StoreEntry(BroadcastStore.key(id, .layout), in: BroadcastStore.parts, json: layout))
+        }
+        let chunkBytes = BroadcastStore.chunkSize * Contact.idLength
+        for (number, start) in stride(from: 0, to: audience.count, by: chunkBytes).enumerated() {
+            if entries.count >= BroadcastStore.chunksPerWrite {
+                guard try await store.save(entries) == .done else { return .unanswered }
+                entries = []
+            }
+            let ids = Array(audience[start...].prefix(chunkBytes))
+            entries.append(StoreEntry(collection: BroadcastStore.audiences, key: "\(id) \(number)", value: ids))
+        }
+        return try await store.save(entries)
+    }
+
+    package func setPaused(_ id: JournalID, _ isPaused: Bool) async throws(ServiceError) -> RecordOutcome {
+        try await store.save([BroadcastStore.marker(id, .paused, isSet: isPaused)])
+    }
+
+    package func cancel(_ id: JournalID) async throws(ServiceError) -> RecordOutcome {
+        try await store.save([BroadcastStore.marker(id, .cancelled)])
+    }
+
+    func publish(_ progress: Broadcast.Progress, of id: JournalID) async throws(ServiceError) {
+        let entry = try StoreEntry(BroadcastStore.key(id, .progress), in: BroadcastStore.parts, json: progress)
+        try await store.change { _ throws(DatabaseError) in ([entry], ()) }
+    }
+
+    /// Records the final progress, and removes what only sending needs.
+    func finish(_ broadcast: Broadcast, _ progress: Broadcast.Progress) async throws(ServiceError) -> RecordOutcome {
+        let id = broadcast.id
+        let chunks = (broadcast.definition.contacts + BroadcastStore.chunkSize - 1) / BroadcastStore.chunkSize
+        return try await store.save(
+            [StoreEntry(BroadcastStore.key(id, .final), in: BroadcastStore.parts, json: progress)]
+                + [Part.active, .progress, .template, .layout].map { BroadcastStore.marker(id, $0, isSet: false) }
+                + (0..<chunks).map { StoreEntry(removing: "\(id) \($0)", in: BroadcastStore.audiences) })
+    }
+
+    func save(_ report: SavedReport, of id: JournalID) async throws(ServiceError) {
+        let entry = try StoreEntry(BroadcastStore.key(id, .report), in: BroadcastStore.parts, json: report)
+        try await store.change { _ throws(DatabaseError) in ([entry], ()) }
+    }
+}

@@ -1,0 +1,73 @@
+internal import Contacts
+internal import NodeServices
+internal import Primitives
+internal import SQLiteDatabase
+internal import Store
+internal import Synchronization
+
+/// The time of a contact's last open or click in any mail of one API key. It is stored apart from the contact, so that
+/// recording it cannot undo a concurrent change on another node.
+enum ContactActivity: String, CaseIterable {
+    case opened, clicked
+
+    func collection(of key: String) -> String { "\(rawValue)\t\(key)" }
+
+    static func key(ofCollection collection: String) -> String? {
+        allCases.lazy.compactMap { collection.removing(prefix: $0.collection(of: "")) }.first
+    }
+
+    /// By contact id.
+    func times(of ids: [String], key: String, in store: Store) async throws(ServiceError) -> [String: WallTime] {
+        let entries = try await store.query { file throws(DatabaseError) in
+            try file.entries(ids, in: collection(of: key))
+        }
+        return Dictionary(entries.compactMap { entry in WallTime(rfc3339: entry.value).map { (entry.key, $0) } }) { $1 }
+    }
+
+    func times(key: String, in snapshot: StoreSnapshot) throws(DatabaseError) -> [String: WallTime] {
+        var times: [String: WallTime] = [:]
+        try snapshot.forEach(in: collection(of: key)) { times[$0] = WallTime(rfc3339: $1) }
+        return times
+    }
+}
+
+/// Collects opens and clicks, so that many share one transaction.
+final class ActivityBuffer: Sendable {
+    private struct Subject: Hashable {
+        let activity: ContactActivity
+        let key: String
+        let contact: String
+    }
+
+    /// The most pending entries. It is reached while the store is unwritable (see `status`); the rest is only in the event log.
+    private static let capacity = 100_000
+    private static let perTransaction = 2000
+
+    private let pending = Mutex<[Subject: WallTime]>([:])
+
+    func add(_ activity: ContactActivity, by address: String, key: String, at time: WallTime) {
+        let subject = Subject(activity: activity, key: key, contact: Contact.id(of: address, key: key))
+        pending.withLock { if $0.count < ActivityBuffer.capacity { $0[subject] = time } }
+    }
+
+    /// Stores a batch of pending times. Activity of addresses that are on none of the key's lists is discarded.
+    func flush(to lists: ListStore) async throws(ServiceError) {
+        let batch = pending.withLock { Array($0.prefix(ActivityBuffer.perTransaction)) }
+        guard !batch.isEmpty else { return }
+        let collections = Dictionary(grouping: lists.stored, by: \.key).mapValues { $0.map(\.collection) }
+        try await lists.store.change { file throws(DatabaseError) in
+            var entries: [StoreEntry] = []
+            for (subject, time) in batch {
+                for collection in collections[subject.key] ?? []
+                where try file.entry(subject.contact, in: collection)?.value.isEmpty == false {
+                    let collection = subject.activity.collection(of: subject.key)
+                    entries.append(
+                        StoreEntry(collection: collection, key: subject.contact, value: Array(time.rfc3339.utf8)))
+                    break
+                }
+            }
+            return (entries, ())
+        }
+        pending.withLock { for (subject, time) in batch where $0[subject] == time { $0[subject] = nil } }
+    }
+}

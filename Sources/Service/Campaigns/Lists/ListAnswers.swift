@@ -1,0 +1,68 @@
+/// `GET /api/v1/lists/NAME`
+package struct ListAnswer: Codable, Sendable {
+    package struct Segment: Codable, Sendable {
+        package var name: String
+        package var filter: String
+    }
+
+    package var name: String
+    /// The API key that it belongs to.
+    package var key: String
+    /// Including those who have unsubscribed.
+    package var contacts: Int
+    package var created: String
+    package var segments: [Segment]
+}
+
+/// `GET /api/v1/lists`
+package struct ListsAnswer: Codable, Sendable {
+    package var lists: [ListAnswer]
+}
+
+package struct ContactAnswer: Codable, Sendable {
+    package var email: String
+    package var attributes: [String: String]
+    package var added: String
+    /// The times of the contact's last open, last click and unsubscribe.
+    package var opened, clicked, unsubscribed: String?
+}
+
+/// `GET /api/v1/lists/NAME/contacts`
+package struct ContactsAnswer: Codable, Sendable {
+    package var contacts: [ContactAnswer]
+    /// The `after` of the next page; nil on the last one.
+    package var next: String?
+}
+
+/// `POST /api/v1/lists/NAME/contacts` and `…/contacts/remove`
+package struct ContactsChange: Codable, Sendable {
+    package struct Refused: Codable, Sendable {
+        package var index: Int
+        package var text: String
+    }
+
+    /// The most contacts in one request, and in one list.
+    package static let maximumCount = 5000
+    package static let maximumInList = 5_000_000
+
+    package var key: String
+    /// Whether the request created the list.
+    package var created = false
+    package var added = 0, updated = 0, removed = 0, unchanged = 0
+    /// The unsubscribes that the request recorded.
+    package var unsubscribed = 0
+    package var refused: [Refused] = []
+}
+
+/// `GET /api/v1/lists/NAME/preview`
+package struct SegmentPreview: Codable, Sendable {
+    /// Nil for the whole list.
+    package var filter: String?
+    /// The size of the list, and of the segment.
+    package var contacts, matched: Int
+    /// Those of `matched` who have unsubscribed.
+    package var unsubscribed: Int
+    package var sample: [ContactAnswer]
+    /// Warnings about attribute values that the filter cannot compare.
+    package var warnings: [String]
+}

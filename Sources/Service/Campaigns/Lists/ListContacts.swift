@@ -1,0 +1,155 @@
+internal import Contacts
+internal import Node
+package import NodeServices
+internal import Primitives
+internal import Relay
+internal import SQLiteDatabase
+internal import Submission
+
+/// The contacts of a list.
+extension CampaignService {
+    private static let maximumLists = 100
+    private static let maximumPage = 2000
+
+    struct Row {
+        var address: String
+        var attributes: [Contact.Attribute]
+        /// `true`, or the time of the unsubscribe.
+        var unsubscribed: String?
+    }
+
+    /// One page, or the contact with this address.
+    func contacts(of listName: String, key: String?, address: String?, after: String, limit: Int)
+        async throws(ServiceError) -> ContactsAnswer
+    {
+        let store = try await listStore()
+        let list = try await existingList(listName, key: key, store).id
+        if let address {
+            let found = try await store.contacts([list.id(of: address)], in: list).values.compactMap(\.self)
+            return ContactsAnswer(contacts: try await store.describe(found, in: list))
+        }
+        let page = try await store.page(of: list, after: after, limit: min(limit, Self.maximumPage))
+        return ContactsAnswer(contacts: try await store.describe(page.contacts, in: list), next: page.next)
+    }
+
+    /// Creates the list if it does not exist.
+    func addContacts(_ rows: [Row], to listName: String, key: String?, dryRun: Bool) async throws(ServiceError)
+        -> ContactsChange
+    {
+        try Self.checkCount(rows.count, "contacts")
+        try await services.waitForStore()
+        let (store, now) = (try await listStore(), await services.state.time())
+        let existing = try await findList(listName, key: key, store)?.id
+        let list = if let existing { existing } else { try await newList(listName, key: key, store) }
+        var change = ContactsChange(key: list.key, created: existing == nil)
+        var valid: [(index: Int, contact: Contact, attributes: [Contact.Attribute])] = []
+        var unsubscribes: [Unsubscription: WallTime] = [:]
+        for (index, row) in rows.enumerated() {
+            do throws(ContactError) {
+                let contact = try Contact(address: row.address, added: now)
+                valid.append((index, contact, row.attributes))
+                guard let time = row.unsubscribed else { continue }
+                let subject = Unsubscription(user: list.key, list: list.name, address: contact.address)
+                unsubscribes[subject] = WallTime(rfc3339: time) ?? now
+            } catch {
+                change.refused.append(.init(index: index, text: error.description))
+            }
+        }
+        try await checkRoom(for: valid.map(\.contact), in: list, store)
+        if change.created, !dryRun {
+            try await confirm(try await store.create(list, at: now), as: .init("the new list \(list.subject)"))
+        }
+        // Record the unsubscribes before adding the contacts, so that none of them is briefly subscribed.
+        change.unsubscribed = try await record(unsubscribes, of: valid.map(\.contact), in: list, dryRun: dryRun, store)
+        change = try await store.merge(valid, into: list, change, dryRun: dryRun)
+        change.refused.sort { $0.index < $1.index }
+        if !dryRun { try await confirm(change.added + change.updated + change.unsubscribed, in: list, store) }
+        return change
+    }
+
+    func removeContacts(_ addresses: [String], from listName: String, key: String?, dryRun: Bool)
+        async throws(ServiceError) -> ContactsChange
+    {
+        try Self.checkCount(addresses.count, "emails")
+        try await services.waitForStore()
+        let store = try await listStore()
+        let list = try await existingList(listName, key: key, store).id
+        let ids = try addresses.map { text throws(ServiceError) in list.id(of: try Parse.mailbox(text, "emails")) }
+        var change = ContactsChange(key: list.key)
+        change.removed = try await store.remove(ids, from: list.collection, dryRun: dryRun)
+        change.unchanged = addresses.count - change.removed
+        if !dryRun { try await confirm(change.removed, in: list, store) }
+        return change
+    }
+
+    /// Removes an address from all lists on this node.
+    package func erase(_ address: String) async throws(ServiceError) {
+        try await services.relay.store().map(ListStore.init)?.erase(address)
+    }
+
+    private static func checkCount(_ count: Int, _ field: String) throws(ServiceError) {
+        guard count > ContactsChange.maximumCount else { return }
+        throw ServiceError("\(field): expected at most \(ContactsChange.maximumCount) in one request", .tooLarge)
+    }
+
+    private func newList(_ name: String, key: String?, _ store: ListStore) async throws(ServiceError) -> ListID {
+        guard TemplateStore.isName(name), name.utf8.count <= 100, ![MailingList.all, ".", ".."].contains(name) else {
+            throw ServiceError(
+                "\"\(name.prefix(200))\": expected a name of 1 to 100 bytes without slashes or control characters")
+        }
+        let keys = await services.stored(SendingKey.self).map(\.name)
+        guard let owner = try owner(key) ?? (keys.count == 1 ? keys[0] : nil) else {
+            let remedy = keys.isEmpty ? "create one with baton key add NAME" : "select one with --key"
+            throw ServiceError("the new list \(name) needs the API key that will send its mail; \(remedy)")
+        }
+        guard keys.contains(owner) else {
+            throw ServiceError("no key is named \(owner); see baton key list", .notFound)
+        }
+        let others = try await store.all(of: owner).map(\.id.name)
+        // Reject a name that differs only in case: its broadcasts would reach people who unsubscribed from the existing list.
+        if let similar = others.first(where: { $0 != name && $0.lowercased() == name.lowercased() }) {
+            throw ServiceError("there is no list named \(name), but one named \(similar); use that name", .conflict)
+        }
+        guard others.count < Self.maximumLists else {
+            throw ServiceError("a key can have at most \(Self.maximumLists) lists; remove one first", .conflict)
+        }
+        return try await store.newID(key: owner, name: name)
+    }
+
+    private func checkRoom(for contacts: [Contact], in list: ListID, _ store: ListStore) async throws(ServiceError) {
+        guard store.count(list) + contacts.count > ContactsChange.maximumInList else { return }
+        let ids = Set(contacts.map { list.id(of: $0.address) })
+        let known = try await store.contacts(Array(ids), in: list).values.count { $0 != nil }
+        guard store.count(list) + ids.count - known > ContactsChange.maximumInList else { return }
+        throw ServiceError(
+            "a list can have at most \(ContactsChange.maximumInList) contacts; start another one", .conflict)
+    }
+
+    /// Returns the number of new unsubscribes.
+    private func record(
+        _ unsubscribes: [Unsubscription: WallTime], of contacts: [Contact], in list: ListID, dryRun: Bool,
+        _ store: ListStore
+    ) async throws(ServiceError) -> Int {
+        let all = Unsubscriptions(store: store.store)
+        do throws(DatabaseError) {
+            if !dryRun { try await all.reveal(contacts.map(\.address), user: list.key, list: list.name) }
+            let present = try await all.find(Array(unsubscribes.keys))
+            let new = unsubscribes.filter { present[$0.key] == nil }.map { (subject: $0.key, at: $0.value) }
+            // The outcome can be ignored, because `addContacts` waits for a majority at its end.
+            if !dryRun, !new.isEmpty { _ = try await all.change(adding: new) }
+            return new.count
+        } catch {
+            throw ServiceError(error)
+        }
+    }
+
+    /// Waits for a majority even if nothing changed, because the request may repeat one that timed out. An application's
+    /// own sign-ups are not audited.
+    private func confirm(_ count: Int, in list: ListID, _ store: ListStore)
+        async throws(ServiceError)
+    {
+        let outcome = try await store.store.save([])
+        if outcome == .done, count == 0 || apiKey != nil { return }
+        try await confirm(outcome, as: .init(list.subject, count: count))
+    }
+}

@@ -1,0 +1,149 @@
+internal import Contacts
+internal import NodeServices
+internal import Primitives
+
+/// Lists and their segments. Every node has all of them, so no other node is asked.
+extension CampaignService {
+    private static let maximumSegments = 100
+
+    func lists(key: String?) async throws(ServiceError) -> ListsAnswer {
+        guard let store = await services.relay.store().map(ListStore.init) else { return ListsAnswer(lists: []) }
+        var lists: [ListAnswer] = []
+        for (id, created) in try await store.all(of: owner(key)) {
+            lists.append(
+                ListAnswer(
+                    name: id.name, key: id.key, contacts: store.count(id), created: created,
+                    segments: try await store.segments(of: id)))
+        }
+        return ListsAnswer(lists: lists)
+    }
+
+    func list(_ listName: String, key: String?) async throws(ServiceError) -> ListAnswer {
+        let store = try await listStore()
+        let (id, created) = try await existingList(listName, key: key, store)
+        return ListAnswer(
+            name: id.name, key: id.key, contacts: store.count(id), created: created,
+            segments: try await store.segments(of: id))
+    }
+
+    func removeList(_ listName: String, key: String?) async throws(ServiceError) -> DoneAnswer {
+        try await services.waitForStore()
+        let store = try await listStore()
+        let list = try await existingList(listName, key: key, store).id
+        let unfinished = try await BroadcastStore(store: store.store).unfinished(at: services.state.time())
+        if let user = unfinished.first(where: { $0.definition.list == list && $0.needsList }) {
+            throw ServiceError(
+                "a broadcast still uses this list; first run: baton broadcast cancel \(user.id)", .conflict)
+        }
+        let count = store.count(list)
+        try await confirm(try await store.remove(list), as: .init(list.subject, count: count))
+        return DoneAnswer(text: "the list \(list.subject) is removed; its unsubscribes stay in force")
+    }
+
+    func addSegment(_ name: String, filter: String, to listName: String, key: String?) async throws(ServiceError)
+        -> DoneAnswer
+    {
+        // A segment's name must not look like a filter, because requests accept either in the same field.
+        guard Self.isSegmentName(name) else {
+            throw ServiceError(
+                "\"\(name.prefix(100))\": expected a name of 1 to 100 letters, digits, hyphens or underscores, other than added, opened and clicked"
+            )
+        }
+        _ = try Filter(segment: filter)
+        try await services.waitForStore()
+        let store = try await listStore()
+        let list = try await existingList(listName, key: key, store).id
+        guard try await store.segments(of: list).count(where: { $0.name != name }) < Self.maximumSegments else {
+            throw ServiceError(
+                "a list can have at most \(Self.maximumSegments) segments; remove one first", .conflict)
+        }
+        try await confirm(
+            try await store.setSegment(name, of: list, filter: filter), as: .init("\(name) in \(list.subject)")
+        )
+        return DoneAnswer(text: "the segment \(name) of \(list.name) is saved")
+    }
+
+    func removeSegment(_ name: String, from listName: String, key: String?) async throws(ServiceError) -> DoneAnswer {
+        try await services.waitForStore()
+        let store = try await listStore()
+        let list = try await existingList(listName, key: key, store).id
+        guard try await store.segments(of: list).contains(where: { $0.name == name }) else {
+            throw Self.noSegment(name, in: list)
+        }
+        try await confirm(
+            try await store.setSegment(name, of: list, filter: ""), as: .init("\(name) in \(list.subject)"))
+        return DoneAnswer(text: "the segment \(name) of \(list.name) is removed")
+    }
+
+    func preview(_ segment: String?, of listName: String, key: String?, limit: Int) async throws(ServiceError)
+        -> SegmentPreview
+    {
+        let store = try await listStore()
+        let list = try await existingList(listName, key: key, store).id
+        let filter = try await filter(of: segment, in: list, store)
+        let found = try await Selection(
+            of: list, filter: filter, keepingIDs: false, at: services.state.time(), store.store)
+        return SegmentPreview(
+            filter: filter, contacts: found.contacts, matched: found.matched, unsubscribed: found.unsubscribed,
+            sample: try await store.describe(Array(found.sample.prefix(limit)), in: list), warnings: found.warnings)
+    }
+
+    /// - Parameter segment: The name of a saved segment, or a filter.
+    func filter(of segment: String?, in list: ListID, _ store: ListStore) async throws(ServiceError) -> String? {
+        guard let segment, Self.isSegmentName(segment) else { return segment }
+        guard let saved = try await store.segments(of: list).first(where: { $0.name == segment }) else {
+            throw Self.noSegment(segment, in: list)
+        }
+        return saved.filter
+    }
+
+    private static func isSegmentName(_ text: String) -> Bool {
+        (1...100).contains(text.utf8.count) && !["added", "opened", "clicked"].contains(text.lowercased())
+            && text.unicodeScalars.allSatisfy { $0.properties.isXIDContinue || $0 == "-" }
+    }
+
+    private static func noSegment(_ name: String, in list: ListID) -> ServiceError {
+        ServiceError(
+            "the list \(list.name) has no segment \(name); see baton segment list \(list.name.shellQuoted)", .notFound
+        )
+    }
+
+    // MARK: Finding a list
+
+    func listStore() async throws(ServiceError) -> ListStore {
+        ListStore(store: try await services.requireStore(for: "lists"))
+    }
+
+    /// Nil only if the other nodes have no such list either.
+    func findList(_ name: String, key: String?, _ store: ListStore) async throws(ServiceError) -> (
+        id: ListID, created: String
+    )? {
+        let owner = try owner(key)
+        var found = try await store.all(of: owner).filter { $0.id.name == name }
+        if found.isEmpty {
+            try await services.waitForStore()
+            found = try await store.all(of: owner).filter { $0.id.name == name }
+        }
+        guard found.count <= 1 else {
+            let keys = found.map(\.id.key).joined(separator: ", ")
+            throw ServiceError("several keys have a list named \(name) (\(keys)); select one with --key")
+        }
+        return found.first
+    }
+
+    func existingList(_ name: String, key: String?, _ store: ListStore) async throws(ServiceError) -> (
+        id: ListID, created: String
+    ) {
+        guard let found = try await findList(name, key: key, store) else {
+            throw ServiceError(
+                "there is no list named \(name)\(key.map { " for the key \($0)" } ?? ""); see baton list show",
+                .notFound)
+        }
+        return found
+    }
+}
+
+extension ListID {
+    /// For the audit log.
+    var subject: String { "\(name) of \(key)" }
+}

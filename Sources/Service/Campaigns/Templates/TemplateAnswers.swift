@@ -1,0 +1,62 @@
+package import Templates
+
+/// One version of a template, without its content. It is stored in this form.
+package struct TemplateVersion: Codable, Hashable, Sendable {
+    package var name: String
+    /// The API key that it belongs to; nil if all keys share it.
+    package var key: String?
+    package var version: Int
+    /// Other names, such as the ID that it had at a provider.
+    package var ids: [String]
+    /// A label by which requests can select this version, as at Mailgun.
+    package var tag: String?
+    package var dialect: Dialect
+    package var bytes: Int
+    package var by: String
+    package var at: String
+}
+
+/// `GET /api/v1/templates`: the newest version of each template.
+package struct TemplatesAnswer: Codable, Sendable {
+    package var templates: [TemplateVersion]
+}
+
+/// `GET /api/v1/templates/NAME`
+package struct TemplateAnswer: Codable, Sendable {
+    package var template: TemplateVersion
+    package var content: TemplateContent
+    /// Newest first.
+    package var versions: [TemplateVersion]
+}
+
+/// The body of the POST requests under `/api/v1/templates`.
+package struct TemplateRequest: Codable, Sendable {
+    package var name: String?
+    package var key: String?
+    /// Other names of the template. If nil, the new version has the same ones as the previous version.
+    package var ids: [String]?
+    package var tag: String?
+    package var content: TemplateContent?
+    /// For a preview: a number or a tag, and a JSON object as text.
+    package var version, data: String?
+    package var by: String?
+
+    package init() {}
+}
+
+package struct SavedTemplate: Codable, Sendable {
+    package var template: TemplateVersion
+    /// False if the newest version was the same already.
+    package var changed: Bool
+    /// The old versions that were deleted to stay within the limit on versions.
+    package var deletedVersions: [Int]
+}
+
+/// `POST /api/v1/templates/preview`
+package struct TemplatePreview: Codable, Sendable {
+    package var subject, text, html: String?
+    /// The first few template variables that had no value.
+    package var missing: [String]
+    /// Whether a message with this data would be rejected because of the missing values.
+    package var rejected: Bool
+}

@@ -1,0 +1,169 @@
+internal import MailAPI
+package import NodeServices
+internal import Platform
+internal import Primitives
+internal import Submission
+internal import Templates
+
+/// Stored templates. Every node has all of them, so no other node is asked.
+package struct TemplateService: Service {
+    package let services: NodeServices
+    package let caller: Caller
+
+    package init(_ services: NodeServices, for caller: Caller) { (self.services, self.caller) = (services, caller) }
+
+    // These limits apply separately to each API key, and to the shared templates.
+    private static let maximumTemplates = 2000
+    private static let maximumTemplateBytes = 256 << 20
+    private static let maximumVersions = 20
+    private static let maximumIDs = 10
+
+    package func all() async throws(ServiceError) -> TemplatesAnswer {
+        guard let store = await services.relay.store() else { return TemplatesAnswer(templates: []) }
+        return TemplatesAnswer(templates: try await TemplateStore(store: store).all().newest)
+    }
+
+    package func find(_ name: String, version: String?, key: String?) async throws(ServiceError) -> TemplateAnswer {
+        let store = try await templateStore()
+        guard let entry = try await store.find(name, version: version, for: key) else {
+            throw Self.noTemplate(
+                name + (version.map { " with the version \($0)" } ?? ""), key)
+        }
+        return TemplateAnswer(
+            template: entry.version, content: try await store.content(of: entry),
+            versions: try await store.versions(of: entry.version.name, owner: entry.version.key).map(\.version))
+    }
+
+    package func add(_ asked: TemplateRequest) async throws(ServiceError) -> SavedTemplate {
+        try await services.waitForStore()
+        let store = try await templateStore()
+        let (name, content) = try await validate(asked, store)
+        let all = try await store.all(of: asked.key)
+        let (old, others) = (all.filter { $0.version.name == name }, all.newest.filter { $0.name != name })
+        let ids = asked.ids ?? old.first?.version.ids ?? []
+        for other in others {
+            guard let taken = ([name] + ids).first(where: { $0 == other.name || other.ids.contains($0) }) else {
+                continue
+            }
+            throw ServiceError(
+                "\(taken) already names the template \(other.name); choose another name or ID", .conflict)
+        }
+        if let newest = old.first, newest.version.ids == ids, newest.version.tag == asked.tag,
+            try await store.content(of: newest) == content
+        {
+            return SavedTemplate(template: newest.version, changed: false, deletedVersions: [])
+        }
+        let deleted = try Self.versionsToDelete(from: old, forTag: asked.tag)
+        let size = all.reduce(content.size) { $0 + $1.version.bytes } - deleted.reduce(0) { $0 + $1.version.bytes }
+        guard others.count < Self.maximumTemplates, size <= Self.maximumTemplateBytes else {
+            throw ServiceError(
+                "the limit of \(Self.maximumTemplates) templates or \(Self.maximumTemplateBytes >> 20) MiB for one key is "
+                    + "reached; remove a template first", .conflict)
+        }
+        let version = TemplateVersion(
+            name: name, key: asked.key, version: try await store.nextVersion(of: name, owner: asked.key), ids: ids,
+            tag: asked.tag, dialect: content.dialect, bytes: content.size, by: caller.name,
+            at: await services.state.time().rfc3339)
+        try await confirm(
+            try await store.add(version, content, deleting: deleted),
+            as: .init("\(version.subject), version \(version.version)"))
+        return SavedTemplate(template: version, changed: true, deletedVersions: deleted.map(\.version.version))
+    }
+
+    private func validate(_ asked: TemplateRequest, _ store: TemplateStore) async throws(ServiceError) -> (
+        String, TemplateContent
+    ) {
+        guard let name = asked.name, let content = asked.content else {
+            throw ServiceError("expected name and content")
+        }
+        let names = [name] + (asked.ids ?? []) + (asked.tag.map { [$0] } ?? [])
+        if let wrong = names.first(where: { !TemplateStore.isName($0) }) {
+            throw ServiceError(
+                "\"\(wrong.prefix(200))\": expected 1 to 128 bytes without slashes or control characters")
+        }
+        guard asked.ids?.count ?? 0 <= Self.maximumIDs else {
+            throw ServiceError("ids: expected at most \(Self.maximumIDs)")
+        }
+        if let key = asked.key, await !services.stored(SendingKey.self).contains(where: { $0.name == key }) {
+            throw ServiceError("no key is named \(key); see baton key list", .notFound)
+        }
+        guard content.layout != name else { throw ServiceError("layout: a template cannot be its own layout") }
+        let layout = try await layout(of: content, for: asked.key, store)
+        try await Self.onOwnThread { () throws(RequestError) in
+            try TemplateLibrary.validate(content, layout: layout)
+        }
+        return (name, content)
+    }
+
+    /// The oldest versions beyond the limit. The newest version with each tag stays, because applications ask for it.
+    private static func versionsToDelete(from old: [TemplateStore.Entry], forTag tag: String?) throws(ServiceError)
+        -> [TemplateStore.Entry]
+    {
+        var tags = Set(tag.map { [$0] } ?? [])
+        let unused = old.filter { entry in entry.version.tag.map { !tags.insert($0).inserted } ?? true }
+        let excess = max(0, old.count + 1 - maximumVersions)
+        guard excess <= unused.count else {
+            throw ServiceError(
+                "all \(maximumVersions) versions have their own tags; use one of those tags again", .conflict)
+        }
+        return unused.suffix(excess)
+    }
+
+    package func remove(_ name: String, key: String?) async throws(ServiceError) -> DoneAnswer {
+        try await services.waitForStore()
+        let store = try await templateStore()
+        let entries = try await store.versions(of: name, owner: key)
+        guard let newest = entries.first?.version else { throw Self.noTemplate(name, key) }
+        try await confirm(try await store.remove(entries), as: .init(newest.subject, count: entries.count))
+        return DoneAnswer(text: "the template \(newest.subject) is removed with all its versions")
+    }
+
+    /// Renders a stored template, or the content in the request.
+    package func preview(_ asked: TemplateRequest) async throws(ServiceError) -> TemplatePreview {
+        let store = try await templateStore()
+        var found = asked.content
+        if found == nil {
+            found = try await store.content(of: asked.name ?? "", version: asked.version, for: asked.key)
+        }
+        guard let content = found else { throw Self.noTemplate(asked.name ?? "", asked.key) }
+        let layout = try await layout(of: content, for: asked.key, store)
+        return try await Self.onOwnThread { () throws(RequestError) in
+            let data = try TemplateValue(json: asked.data ?? "{}", "data").members
+            let library = TemplateLibrary { name, _ in name == content.layout ? layout : content }
+            let (output, dialect) = try library.render(asked.name ?? "the template", version: nil, data, field: "")
+            return TemplatePreview(
+                subject: output.parts[.subject], text: output.parts[.text], html: output.parts[.html],
+                missing: output.missing, rejected: dialect.requiresValues && !output.missing.isEmpty)
+        }
+    }
+
+    private func layout(of content: TemplateContent, for key: String?, _ store: TemplateStore)
+        async throws(ServiceError)
+        -> TemplateContent?
+    {
+        guard let name = content.layout else { return nil }
+        return try await store.content(of: name, version: nil, for: key)
+    }
+
+    /// Parsing and rendering can take a second, which other requests must not wait for.
+    private static func onOwnThread<Value: Sendable>(_ work: @escaping @Sendable () throws(RequestError) -> Value)
+        async throws(ServiceError) -> Value
+    {
+        let thread = WorkThread("templates")
+        defer { thread.abandon() }
+        do { return try await thread.run { Result(catching: work) }.get() } catch { throw ServiceError(error.sentence) }
+    }
+
+    private func templateStore() async throws(ServiceError) -> TemplateStore {
+        TemplateStore(store: try await services.requireStore(for: "templates"))
+    }
+
+    private static func noTemplate(_ name: String, _ key: String?) -> ServiceError {
+        let text = key.map { "the key \($0) has no template \(name)" } ?? "there is no shared template \(name)"
+        return ServiceError("\(text); see baton template list, and select a key's template with --key", .notFound)
+    }
+}
+
+extension TemplateVersion {
+    fileprivate var subject: String { key.map { "\(name) of \($0)" } ?? name }
+}

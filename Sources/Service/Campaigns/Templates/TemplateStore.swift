@@ -1,0 +1,148 @@
+package import NodeServices
+internal import Primitives
+internal import Relay
+internal import SQLiteDatabase
+package import Store
+package import Templates
+
+/// The templates in the replicated store (`store.md`, 'Templates').
+package struct TemplateStore: Sendable {
+    package struct Entry: Sendable {
+        /// The store key of both the version entry and the content entry.
+        let key: String
+        let version: TemplateVersion
+    }
+
+    static let versions = "templates"
+    private static let contents = "template-contents"
+    private static let ids = "template-ids"
+    /// Keys count down from here, so that the newest version comes first.
+    private static let lastVersion = 999_999_999
+
+    let store: Store
+
+    package init(store: Store) { self.store = store }
+
+    /// The prefix of store keys. "all keys" marks shared templates; it cannot clash, because API key names have no spaces.
+    private static func prefix(_ owner: String?, _ name: String = "") -> String {
+        "\(owner ?? "all keys")\t" + (name.isEmpty ? "" : name + "\t")
+    }
+
+    /// By owner and name, newest first.
+    func all() async throws(ServiceError) -> [Entry] { try await entries(prefix: "") }
+
+    package func all(of owner: String?) async throws(ServiceError) -> [Entry] {
+        try await entries(prefix: TemplateStore.prefix(owner))
+    }
+
+    /// The versions of the owner's template with this name or ID, newest first.
+    package func versions(of name: String, owner: String?, limit: Int = .max) async throws(ServiceError) -> [Entry] {
+        guard TemplateStore.isName(name) else { return [] }
+        let named = try await entries(prefix: TemplateStore.prefix(owner, name), limit: limit)
+        guard named.isEmpty,
+            let target = try await store.bytes(TemplateStore.prefix(owner, name), in: TemplateStore.ids)
+        else {
+            return named
+        }
+        let found = try await entries(
+            prefix: TemplateStore.prefix(owner, String(decoding: target, as: UTF8.self)), limit: limit)
+        // Check that the template still has this ID, because stale entries stay in the ID index.
+        return found.first?.version.ids.contains(name) == true ? found : []
+    }
+
+    /// Resolves a template name for an API key: the key's own template, or else the shared one.
+    ///
+    /// - Parameter version: A tag or a number; nil for the newest.
+    func find(_ name: String, version: String?, for key: String?) async throws(ServiceError) -> Entry? {
+        for owner in key == nil ? [nil] : [key, nil] {
+            let entries = try await versions(of: name, owner: owner, limit: version == nil ? 1 : .max)
+            guard !entries.isEmpty else { continue }
+            guard let version else { return entries[0] }
+            return entries.first { $0.version.tag == version }
+                ?? entries.first { String($0.version.version) == version }
+        }
+        return nil
+    }
+
+    package func content(of name: String, version: String?, for key: String?) async throws(ServiceError)
+        -> TemplateContent?
+    {
+        guard let entry = try await find(name, version: version, for: key) else { return nil }
+        return try await content(of: entry)
+    }
+
+    func content(of entry: Entry) async throws(ServiceError) -> TemplateContent {
+        guard let content: TemplateContent = try await store.value(entry.key, in: TemplateStore.contents) else {
+            throw ServiceError(
+                "the template \(entry.version.name) has not reached this node yet; try again", .unavailable)
+        }
+        return content
+    }
+
+    /// Counts removed versions too, so a number is not used again.
+    func nextVersion(of name: String, owner: String?) async throws(ServiceError) -> Int {
+        let prefix = TemplateStore.prefix(owner, name)
+        let first = try await store.query { file throws(DatabaseError) in
+            try file.keys(in: TemplateStore.versions, after: prefix, limit: 1)
+        }
+        let position = first.first?.removing(prefix: prefix)?.split(atFirst: " ").flatMap {
+            UInt32($0.before).map(Int.init)
+        }
+        return position.map { TemplateStore.lastVersion - $0 + 1 } ?? 1
+    }
+
+    func add(_ version: TemplateVersion, _ content: TemplateContent, deleting old: [Entry]) async throws(ServiceError)
+        -> RecordOutcome
+    {
+        // Two nodes may give the same number to different versions, so a random suffix keeps their keys distinct.
+        let key =
+            TemplateStore.prefix(version.key, version.name) + "\(TemplateStore.lastVersion - version.version) "
+            + String(UInt32.random(in: 0 ... .max), radix: 16)
+        let ids = version.ids.map {
+            StoreEntry(
+                collection: TemplateStore.ids, key: TemplateStore.prefix(version.key, $0),
+                value: Array(version.name.utf8))
+        }
+        // The content comes first in the log, so other nodes have it when they see the version.
+        let entries = try [
+            StoreEntry(key, in: TemplateStore.contents, json: content),
+            StoreEntry(key, in: TemplateStore.versions, json: version),
+        ]
+        guard entries[0].value.count <= StoreEntry.maximumValue else {
+            throw ServiceError("the template takes more than \(StoreEntry.maximumValue) bytes as JSON; shorten it")
+        }
+        return try await store.save(entries + ids + TemplateStore.removals(old))
+    }
+
+    func remove(_ entries: [Entry]) async throws(ServiceError) -> RecordOutcome {
+        try await store.save(TemplateStore.removals(entries))
+    }
+
+    static func isName(_ text: String) -> Bool {
+        (1...128).contains(text.utf8.count) && !text.unicodeScalars.contains { $0.isTerminalControl || $0 == "/" }
+    }
+
+    private static func removals(_ entries: [Entry]) -> [StoreEntry] {
+        entries.flatMap { entry in [versions, contents].map { StoreEntry(removing: entry.key, in: $0) } }
+    }
+
+    private func entries(prefix: String, limit: Int = .max) async throws(ServiceError) -> [Entry] {
+        try await store.entries(in: TemplateStore.versions, prefix: prefix, limit: limit).map {
+            entry throws(ServiceError) in
+            let version: TemplateVersion = try entry.decoded()
+            // Validate the size, because a restored backup can contain arbitrary numbers.
+            guard UInt32(exactly: version.bytes) != nil else {
+                throw ServiceError("the stored size of the template \(version.name) is out of range", .failed)
+            }
+            return Entry(key: entry.key, version: version)
+        }
+    }
+}
+
+extension [TemplateStore.Entry] {
+    /// The newest version of each template, from a list that is sorted as the store returns it.
+    package var newest: [TemplateVersion] {
+        var seen: Set<[String?]> = []
+        return map(\.version).filter { seen.insert([$0.key, $0.name]).inserted }
+    }
+}

@@ -1,0 +1,318 @@
+internal import Node
+internal import NodeServices
+internal import Primitives
+
+/// What is wrong with the cluster as a whole, by its merged status. Each node reports its own problems
+/// (`Node/Status/NodeProblems.swift`).
+package struct ClusterProblems {
+    /// In seconds. A larger offset makes timestamps and schedules visibly wrong. Ownership does not depend on wall clocks.
+    package static let clockTolerance = 5.0
+
+    private let status: StatusAnswer
+    private let down: [StatusAnswer.NodeAnswer]
+    private let live: [StatusAnswer.NodeAnswer]
+
+    init(_ status: StatusAnswer) {
+        self.status = status
+        down = status.nodes.filter { !$0.alive }
+        live = status.nodes.filter(\.alive)
+    }
+
+    var problems: [ProblemAnswer] {
+        let availability = [tooFew, noMajority].compactMap { $0 } + down.map(nodeDown) + [ownerless].compactMap { $0 }
+        let connectivity = [silent, partition, clock].compactMap { $0 }
+        let copies = [lacking, singleCopies, noneMayFail].compactMap { $0 }
+        let people =
+            status.drainedNodes.filter { name in status.nodes.contains { $0.name == name } }.map(drained)
+            + status.disabledUpstreams.map(upstreamOff)
+        return availability + connectivity + copies + people + RuleProblems(status.rules ?? []).problems
+            + [versions, configurations].compactMap { $0 }
+    }
+
+    private func problem(
+        _ kind: Problem.Kind, _ severity: Problem.Severity, _ summary: String, effect: String, baton: String,
+        you: String, nodes: [String], subject: String? = nil
+    ) -> ProblemAnswer {
+        ProblemAnswer(
+            Problem(
+                kind, severity: severity, subject: subject, summary: summary, effect: effect, baton: baton, you: you),
+            nodes: nodes)
+    }
+
+    // MARK: Availability
+
+    private var tooFew: ProblemAnswer? {
+        let copies = status.copies
+        guard copies.nodes < copies.wanted else { return nil }
+        return problem(
+            .tooFewNodes, .degraded, "\(copies.nodes) of \(copies.wanted) nodes are known",
+            effect: status.ready
+                ? "open journals still accept mail; once they are full, no new one can be opened (451)"
+                : "no mail is accepted (451) until this node has connected to \(copies.wanted - copies.nodes) more",
+            baton: "keeps trying the addresses in cluster.peers, and opens journals once enough nodes have joined",
+            you: "start the other nodes; if they are already running: baton doctor", nodes: [status.from])
+    }
+
+    private var noMajority: ProblemAnswer? {
+        let copies = status.copies
+        guard !copies.majority, copies.nodes >= copies.wanted else { return nil }
+        let names = down.map(\.name)
+        return problem(
+            .noMajority, .degraded,
+            "\(copies.liveNodes) of \(copies.nodes) nodes respond, but \(copies.needed) are needed",
+            effect: "no mail is accepted (451) or delivered; accepted mail is not lost",
+            baton: "keeps its queue, keeps trying the other nodes, and resumes automatically when one returns",
+            you: "start \(list(names, "or")): systemctl start baton  ·  if they are already running: "
+                + "baton doctor  ·  if their disks are permanently lost: baton journal salvage", nodes: names)
+    }
+
+    private func nodeDown(_ node: StatusAnswer.NodeAnswer) -> ProblemAnswer {
+        let name = node.name
+        var why: [String] = []
+        if let silent = node.silentSeconds, let time = WallTime(rfc3339: status.time) {
+            let last = (time + .milliseconds(-Int64(silent * 1000))).rfc3339
+            why.append("last seen \(last.dropFirst(11).prefix(8))Z")
+        }
+        if node.provedDead { why.append("its port refuses connections") }
+        let since =
+            node.silentSeconds.map { "has been unreachable for \(Duration.seconds($0).short)" }
+            ?? "has not been seen yet"
+        let copies = status.copies
+        let effect: String
+        if copies.wanted == 1 {
+            effect = "the mail that it accepted waits on its disk (cluster.replicas is 1)"
+        } else if !copies.majority {
+            effect = "too few nodes are left: see no-majority"
+        } else {
+            let lacking = copies.fewest < copies.wanted ? "\(copies.fewest) copies instead of \(copies.wanted); " : ""
+            let others = live.map(\.name)
+            effect =
+                lacking
+                + (copies.mayFail > 0
+                    ? "\(copies.mayFail) more may fail"
+                    : "if \(others.count > 3 ? "one more" : list(others, "or")) fails too, "
+                        + "mail is refused (451) until a node returns")
+        }
+        let heirs = Set(status.takeovers.filter { $0.from == name }.map(\.to)).sorted()
+        let moved = heirs.isEmpty ? "" : "moved \(name)'s leases to \(list(heirs, "and")); "
+        return problem(
+            .nodeDown, .degraded, "\(name) \(since)\(why.isEmpty ? "" : " (\(why.joined(separator: "; ")))")",
+            effect: effect, baton: "\(moved)\(name) catches up automatically when it returns",
+            you: "restart it: systemctl start baton (on \(name))  ·  "
+                + "if permanently lost: baton node forget \(name)",
+            nodes: [name])
+    }
+
+    private var ownerless: ProblemAnswer? {
+        let journals = status.journals.filter { $0.owner == nil && $0.unfinished > 0 && $0.copies.count > 1 }
+        // Without a majority no journal has an owner, and `no-majority` says so.
+        guard status.copies.majority, !journals.isEmpty else { return nil }
+        let messages = journals.reduce(0) { $0 + $1.unfinished }
+        return problem(
+            .journalOwnerless, .degraded, "\(journals.count) of \(status.journals.count) journals have no owner",
+            effect: "their \(messages) messages are delayed",
+            baton: "takes them over as soon as a majority of their replicas responds, usually within seconds",
+            you: "if this persists, start the nodes whose copies baton journals lists as missing  ·  "
+                + "if those disks are permanently lost: baton journal salvage", nodes: [])
+    }
+
+    // MARK: Connectivity
+
+    private var silent: ProblemAnswer? {
+        let names = live.map(\.name).filter(status.silent.contains)
+        guard !names.isEmpty else { return nil }
+        return problem(
+            .noAnswer, .warning,
+            "\(list(names, "and")) \(names.count == 1 ? "is" : "are") alive but did not respond in time",
+            effect: "these figures omit the journals that \(names.count == 1 ? "it owns" : "they own")",
+            baton: "continues normally; mail is not affected",
+            you: "try again; if this persists: baton doctor", nodes: names)
+    }
+
+    /// Pairs of live nodes that cannot reach each other.
+    private var partition: ProblemAnswer? {
+        let answered = Set(status.nodes.filter { $0.upSeconds != nil }.map(\.name))
+        var cuts: [String] = []
+        for node in live {
+            let blind = answered.subtracting(node.seenBy).subtracting([node.name]).sorted()
+            if !blind.isEmpty { cuts.append("\(list(blind, "and")) cannot reach \(node.name)") }
+        }
+        guard !cuts.isEmpty else { return nil }
+        return problem(
+            .partition, .warning, cuts.joined(separator: "; "),
+            effect: "journals may change owner, and may commit with fewer copies",
+            baton: "prevents duplicate deliveries: a node that cannot renew its lease stops delivering",
+            you: "check the network between these nodes: baton doctor", nodes: [])
+    }
+
+    private var clock: ProblemAnswer? {
+        let off = live.filter { abs($0.clockOffsetSeconds ?? 0) > ClusterProblems.clockTolerance }
+        guard !off.isEmpty else { return nil }
+        let words = off.map { node in
+            let offset = node.clockOffsetSeconds ?? 0
+            let far = Duration.seconds(abs(offset).rounded()).short
+            return "\(node.name) is \(far) \(offset > 0 ? "ahead of" : "behind") \(status.from)"
+        }
+        return problem(
+            .clock, .warning, words.joined(separator: ", "),
+            effect: "timestamps in mail, logs and traces are wrong, and retries may run early after a takeover",
+            baton: "does not use the wall clock for leases, so no mail is lost or sent twice",
+            you: "find the wrong clock: timedatectl (on each node)", nodes: off.map(\.name))
+    }
+
+    // MARK: Copies
+
+    private var lacking: ProblemAnswer? {
+        let journals = status.journals.filter(\.isLackingCopy)
+        guard !journals.isEmpty else { return nil }
+        let lost = Set(journals.flatMap(\.copies).filter(\.lost).map(\.node)).sorted()
+        let messages = journals.reduce(0) { $0 + $1.unfinished }
+        let fewest = journals.map { journal in journal.copies.count { !$0.lost } }.min() ?? 0
+        let left = journals.reduce(0) { $0 + $1.committed - min($1.committed, $1.joining?.acknowledged ?? 0) }
+        let canHeal = status.copies.liveNodes >= status.copies.wanted
+        let lostThem = "lost a copy with the former disk of \(list(lost, "and"))"
+        return problem(
+            .copyLacking, .warning,
+            canHeal
+                ? "healing: \(journals.count) of \(count(status.journals.count, "journal")), \(ByteCount(bytes: left)) to go; "
+                    + "they \(lostThem)" : "\(count(journals.count, "journal")) \(lostThem)",
+            effect:
+                "\(count(messages, "message")) in them \(messages == 1 ? "has" : "have") \(count(fewest, "copy", "copies"))",
+            baton: canHeal
+                ? "rebuilds the lost copies"
+                : "rebuilds the lost copies once \(status.copies.wanted) nodes are available",
+            you: "before stopping another node: baton wait --for can-lose-one", nodes: lost)
+    }
+
+    private var singleCopies: ProblemAnswer? {
+        let journals = status.journals.filter { $0.copies.count == 1 && $0.unfinished > 0 }
+        guard status.copies.wanted > 1, !journals.isEmpty else { return nil }
+        let messages = journals.reduce(0) { $0 + $1.unfinished }
+        return problem(
+            .singleCopy, .warning,
+            "\(count(journals.count, "journal")) with a single copy, created before other nodes joined",
+            effect: "\(count(messages, "message")) would be lost with that disk",
+            baton: "fully replicates new mail, and retires the old journals as their messages leave the queue",
+            you: "list them: baton journals --lacking", nodes: Set(journals.compactMap(\.owner)).sorted())
+    }
+
+    /// Every node is alive, yet some journal depends on all of its remaining copies. `node-down` covers the other case.
+    private var noneMayFail: ProblemAnswer? {
+        let copies = status.copies
+        guard copies.nodes >= max(3, copies.wanted), copies.mayFail == 0, down.isEmpty else { return nil }
+        let isConfigured = copies.wanted < 3
+        return problem(
+            .noneMayFail, .degraded,
+            isConfigured
+                ? "cluster.replicas is \(copies.wanted), so no node may fail"
+                : "only \(copies.fewest) of \(copies.wanted) copies of some journals are up to date",
+            effect: "mail stops if a node with one of the remaining copies fails",
+            baton: isConfigured
+                ? "keeps the configured number of copies" : "updates the other copies as soon as it can",
+            you: isConfigured
+                ? "set cluster.replicas to 3 on every node"
+                : "find the copies that lag: baton journals  ·  before stopping a node: baton wait --for can-lose-one",
+            nodes: [])
+    }
+
+    // MARK: Operator actions
+
+    private func drained(_ name: String) -> ProblemAnswer {
+        problem(
+            .nodeDrained, .warning, "\(name) was drained by an operator and is out of service",
+            effect: "the other nodes handle its mail; it still stores its copies",
+            baton: "keeps it drained, even after a restart",
+            you: "when maintenance is finished: baton resume \(name)", nodes: [name])
+    }
+
+    private func upstreamOff(_ name: String) -> ProblemAnswer {
+        problem(
+            .upstreamOff, .warning, "\(name) was disabled by an operator",
+            effect: "its mail uses other upstreams, or waits",
+            baton: "keeps it disabled on all nodes, even after a restart", you: "baton upstreams enable \(name)",
+            nodes: [],
+            subject: name)
+    }
+
+    private var versions: ProblemAnswer? {
+        let versions = Set(live.compactMap(\.version))
+        guard versions.count > 1 else { return notFinalized }
+        let words = versions.sorted().map { version in
+            "\(version) on \(list(live.filter { $0.version == version }.map(\.name), "and"))"
+        }
+        return problem(
+            .versionSkew, .warning, "nodes run different versions: \(words.joined(separator: ", "))",
+            effect: "data formats that the older nodes cannot read are not used",
+            baton: "uses the protocol version that all nodes support",
+            you: "finish the upgrade one node at a time; baton drain --check shows when the next can stop",
+            nodes: live.map(\.name))
+    }
+
+    private var notFinalized: ProblemAnswer? {
+        guard let version = status.version, version.newest > version.active else { return nil }
+        // A new cluster finalizes itself within seconds, unless cluster.peers lists a node that never appears.
+        if version.automatic == true, live.contains(where: { $0.upSeconds ?? .infinity < 60 }) { return nil }
+        let kept = version.keptBackBy
+        return problem(
+            .versionSkew, .warning,
+            "version \(version.newest) is not in use yet: the nodes write version \(version.active)",
+            effect: "features that need the new data formats are off; older builds can still start with this data",
+            baton: "writes nothing that older builds cannot read",
+            you: kept.isEmpty
+                ? "once you no longer need to downgrade: baton cluster finalize \(version.newest)"
+                : "upgrade \(list(kept, "and")), or remove nodes that no longer exist: baton node forget",
+            nodes: live.map(\.name))
+    }
+
+    private var configurations: ProblemAnswer? {
+        let reported = live.filter { !$0.configuration.isEmpty }
+        // Different versions compute different digests of the same configuration.
+        let byVersion = reported.map { node in reported.filter { $0.version == node.version } }
+        guard let known = byVersion.first(where: { Set($0.map(\.configuration)).count > 1 }) else { return nil }
+        func difference(_ digest: (StatusAnswer.NodeAnswer) -> String?) -> String? {
+            let groups = Dictionary(grouping: known, by: digest).values.map { $0.map(\.name) }
+            let sorted = groups.sorted { ($1.count, $0[0]) < ($0.count, $1[0]) }
+            return groups.count > 1 ? sorted.map { list($0, "and") }.joined(separator: " versus ") : nil
+        }
+        let sections = Set(known.flatMap { ($0.configurationSections ?? [:]).keys }).sorted()
+        let differences = sections.compactMap { section in
+            difference { $0.configurationSections?[section] }.map { "\(section) (\($0))" }
+        }
+        return problem(
+            .configurationSkew, .warning,
+            "the configuration differs between nodes: "
+                + (differences.isEmpty ? difference(\.configuration) ?? "" : differences.joined(separator: "; ")),
+            effect: "what happens to a message depends on which node accepts or owns it",
+            baton: "uses each node's own configuration file",
+            you: "make the files match, then run baton reload on each node; restart any node that shows restart-needed",
+            nodes: known.map(\.name))
+    }
+
+    // MARK: Words
+
+    private func count(_ number: Int, _ one: String, _ many: String? = nil) -> String {
+        "\(number) \(number == 1 ? one : many ?? one + "s")"
+    }
+
+    /// `a, b and c`.
+    private func list(_ names: [String], _ last: String) -> String {
+        guard names.count > 1 else { return names.first ?? "the others" }
+        return names.dropLast().joined(separator: ", ") + " \(last) " + names[names.count - 1]
+    }
+}
+
+extension Problem {
+    /// A peer connects to the cluster's port and is rejected.
+    static func refused(_ peer: NodeFacts.RefusedPeer) -> Problem {
+        if peer.isNameTaken {
+            return Problem(
+                .nodeNameTaken, severity: .warning, subject: peer.reason, summary: "\(peer.address): \(peer.reason)",
+                effect: "one of the two nodes with this name is excluded from the cluster",
+                baton: "uses the one that connected first", you: "give the other node a unique node.name")
+        }
+        return Problem(
+            .peerRefused, severity: .warning, subject: peer.reason, summary: "\(peer.address): \(peer.reason)",
+            effect: "this node cannot communicate with that peer", baton: "retries every second",
+            you: peer.remedy.isEmpty ? "fix the cause given above; run baton doctor on both nodes" : peer.remedy)
+    }
+}

@@ -1,0 +1,34 @@
+package import Node
+package import Primitives
+package import Relay
+
+extension HistoryCondition {
+    /// How long the warning stays after trimming. Trimming usually ends the disk shortage, which would otherwise go unnoticed.
+    private static let trimmingShownFor = Duration.hours(1)
+
+    package func problems(at now: WallTime) -> [Problem] {
+        var problems: [Problem] = []
+        if let trimmed, now - trimmed.at < HistoryCondition.trimmingShownFor {
+            problems.append(
+                Problem(
+                    .historyTrimmed, severity: .warning,
+                    summary:
+                        "disk space is short: finished messages were dropped from the history, up to \(trimmed.file)",
+                    effect: "this node cannot find those messages, or report them by domain or sender",
+                    baton: "drops the oldest days first, and keeps the totals and all unfinished messages",
+                    you: "free disk space or enlarge the disk: df -h"))
+        }
+        if !quarantined.isEmpty {
+            let names = Set(quarantined.map(\.original)).sorted().joined(separator: ", ")
+            problems.append(
+                Problem(
+                    .historyDamaged, severity: .warning, summary: "damaged history files were quarantined: \(names)",
+                    effect: "find and report may be incomplete for those days; other days are not affected",
+                    baton: "fetches those days from other nodes; a single node rebuilds what its journals still have",
+                    you:
+                        "check the disk; if no other node has those days, delete history/damaged-* in the data directory"
+                ))
+        }
+        return problems
+    }
+}

@@ -1,0 +1,74 @@
+/// Merges the nodes' views into one entry for each journal: the owner's, or the replicas' where no owner answered.
+struct JournalMerge {
+    private let reports: [StatusAnswer]
+    private let alive: Set<String>
+    /// The journals that each reporting node says it owns.
+    private var owned: [String: Set<String>] = [:]
+
+    init(_ reports: [StatusAnswer], alive: Set<String>) {
+        self.reports = reports
+        self.alive = alive
+        for report in reports { owned[report.from] = Set(report.journals.filter { $0.owner == report.from }.map(\.id)) }
+    }
+
+    var journals: [StatusAnswer.JournalAnswer] {
+        var merged: [String: StatusAnswer.JournalAnswer] = [:]
+        var disks: [String: String] = [:]
+        for report in reports {
+            for node in report.nodes where node.name == report.from { disks[node.name] = node.disk }
+        }
+        for report in reports {
+            for journal in report.journals {
+                guard let known = merged[journal.id] else {
+                    merged[journal.id] = journal
+                    continue
+                }
+                merged[journal.id] = JournalMerge.better(known, journal)
+            }
+        }
+        return merged.values.map { settled($0, disks) }.sorted { $0.id < $1.id }
+    }
+
+    /// The view of the owner with the highest epoch is preferred, then a claimant's, then a replica's.
+    private static func better(
+        _ a: StatusAnswer.JournalAnswer, _ b: StatusAnswer.JournalAnswer
+    ) -> StatusAnswer.JournalAnswer {
+        func rank(_ journal: StatusAnswer.JournalAnswer) -> (Int, UInt64) {
+            switch journal.state {
+            case "open", "sealed": (4, journal.epoch)
+            case "taking over": (3, journal.epoch)
+            case "claiming": (2, journal.epoch)
+            case "blind": (0, journal.epoch)
+            default: (1, journal.epoch)
+            }
+        }
+        let (best, other) = rank(a) >= rank(b) ? (a, b) : (b, a)
+        var result = best
+        if result.owner == nil { result.owner = other.owner }
+        // Between views of equal rank, take the higher count, because one replica may lag.
+        if rank(best).0 == rank(other).0 { result.unfinished = max(best.unfinished, other.unfinished) }
+        return result
+    }
+
+    /// Whether the supposed owner's own report does not claim the journal, which means that it has released it.
+    private func disowns(_ owner: String, _ id: String) -> Bool { owned[owner]?.contains(id) == false }
+
+    /// Takes each node's disk from its own report, and drops an owner that is not alive.
+    private func settled(
+        _ journal: StatusAnswer.JournalAnswer, _ disks: [String: String]
+    ) -> StatusAnswer.JournalAnswer {
+        var journal = journal
+        if let owner = journal.owner, !alive.contains(owner) || disowns(owner, journal.id) { journal.owner = nil }
+        for index in journal.copies.indices {
+            let copy = journal.copies[index]
+            if let disk = disks[copy.node], !disk.isEmpty { journal.copies[index].lost = disk != copy.disk }
+            journal.copies[index].alive = alive.contains(copy.node) && !journal.copies[index].lost
+        }
+        return journal
+    }
+}
+
+extension StatusAnswer.JournalAnswer {
+    /// Whether the disk of one of its copies is permanently lost.
+    package var isLackingCopy: Bool { copies.contains { $0.lost } }
+}

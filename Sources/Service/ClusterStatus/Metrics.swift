@@ -1,0 +1,339 @@
+package import EventStore
+package import Node
+package import NodeServices
+internal import Primitives
+package import SendingAPI
+
+/// The Prometheus text format (0.0.4). Only this node's own figures, so that `sum()` over nodes is right; never a recipient,
+/// a domain or an id as a label. Names are stable.
+package struct Metrics {
+    private var text = ""
+
+    /// `view` is the cluster as this node sees it; `clocks` has the seconds by which each peer's clock is ahead.
+    package static func render(
+        _ status: NodeStatus, _ facts: NodeFacts, _ view: StatusAnswer, clocks: [String: Double],
+        requests: [RequestCounts.Key: UInt64], events: EventLog.Counts? = nil
+    ) -> String {
+        var metrics = Metrics()
+        metrics.messages(status, facts)
+        metrics.requests(requests)
+        metrics.events(events)
+        metrics.queue(status, ownQueue(status, facts, view))
+        metrics.times(status, facts)
+        metrics.upstreams(status)
+        metrics.cluster(status, facts, view, clocks)
+        metrics.machine(status, facts, view)
+        return metrics.text
+    }
+
+    private mutating func messages(_ status: NodeStatus, _ facts: NodeFacts) {
+        header("baton_messages_accepted_total", "counter", "Messages accepted with 250 since the process started.")
+        sample("baton_messages_accepted_total", [], Double(status.counters.accepted))
+        header(
+            "baton_messages_repeated_total", "counter",
+            "Duplicate submissions from clients that missed the first 250; each is delivered once.")
+        sample("baton_messages_repeated_total", [], Double(status.counters.repeated))
+        header("baton_smtp_refusals_total", "counter", "Client commands and messages rejected, by code and reason.")
+        for (key, count) in facts.refusals.sorted(by: { ($0.key.code, $0.key.reason) < ($1.key.code, $1.key.reason) }) {
+            sample("baton_smtp_refusals_total", [("code", String(key.code)), ("reason", key.reason)], Double(count))
+        }
+        results(status.counters.results)
+        header(
+            "baton_feedback_total", "counter",
+            "Feedback events received after an upstream's 250, by upstream and event.")
+        let heard = facts.feedback.sorted { ($0.key.upstream, $0.key.event) < ($1.key.upstream, $1.key.event) }
+        for (key, count) in heard {
+            sample("baton_feedback_total", [("upstream", key.upstream), ("event", key.event)], Double(count))
+        }
+        header("baton_takeovers_total", "counter", "Journals claimed, at startup or from other nodes.")
+        sample("baton_takeovers_total", [], Double(status.counters.takeovers))
+        header(
+            "baton_uncertain_total", "counter", "Recipients that may have been delivered without a recorded outcome.")
+        sample("baton_uncertain_total", [], Double(status.counters.uncertain))
+        header(
+            "baton_suppressed_total", "counter",
+            "Recipients refused or failed because they are on the suppression list.")
+        sample("baton_suppressed_total", [], Double(status.counters.suppressed))
+        header("baton_bounces_dropped_total", "counter", "Bounces dropped because they could not be delivered.")
+        sample("baton_bounces_dropped_total", [], Double(status.counters.bouncesDropped))
+    }
+
+    private mutating func requests(_ counts: [RequestCounts.Key: UInt64]) {
+        header("baton_api_requests_total", "counter", "Requests to the sending API, by API and HTTP status.")
+        for (key, count) in counts.sorted(by: { ($0.key.api, $0.key.status) < ($1.key.api, $1.key.status) }) {
+            sample("baton_api_requests_total", [("api", key.api), ("status", String(key.status))], Double(count))
+        }
+    }
+
+    private mutating func events(_ counts: EventLog.Counts?) {
+        for (name, help, count) in [
+            ("baton_webhook_events_delivered_total", "Events that this node delivered to webhooks.", counts?.delivered),
+            ("baton_webhook_events_dropped_total", "Events that webhooks did not accept in time.", counts?.dropped),
+            ("baton_events_lost_total", "Events that this node could not store.", counts?.lost),
+        ] {
+            header(name, "counter", help)
+            sample(name, [], Double(count ?? 0))
+        }
+    }
+
+    private mutating func results(_ counts: [NodeCounters.ResultKey: UInt64]) {
+        header(
+            "baton_results_total", "counter", "Delivery results per recipient, by upstream, provider, status and class."
+        )
+        let named = Metrics.largest(counts.map { ($0.key.provider, Double($0.value)) })
+        var sums: [NodeCounters.ResultKey: UInt64] = [:]
+        for (key, count) in counts {
+            var key = key
+            if !named.contains(key.provider) { key.provider = "other" }
+            sums[key, default: 0] += count
+        }
+        let sorted = sums.sorted {
+            ($0.key.upstream, $0.key.provider, $0.key.status, $0.key.replyClass)
+                < ($1.key.upstream, $1.key.provider, $1.key.status, $1.key.replyClass)
+        }
+        for (key, count) in sorted {
+            let labels = [
+                ("upstream", key.upstream), ("provider", key.provider), ("status", key.status),
+                ("class", key.replyClass),
+            ]
+            sample("baton_results_total", labels, Double(count))
+        }
+    }
+
+    /// The most providers that get their own label; the rest count as `other`.
+    private static let maximumProviders = 50
+
+    private static func largest(_ parts: [(provider: String, count: Double)]) -> Set<String> {
+        var sums: [String: Double] = [:]
+        for (provider, count) in parts { sums[provider, default: 0] += count }
+        let order = sums.sorted { ($1.value, $0.key) < ($0.value, $1.key) }
+        return Set(order.prefix(maximumProviders).map(\.key))
+    }
+
+    /// Every replica reports the messages of a journal without an owner; only the first one counts them in its metrics.
+    private static func ownQueue(_ status: NodeStatus, _ facts: NodeFacts, _ view: StatusAnswer) -> QueueStatus {
+        var queue = status.queue
+        let others = view.journals.filter { journal in
+            let first = journal.copies.filter { $0.alive && !$0.lost }.map(\.node).min()
+            return journal.owner == nil && first ?? facts.name < facts.name
+        }
+        queue.leaveOut(others.reduce(0) { $0 + $1.unfinished })
+        return queue
+    }
+
+    private mutating func queue(_ status: NodeStatus, _ queue: QueueStatus) {
+        header("baton_queue_messages", "gauge", "Queued messages by state.")
+        let states = [
+            ("due", queue.due), ("sending", queue.sending), ("retrying", queue.retrying),
+            ("waiting_for_upstream", queue.waitingForUpstream), ("held", queue.held),
+            ("scheduled", queue.scheduled), ("cancelled", queue.cancelled ?? 0),
+        ]
+        for (state, count) in states { sample("baton_queue_messages", [("state", state)], Double(count)) }
+        header("baton_queue_bytes", "gauge", "Total size of queued messages in bytes.")
+        sample("baton_queue_bytes", [], Double(queue.bytes))
+        header(
+            "baton_queue_oldest_seconds", "gauge",
+            "Age of the oldest message (any), and the longest wait of a message that is due (due).")
+        let oldest = max(0, queue.oldest?.ageSeconds ?? 0)
+        sample("baton_queue_oldest_seconds", [("state", "any")], oldest)
+        sample("baton_queue_oldest_seconds", [("state", "due")], queue.oldestDueSeconds ?? 0)
+    }
+
+    private mutating func times(_ status: NodeStatus, _ facts: NodeFacts) {
+        histogram(
+            "baton_accept_seconds", "Time from a message's last byte to the 250 reply.", status.counters.acceptTime)
+        histogram("baton_sync_seconds", "Duration of each disk write and sync.", facts.syncTime)
+        histogram(
+            "baton_time_to_send_seconds", "Time from acceptance to an upstream's 250 reply.", status.counters.timeToSend
+        )
+    }
+
+    private mutating func upstreams(_ status: NodeStatus) {
+        header("baton_upstream_up", "gauge", "Whether an upstream accepts mail.")
+        for upstream in status.upstreams {
+            // An upstream that fails only some mail counts as up, so that it triggers no outage alert. Other metrics cover it.
+            let failsInPart = upstream.state == .partial && upstream.trouble != nil && upstream.downAt.isEmpty
+            let isUp = upstream.state == .up || upstream.state == .ramping || failsInPart
+            sample("baton_upstream_up", [("upstream", upstream.name)], isUp ? 1 : 0)
+        }
+        header("baton_upstream_connections", "gauge", "Open connections to an upstream.")
+        for upstream in status.upstreams {
+            sample("baton_upstream_connections", [("upstream", upstream.name)], Double(upstream.connections))
+        }
+        header("baton_upstream_limit_used_ratio", "gauge", "Fraction of an upstream's limit that is in use, by limit.")
+        for upstream in status.upstreams {
+            let share = Double(upstream.connections) / Double(max(1, upstream.maximumConnections))
+            sample(
+                "baton_upstream_limit_used_ratio", [("upstream", upstream.name), ("limit", "connections")], share)
+            for limit in upstream.limits where limit.limit > 0 && limit.name != "connections" {
+                sample(
+                    "baton_upstream_limit_used_ratio", [("upstream", upstream.name), ("limit", limit.name)],
+                    limit.used / limit.limit)
+            }
+        }
+        trouble(status.upstreams)
+        trust(status.trust)
+    }
+
+    private mutating func trouble(_ upstreams: [UpstreamStatus]) {
+        header("baton_upstream_failure_ratio", "gauge", "Fraction of a failing upstream's transactions that fail.")
+        for upstream in upstreams {
+            sample("baton_upstream_failure_ratio", [("upstream", upstream.name)], upstream.trouble?.failureShare ?? 0)
+        }
+        header("baton_upstream_delay_seconds", "gauge", "Time that a slow upstream takes to reply; 0 unless slow.")
+        for upstream in upstreams {
+            sample("baton_upstream_delay_seconds", [("upstream", upstream.name)], upstream.trouble?.delaySeconds ?? 0)
+        }
+        header("baton_upstream_ejected", "gauge", "Whether an upstream is ejected for some or all mail.")
+        for upstream in upstreams {
+            let isEjected = upstream.trouble?.ejectedFor.isEmpty == false
+            sample("baton_upstream_ejected", [("upstream", upstream.name)], isEjected ? 1 : 0)
+        }
+        header("baton_upstream_failure_info", "gauge", "1 for the codes of a failing upstream's last failure.")
+        for upstream in upstreams {
+            guard let trouble = upstream.trouble else { continue }
+            let codes = Metrics.codes(of: trouble.reply ?? "")
+            sample("baton_upstream_failure_info", [("upstream", upstream.name), ("reply", codes)], 1)
+        }
+        header("baton_upstream_failovers_total", "counter", "Times that mail left a failing or slow upstream.")
+        for upstream in upstreams {
+            for (other, count) in (upstream.failovers ?? [:]).sorted(by: { $0.key < $1.key }) {
+                sample("baton_upstream_failovers_total", [("upstream", upstream.name), ("to", other)], Double(count))
+            }
+        }
+    }
+
+    /// A reply's code and enhanced code, such as `451 4.3.0`, or `none`. Its text would make the label unbounded.
+    private static func codes(of reply: String) -> String {
+        func isNumber(_ text: Substring) -> Bool {
+            (1...3).contains(text.utf8.count) && text.utf8.allSatisfy { (0x30...0x39).contains($0) }
+        }
+        let words = reply.split(separator: " ", maxSplits: 2)
+        guard let code = words.first, isNumber(code) else { return "none" }
+        guard words.count > 1 else { return String(code) }
+        let parts = words[1].split(separator: ".", omittingEmptySubsequences: false)
+        return parts.count == 3 && parts.allSatisfy(isNumber) ? "\(code) \(words[1])" : String(code)
+    }
+
+    /// Trust scores (0 to 100) of the upstream and provider pairs with bad results. Fully trusted pairs are omitted.
+    private mutating func trust(_ pairs: [NodeStatus.PairTrust]) {
+        header("baton_trust", "gauge", "Trust score of an upstream at a mailbox provider, 0 to 100; omitted at 100.")
+        let named = Metrics.largest(pairs.map { ($0.provider, Double(100 - $0.trust)) })
+        var lowest: [String: [String: Int]] = [:]
+        for pair in pairs {
+            let provider = named.contains(pair.provider) ? pair.provider : "other"
+            lowest[pair.upstream, default: [:]][provider] = min(
+                lowest[pair.upstream]?[provider] ?? 100, pair.trust)
+        }
+        for (upstream, providers) in lowest.sorted(by: { $0.key < $1.key }) {
+            for (provider, value) in providers.sorted(by: { $0.key < $1.key }) {
+                sample("baton_trust", [("upstream", upstream), ("provider", provider)], Double(value))
+            }
+        }
+    }
+
+    private mutating func cluster(
+        _ status: NodeStatus, _ facts: NodeFacts, _ view: StatusAnswer, _ clocks: [String: Double]
+    ) {
+        header("baton_journals", "gauge", "Journals by this node's role in them.")
+        for role in [NodeStatus.JournalStatus.Role.owner, .takingOver, .claiming, .replica, .blind] {
+            let label = role.rawValue.replacing(" ", with: "_")
+            sample("baton_journals", [("role", label)], Double(status.journals.count { $0.role == role }))
+        }
+        header("baton_journals_lacking_copy", "gauge", "Journals owned by this node that lost a copy with a disk.")
+        let mine = view.journals.filter { $0.owner == facts.name }
+        sample("baton_journals_lacking_copy", [], Double(mine.count { $0.isLackingCopy }))
+        header(
+            "baton_copy_lag_bytes", "gauge",
+            "Bytes by which a peer's copies lag behind the journals owned by this node.")
+        for node in view.nodes where node.name != facts.name {
+            let lag = mine.flatMap(\.copies).filter { $0.node == node.name && !$0.lost }.compactMap(\.lagBytes)
+            sample("baton_copy_lag_bytes", [("peer", node.name)], Double(lag.reduce(0, +)))
+        }
+        header("baton_peer_up", "gauge", "Whether this node receives heartbeats from a peer.")
+        for node in view.nodes where node.name != facts.name {
+            sample("baton_peer_up", [("peer", node.name)], node.alive && node.seenBy.contains(facts.name) ? 1 : 0)
+        }
+        header("baton_clock_offset_seconds", "gauge", "Seconds by which a peer's wall clock is ahead of this node's.")
+        for (node, offset) in clocks.sorted(by: { $0.key < $1.key }) {
+            sample("baton_clock_offset_seconds", [("peer", node)], offset)
+        }
+        header(
+            "baton_nodes_may_fail", "gauge",
+            "Number of nodes that can fail without stopping mail, as seen by this node.")
+        sample("baton_nodes_may_fail", [], Double(view.copies.mayFail))
+        header("baton_copies_fewest", "gauge", "Lowest number of copies that any message has on live nodes.")
+        sample("baton_copies_fewest", [], Double(view.copies.fewest))
+        header("baton_copies_wanted", "gauge", "Number of copies of each new message (cluster.replicas).")
+        sample("baton_copies_wanted", [], Double(view.copies.wanted))
+    }
+
+    private mutating func machine(_ status: NodeStatus, _ facts: NodeFacts, _ view: StatusAnswer) {
+        header("baton_ready", "gauge", "Whether the node can accept mail.")
+        sample("baton_ready", [], status.isReady ? 1 : 0)
+        header("baton_degraded", "gauge", "Whether the verdict of baton status is degraded, as seen by this node.")
+        sample("baton_degraded", [], view.verdict == .degraded ? 1 : 0)
+        header("baton_smtp_connections", "gauge", "Open SMTP client connections.")
+        sample("baton_smtp_connections", [], Double(facts.clientConnections))
+        header("baton_disk_free_bytes", "gauge", "Free space of the data directory's file system.")
+        sample("baton_disk_free_bytes", [], Double(status.diskFree.bytes))
+        if !facts.certificates.isEmpty {
+            let name = "baton_certificate_expiry_timestamp_seconds"
+            header(name, "gauge", "Expiry time of a certificate that is presented to clients or upstreams.")
+            // Two upstreams may use the same certificate, but a sample must not appear twice.
+            let expiries = facts.certificates.map { ($0.file, $0.certificate.expiry?.milliseconds ?? 0) }
+            for (file, expiry) in Dictionary(expiries, uniquingKeysWith: min).sorted(by: { $0.key < $1.key }) {
+                sample(name, [("file", file)], Double(expiry) / 1000)
+            }
+            header(
+                "baton_tls_handshakes_total", "counter", "TLS handshakes started by clients, by result.")
+            let results = [
+                ("done", facts.handshakes.succeeded), ("failed", facts.handshakes.failed),
+                ("refused", facts.handshakes.refused),
+            ]
+            for (result, count) in results { sample("baton_tls_handshakes_total", [("result", result)], Double(count)) }
+        }
+        header("baton_problem", "gauge", "1 for each problem that baton status shows.")
+        // Two problems may share a name (two upstreams down), but a sample must not appear twice.
+        for name in Set(view.problems.map(\.name)).sorted() { sample("baton_problem", [("name", name)], 1) }
+        header("baton_build_info", "gauge", "Always 1; the version is the label.")
+        sample("baton_build_info", [("version", BatonVersion.current)], 1)
+        header("baton_uptime_seconds", "gauge", "Seconds since the process started.")
+        sample("baton_uptime_seconds", [], facts.upFor.inSeconds)
+    }
+
+    // MARK: The format
+
+    private static let bounds: [Duration] = [
+        .milliseconds(1), .microseconds(2500), .milliseconds(5), .milliseconds(10), .milliseconds(25),
+        .milliseconds(50),
+        .milliseconds(100), .milliseconds(250), .milliseconds(500), .seconds(1), .milliseconds(2500), .seconds(5),
+        .seconds(10), .seconds(60), .seconds(600), .seconds(3600),
+    ]
+
+    private mutating func histogram(_ name: String, _ help: String, _ histogram: Histogram) {
+        header(name, "histogram", help)
+        for bound in Metrics.bounds {
+            sample(name + "_bucket", [("le", number(bound.inSeconds))], Double(histogram.countAtMost(bound)))
+        }
+        sample(name + "_bucket", [("le", "+Inf")], Double(histogram.count))
+        sample(name + "_sum", [], histogram.sum)
+        sample(name + "_count", [], Double(histogram.count))
+    }
+
+    private mutating func header(_ name: String, _ type: String, _ help: String) {
+        text += "# HELP \(name) \(help)\n# TYPE \(name) \(type)\n"
+    }
+
+    private mutating func sample(_ name: String, _ labels: [(String, String)], _ value: Double) {
+        text += name
+        if !labels.isEmpty {
+            text += "{" + labels.map { "\($0)=\($1.prometheusQuoted)" }.joined(separator: ",") + "}"
+        }
+        text += " \(number(value))\n"
+    }
+
+    private func number(_ value: Double) -> String {
+        value == value.rounded() && abs(value) < 1e15 ? String(Int64(value)) : String(value)
+    }
+}

@@ -1,0 +1,119 @@
+package import History
+internal import Node
+internal import NodeServices
+internal import Primitives
+package import Relay
+
+extension StatusAnswer {
+    /// A node's status. If the node did not respond, it has only what other nodes know about it.
+    package struct NodeAnswer: Codable, Hashable, Sendable {
+        package var name: String
+        /// `starting`, `serving`, `draining`, `drained`, `stalled`, `down`, or `no answer` from one that is alive.
+        package var state: String
+        package var alive: Bool
+        package var version: String?
+        package var upSeconds: Double?
+        package var acceptedPerSecond: Double?
+        package var sentPerSecond: Double?
+        /// Journals that it owns.
+        package var journals: Int
+        /// By how much its copies of other nodes' journals lag.
+        package var copyLagBytes: UInt64?
+        /// Whether its store has all that the other live nodes have; absent before cluster version 2.
+        package var storeCurrent: Bool?
+        package var syncP99Seconds: Double?
+        package var diskFreeBytes: UInt64?
+        package var diskTotalBytes: UInt64?
+        package var clientConnections: Int?
+        /// Only while a drain waits for balancers or clients.
+        package var drain: DrainProgress?
+        /// The other nodes that are connected to it and consider it alive.
+        package var seenBy: [String]
+        package var silentSeconds: Double?
+        /// Its port refuses connections: the process is gone.
+        package var provedDead: Bool
+        /// How far its wall clock is ahead of the clock of the node that responds.
+        package var clockOffsetSeconds: Double?
+        package var address: String
+        package var zone: String
+        package var disk: String
+        package var protocols: String
+        package var configuration: String
+        /// A checksum for each section that `configuration` covers; nil for released versions.
+        package var configurationSections: [String: String]?
+        package var certificateExpiry: String?
+        /// Nil if it keeps no history, or runs a release that does not copy it.
+        package var history: HistoryProgress?
+    }
+
+    /// Another node as the one that answers sees it (`scope=local` only).
+    package struct PeerAnswer: Codable, Hashable, Sendable {
+        package var name: String
+        package var disk: String
+        package var alive: Bool
+        package var connected: Bool
+        package var silentSeconds: Double?
+        package var provedDead: Bool
+        package var says: [String: String]
+    }
+}
+
+extension StatusAnswer.NodeAnswer {
+    init(_ status: NodeStatus, _ facts: NodeFacts) {
+        name = facts.name
+        state = status.state.rawValue
+        alive = true
+        version = BatonVersion.current
+        upSeconds = facts.upFor.inSeconds
+        acceptedPerSecond = status.acceptedPerSecond
+        sentPerSecond = status.sentPerSecond
+        journals = status.journals.count { $0.role == .owner || $0.role == .takingOver }
+        storeCurrent = status.isStoreCurrent
+        syncP99Seconds = facts.syncTime.count > 0 ? facts.syncTime.quantile(0.99).inSeconds : nil
+        diskFreeBytes = status.diskFree.bytes
+        diskTotalBytes = status.diskTotal.bytes
+        clientConnections = facts.clientConnections
+        drain = facts.drain
+        seenBy = []
+        provedDead = false
+        address = facts.address
+        zone = facts.zone
+        disk = facts.disk
+        protocols = status.versions.announced
+        // `StatusMerge` fills this in from the node's gossip.
+        configuration = ""
+        certificateExpiry = facts.certificates.compactMap(\.certificate.expiry).min()?.rfc3339
+    }
+
+    /// Describes a node that has not responded, from what a peer knows about it.
+    init(_ peer: StatusAnswer.PeerAnswer) {
+        name = peer.name
+        state = peer.alive ? "no answer" : "down"
+        alive = peer.alive
+        version = peer.says["version"]
+        journals = 0
+        seenBy = []
+        silentSeconds = peer.silentSeconds
+        provedDead = peer.provedDead
+        address = peer.says["address"] ?? ""
+        zone = peer.says["zone"] ?? ""
+        disk = peer.disk
+        protocols = peer.says["protocols"] ?? ""
+        configuration = peer.says["configuration"] ?? ""
+        configurationSections = peer.says["sections"].map { text in
+            Dictionary(text.split(bytes: " ").compactMap { $0.split(atLast: "=") }.map { ($0.before, $0.after) }) { $1 }
+        }
+    }
+}
+
+extension StatusAnswer.PeerAnswer {
+    init(_ member: Membership.Member) {
+        name = member.name
+        disk = member.status.replica.disk.description
+        alive = member.status.isAlive
+        connected = member.status.isConnected
+        silentSeconds = member.status.silentFor.map { $0.inSeconds }
+        provedDead = member.status.isProvedDead
+        says = member.status.says.mapValues { String(decoding: $0, as: UTF8.self) }
+    }
+}

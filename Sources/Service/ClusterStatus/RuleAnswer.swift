@@ -1,0 +1,59 @@
+package import Node
+internal import Primitives
+
+/// An administrative rule for future mail, as JSON. The keys are stable.
+package struct RuleAnswer: Codable, Hashable, Sendable {
+    /// The kind of mail selector that `value` is for: `user`, `client`, `from` or `toDomain`.
+    package var mail: String
+    package var value: String
+    /// Limits a user or client rule to mail for this mailbox provider or recipient domain.
+    package var provider: String?
+    /// `reject`, `hold` or `redirect`.
+    package var action: String
+    package var upstream: String?
+    package var by: String
+    package var reason: String
+    package var at: String
+    /// Nil if it never expires.
+    package var until: String?
+
+    package init(_ rule: MailRule) {
+        (mail, value, provider) = rule.subject.named
+        action = rule.action.word
+        if case .redirect(let name) = rule.action { upstream = name }
+        by = rule.by
+        reason = rule.reason
+        at = rule.at.rfc3339
+        until = rule.until?.rfc3339
+    }
+
+    /// The affected mail in words, such as `mail of user shop`.
+    package var subject: String {
+        let words = MailRule.Subject(mail, value, at: provider)?.words ?? "\(mail) \(value)"
+        return "mail \(words)"
+    }
+}
+
+extension MailRule.Subject {
+    /// Nil for an unknown kind.
+    package init?(_ mail: String, _ value: String, at provider: String? = nil) {
+        switch (mail, provider) {
+        case ("user", let provider?): self = .userAt(value, provider: provider)
+        case ("client", let provider?): self = .clientAt(value, provider: provider)
+        case ("user", nil): self = .user(value)
+        case ("from", nil): self = .from(value)
+        case ("toDomain", nil): self = .toDomain(value)
+        default: return nil
+        }
+    }
+
+    package var named: (mail: String, value: String, provider: String?) {
+        switch self {
+        case .user(let name): ("user", name, nil)
+        case .from(let sender): ("from", sender, nil)
+        case .toDomain(let domain): ("toDomain", domain, nil)
+        case .userAt(let name, let provider): ("user", name, provider)
+        case .clientAt(let address, let provider): ("client", address, provider)
+        }
+    }
+}

@@ -1,0 +1,84 @@
+internal import Node
+internal import Primitives
+
+/// Shows the rules for future mail among the problems of `status`, so that the operator does not forget to remove them.
+struct RuleProblems {
+    /// The most rules that are listed separately; one more problem sums up the rest.
+    private static let maximumListed = 10
+
+    private let rules: [RuleAnswer]
+
+    init(_ rules: [RuleAnswer]) { self.rules = rules }
+
+    var problems: [ProblemAnswer] {
+        var problems = rules.prefix(RuleProblems.maximumListed).map(told)
+        let rest = rules.count - problems.count
+        if rest > 0 {
+            problems.append(
+                problem(
+                    .suspended, "\(rest) more mail rules", effect: "depends on the rule",
+                    you: "list them all: baton queue suspend --list"))
+        }
+        return problems
+    }
+
+    private func told(_ rule: RuleAnswer) -> ProblemAnswer {
+        var problem = words(rule)
+        var body = ["mail": rule.mail, "value": rule.value, "action": rule.action]
+        if let provider = rule.provider { body["provider"] = provider }
+        problem.action = .init(label: "Remove rule", path: "rules/remove", body: body)
+        return problem
+    }
+
+    private func words(_ rule: RuleAnswer) -> ProblemAnswer {
+        let why = rule.reason.isEmpty ? "" : ": \(rule.reason)"
+        let who = "by \(rule.by) since \(minute(rule.at))\(rule.until.map { " until \(minute($0))" } ?? "")\(why)"
+        switch rule.action {
+        case "redirect":
+            return problem(
+                .redirected, "\(rule.subject) is redirected to \(rule.upstream ?? "?") \(who)",
+                effect:
+                    "its route is ignored while that upstream is configured; the mail "
+                    + "waits if that upstream is unavailable",
+                you: "remove the rule: baton queue redirect --to-domain \(rule.value.shellQuoted) --off")
+        case "hold":
+            return problem(
+                .suspended, "\(rule.subject) is held \(who)",
+                effect: "the mail is accepted and held for an operator; it is neither delivered nor bounced",
+                you: rule.provider != nil
+                    ? "list it: baton queue list --state held \(option(rule))  ·  remove the rule and "
+                        + "release the held mail: baton queue release \(option(rule))"
+                    : rule.mail == "toDomain"
+                        ? "remove the rule and release the held mail: "
+                            + "baton queue release --to-domain \(rule.value.shellQuoted)"
+                        : "list it: baton queue list --state held  ·  remove the rule: "
+                            + "baton queue resume \(option(rule))")
+        default:
+            return problem(
+                .suspended, "\(rule.subject) is rejected \(who)",
+                effect: rule.until == nil
+                    ? "clients get 550 5.7.1 and bounce the mail" : "clients get 450 4.7.1 and try again later",
+                you: "remove the rule: baton queue resume \(option(rule))")
+        }
+    }
+
+    private func problem(_ kind: Problem.Kind, _ summary: String, effect: String, you: String) -> ProblemAnswer {
+        ProblemAnswer(
+            Problem(
+                kind, severity: .warning, summary: summary, effect: effect,
+                baton: "applies the rule on all nodes, even after a restart", you: you), nodes: [])
+    }
+
+    private func option(_ rule: RuleAnswer) -> String {
+        switch rule.mail {
+        case "user" where rule.provider != nil, "client":
+            "--\(rule.mail) \(rule.value.shellQuoted) --at \((rule.provider ?? "").shellQuoted)"
+        case "user": "--user \(rule.value.shellQuoted)"
+        case "from": "--from \(rule.value.shellQuoted)"
+        default: "--to-domain \(rule.value.shellQuoted)"
+        }
+    }
+
+    /// Shortens an RFC 3339 time to the minute: `2026-11-24T12:04Z`.
+    private func minute(_ time: String) -> String { "\(time.prefix(16))Z" }
+}

@@ -1,0 +1,126 @@
+package import Node
+package import NodeServices
+internal import Primitives
+
+/// `GET /api/v1/status`. The keys are stable, because scripts and dashboards depend on them.
+package struct StatusAnswer: Codable, Hashable, Sendable {
+    package enum Verdict: String, Codable, Sendable { case healthy, degraded, starting, draining }
+
+    /// The number of copies, and the failures that the cluster tolerates.
+    package struct CopiesAnswer: Codable, Hashable, Sendable {
+        /// The number of copies that a new journal gets (`cluster.replicas`).
+        package var wanted: Int
+        /// The lowest number of copies that any message has on live nodes.
+        package var fewest: Int
+        /// How many arbitrary nodes may fail while mail is still accepted and delivered.
+        package var mayFail: Int
+        package var nodes: Int
+        package var liveNodes: Int
+        package var needed: Int
+        package var majority: Bool
+        /// Journals with fewer copies than they had: a disk was lost.
+        package var lackingJournals: Int
+    }
+
+    package struct TakeoverAnswer: Codable, Hashable, Sendable {
+        package var journal: String
+        package var epoch: UInt64
+        package var from: String
+        package var to: String
+        package var time: String
+        package var messages: Int
+        package var uncertain: Int
+        package var firstDeliverySeconds: Double?
+    }
+
+    package var verdict: Verdict
+    /// The verdict in words, with the fault tolerance left.
+    package var summary: String
+    package var warnings: Int
+    /// Whether mail is accepted, by any node.
+    package var ready: Bool
+    package var time: String
+    /// The node that answered.
+    package var from: String
+    package var cluster: String
+    /// Nodes that did not answer this one.
+    package var silent: [String]
+    package var nodes: [NodeAnswer]
+    package var copies: CopiesAnswer
+    package var queue: QueueStatus
+    package var recent5m: RecentTotals
+    package var takeovers: [TakeoverAnswer]
+    package var upstreams: [UpstreamStatus]
+    package var journals: [JournalAnswer]
+    /// Only between nodes, in place of `journals`.
+    package var journalGroups: [JournalGroup]?
+    package var peers: [PeerAnswer]?
+    package var drainedNodes: [String]
+    package var disabledUpstreams: [String]
+    /// Administrative rules for future mail; nil from a node of an older version.
+    package var rules: [RuleAnswer]?
+    /// How many addresses are suppressed.
+    package var suppressions: Int?
+    /// Nil from a node of an older version.
+    package var version: VersionAnswer?
+    /// The number of addresses that are banned from logging in.
+    package var bans: Int?
+    package var problems: [ProblemAnswer]
+}
+
+/// One node's report on itself and its peers. `StatusMerge` combines these.
+extension StatusAnswer {
+    package init(_ status: NodeStatus, _ facts: NodeFacts) {
+        let membership = Membership(status, me: facts.name)
+        verdict = Verdict(status.state)
+        summary = ""
+        warnings = 0
+        ready = status.isReady
+        time = status.time.rfc3339
+        from = facts.name
+        cluster = facts.cluster
+        silent = []
+        nodes = [NodeAnswer(status, facts)]
+        copies = CopiesAnswer(
+            wanted: max(1, facts.replicas), fewest: 0, mayFail: 0, nodes: 1, liveNodes: 1, needed: 1, majority: true,
+            lackingJournals: 0)
+        queue = status.queue
+        recent5m = status.recent
+        takeovers = status.takeovers.map { TakeoverAnswer($0, to: facts.name) }
+        upstreams = status.upstreams
+        journals = status.journals.map { JournalAnswer($0, facts, membership) }
+        peers = membership.others.map(PeerAnswer.init)
+        drainedNodes = status.drainedNodes.sorted()
+        disabledUpstreams = status.disabledUpstreams.sorted()
+        rules = status.rules.map(RuleAnswer.init)
+        suppressions = status.suppressions
+        bans = status.bans
+        version = VersionAnswer(status.versions)
+        problems = status.problems.map { ProblemAnswer($0, nodes: [facts.name]) }
+        problems += ProblemAnswer.refusals(facts) + ProblemAnswer.packetLoss(facts)
+    }
+}
+
+extension StatusAnswer.TakeoverAnswer {
+    init(_ takeover: NodeStatus.Takeover, to node: String) {
+        journal = takeover.journal.description
+        epoch = takeover.epoch
+        from = takeover.from
+        to = node
+        time = takeover.at.rfc3339
+        messages = takeover.messages
+        uncertain = takeover.uncertain
+        firstDeliverySeconds = takeover.firstDelivery?.inSeconds
+    }
+}
+
+extension StatusAnswer.Verdict {
+    init(_ state: NodeStatus.State) {
+        switch state {
+        case .starting: self = .starting
+        case .draining, .drained: self = .draining
+        case .serving: self = .healthy
+        case .stalled: self = .degraded
+        }
+    }
+}

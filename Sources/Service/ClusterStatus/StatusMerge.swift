@@ -1,0 +1,262 @@
+internal import Node
+
+/// Merges the nodes' reports on themselves and on each other into one status.
+package struct StatusMerge {
+    /// The node that is asked comes first.
+    let reports: [StatusAnswer]
+    /// Alive, but did not answer this request.
+    let silent: [String]
+    /// Seconds by which others' wall clocks are ahead of the first report's.
+    let clockOffsets: [String: Double]
+
+    package init(
+        _ own: StatusAnswer, others: [StatusAnswer] = [], silent: [String] = [], clockOffsets: [String: Double] = [:]
+    ) {
+        reports = ([own] + others).map { report in
+            var report = report
+            report.ungroupJournals()
+            return report
+        }
+        self.silent = silent
+        self.clockOffsets = clockOffsets
+    }
+
+    package var answer: StatusAnswer {
+        var all = reports[0]
+        all.silent = silent
+        all.nodes = nodes()
+        all.journals = JournalMerge(reports, alive: Set(all.nodes.filter(\.alive).map(\.name))).journals
+        for index in all.nodes.indices { count(all.journals, for: &all.nodes[index]) }
+        all.copies = copies(all)
+        all.ready = reports.contains { $0.ready }
+        all.queue = queue()
+        all.recent5m = recent()
+        all.takeovers = takeovers()
+        all.upstreams = upstreams()
+        all.drainedNodes = Set(reports.flatMap(\.drainedNodes)).sorted()
+        all.disabledUpstreams = Set(reports.flatMap(\.disabledUpstreams)).sorted()
+        all.version = VersionAnswer(reports.map(\.version), all.nodes)
+        all.problems = ClusterProblems(all).problems + nodeProblems(isOne: all.nodes.count == 1)
+        // The most severe first; the order is otherwise kept.
+        all.problems =
+            all.problems.filter { $0.severity != "warning" } + all.problems.filter { $0.severity == "warning" }
+        all.warnings = all.problems.count { $0.severity == "warning" }
+        all.verdict = verdict(all)
+        all.summary = StatusSummary(all).text
+        return all
+    }
+
+    // MARK: Nodes
+
+    private func nodes() -> [StatusAnswer.NodeAnswer] {
+        var byName: [String: StatusAnswer.NodeAnswer] = [:]
+        let answered = Set(reports.map(\.from))
+        for peer in reports.flatMap({ $0.peers ?? [] }) {
+            var node = StatusAnswer.NodeAnswer(peer)
+            if let known = byName[peer.name] {
+                node = known.alive || !node.alive ? known : node
+                node.alive = known.alive || peer.alive
+                node.silentSeconds = [known.silentSeconds, peer.silentSeconds].compactMap { $0 }.min()
+                node.provedDead = known.provedDead || peer.provedDead
+            }
+            // A node whose port refuses connections is down, even if other nodes have not missed a heartbeat yet.
+            if node.provedDead, !answered.contains(peer.name) {
+                node.alive = false
+                node.state = "down"
+            }
+            // A live peer that is not silent may not have been queried at all, so take its state from its gossip.
+            if node.alive, !silent.contains(peer.name) { node.state = peer.says["state"] ?? "serving" }
+            byName[peer.name] = node
+        }
+        for report in reports {
+            guard var node = report.nodes.first(where: { $0.name == report.from }) else { continue }
+            node.configuration = byName[report.from]?.configuration ?? ""
+            node.configurationSections = byName[report.from]?.configurationSections
+            byName[report.from] = node
+        }
+        for name in byName.keys {
+            byName[name]?.clockOffsetSeconds = clockOffsets[name]
+            // Gossip is relayed, so a node can be alive to a peer that has no connection to it.
+            byName[name]?.seenBy = reports.filter { report in
+                report.from != name && report.peers?.contains { $0.name == name && $0.alive && $0.connected } ?? false
+            }.map(\.from).sorted()
+        }
+        return byName.values.sorted { $0.name < $1.name }
+    }
+
+    private func count(_ journals: [StatusAnswer.JournalAnswer], for node: inout StatusAnswer.NodeAnswer) {
+        let name = node.name
+        node.journals = journals.count { $0.owner == name }
+        let lags = journals.filter { $0.owner != nil && $0.owner != name }.flatMap(\.copies)
+            .filter { $0.node == name && !$0.lost }.compactMap(\.lagBytes)
+        node.copyLagBytes = lags.isEmpty ? node.alive ? 0 : nil : lags.reduce(0, +)
+    }
+
+    // MARK: Copies
+
+    /// A live copy that lags by no more than this counts as complete: the rest is being sent.
+    private static let toleratedLag: UInt64 = 1 << 20
+
+    private func copies(_ all: StatusAnswer) -> StatusAnswer.CopiesAnswer {
+        var copies = reports[0].copies
+        let live = Set(all.nodes.filter(\.alive).map(\.name))
+        copies.nodes = all.nodes.count
+        copies.liveNodes = live.count
+        copies.needed = copies.wanted / 2 + 1
+        copies.majority = live.count >= copies.needed
+        let storing = live.subtracting(stalledNodes)
+        copies.fewest = min(copies.wanted, storing.count)
+        copies.mayFail = copies.wanted == 1 ? 0 : copies.fewest - copies.needed
+        // Each node knows best whether its copy is whole.
+        var damaged: [String: Set<String>] = [:]
+        for report in reports {
+            for journal in report.journals where !journal.whole { damaged[journal.id, default: []].insert(report.from) }
+        }
+        for journal in all.journals where journal.unfinished > 0 || journal.state == "open" {
+            let good = journal.copies.count { copy in
+                guard !copy.lost, storing.contains(copy.node), damaged[journal.id]?.contains(copy.node) != true else {
+                    return false
+                }
+                if let owner = journal.owner, live.contains(owner), isCut(owner, copy.node) { return false }
+                guard let acknowledged = copy.acknowledged, journal.committed > 0 else { return true }
+                return acknowledged > 0 && acknowledged + StatusMerge.toleratedLag >= journal.committed
+            }
+            copies.fewest = min(copies.fewest, good)
+            copies.mayFail = min(copies.mayFail, good - (journal.copies.count / 2 + 1))
+        }
+        copies.mayFail = max(0, copies.mayFail)
+        copies.lackingJournals = all.journals.count { $0.isLackingCopy }
+        return copies
+    }
+
+    /// Whether either node reports that it has no connection to the other.
+    private func isCut(_ one: String, _ other: String) -> Bool {
+        func lacks(_ name: String, at node: String) -> Bool {
+            reports.first { $0.from == node }?.peers?.contains { $0.name == name && $0.connected } == false
+        }
+        return one != other && (lacks(one, at: other) || lacks(other, at: one))
+    }
+
+    /// Nodes whose disks complete no writes, by their own reports or their gossip. They count as failed.
+    private var stalledNodes: [String] {
+        let announced = reports.flatMap { $0.peers ?? [] }.filter {
+            $0.says[Node.diskWaitKey] == Node.diskStalled || $0.says["state"] == NodeStatus.State.stalled.rawValue
+        }
+        let reported = reports.filter { $0.problems.contains { $0.name == Problem.Kind.diskStalled.rawValue } }
+        return announced.map(\.name) + reported.map(\.from)
+    }
+
+    // MARK: Mail
+
+    private func queue() -> QueueStatus {
+        var sum = reports[0].queue
+        for report in reports.dropFirst() { sum.add(report.queue) }
+        sum.leaveOut(duplicateCount)
+        return sum
+    }
+
+    /// How many messages are counted more than once: every replica reports those of a journal without an owner.
+    private var duplicateCount: Int {
+        var tellers: [String: [Int]] = [:]
+        for report in reports {
+            for journal in report.journals where journal.owner == nil || journal.owner == report.from {
+                tellers[journal.id, default: []].append(journal.unfinished)
+            }
+        }
+        return tellers.values.reduce(0) { $0 + $1.reduce(0, +) - ($1.max() ?? 0) }
+    }
+
+    private func recent() -> RecentTotals {
+        var sum = reports[0].recent5m
+        for report in reports.dropFirst() { sum.add(report.recent5m) }
+        return sum
+    }
+
+    /// One entry for each upstream, whichever nodes have it.
+    private func upstreams() -> [UpstreamStatus] {
+        var names: [String] = []
+        for upstream in reports.flatMap(\.upstreams) where !names.contains(upstream.name) {
+            names.append(upstream.name)
+        }
+        let everything = reports.reduce(0) { $0 + $1.recent5m.delivered }
+        return names.map { name in
+            let views = reports.compactMap { report in
+                report.upstreams.first { $0.name == name }.map { (upstream: $0, delivered: report.recent5m.delivered) }
+            }
+            return UpstreamStatus.merged(views, of: everything)
+        }
+    }
+
+    private func takeovers() -> [StatusAnswer.TakeoverAnswer] {
+        var seen: Set<String> = []
+        return reports.flatMap(\.takeovers).sorted { ($0.time, $0.journal) < ($1.time, $1.journal) }
+            .filter { seen.insert("\($0.journal)/\($0.epoch)").inserted }
+    }
+
+    // MARK: The verdict
+
+    /// The problems that nodes report about themselves.
+    private func nodeProblems(isOne: Bool) -> [ProblemAnswer] {
+        var problems: [ProblemAnswer] = []
+        for problem in reports.flatMap(\.problems) {
+            let known = problems.firstIndex {
+                problem.subject != nil && $0.subject == problem.subject && $0.name == problem.name
+            }
+            if let known {
+                problems[known].add(problem)
+            } else {
+                problems.append(problem)
+            }
+        }
+        guard !isOne else { return problems }
+        for index in problems.indices where problems[index].nodes.count < reports.count {
+            problems[index].summary = "on \(problems[index].nodes.joined(separator: ", ")): " + problems[index].summary
+        }
+        return problems
+    }
+
+    private func verdict(_ all: StatusAnswer) -> StatusAnswer.Verdict {
+        let isOne = all.nodes.count == 1
+        if isOne, reports[0].verdict != .healthy { return reports[0].verdict }
+        if all.problems.contains(where: { $0.severity == "degraded" }) { return .degraded }
+        if all.ready { return .healthy }
+        return reports.allSatisfy { $0.verdict == .starting } ? .starting : .degraded
+    }
+}
+
+/// The first line of `baton status` without its time.
+struct StatusSummary {
+    let status: StatusAnswer
+
+    init(_ status: StatusAnswer) { self.status = status }
+
+    var text: String {
+        let isWarned = status.verdict == .healthy && status.warnings > 0
+        let count = isWarned ? ", \(status.warnings) warning\(status.warnings == 1 ? "" : "s")" : ""
+        return "\(status.verdict.rawValue)\(count): \(doing) · \(tolerance(isWarned))"
+    }
+
+    private var doing: String {
+        let isIdle = status.nodes.allSatisfy { $0.sentPerSecond ?? 0 == 0 }
+        let delivers =
+            status.copies.majority && status.upstreams.contains { [.up, .ramping, .partial].contains($0.state) }
+            && !(isIdle && status.problems.contains { $0.name == Problem.Kind.deliveryStalled.rawValue })
+        return switch (status.ready, delivers) {
+        case (true, true): "accepting and delivering"
+        case (true, false): "accepting, not delivering"
+        case (false, true): "not accepting, delivering"
+        case (false, false): "neither accepting nor delivering"
+        }
+    }
+
+    private func tolerance(_ isWarned: Bool) -> String {
+        let copies = status.copies
+        if copies.nodes < copies.wanted, !status.ready { return "\(copies.nodes) of \(copies.wanted) nodes known" }
+        guard copies.majority else {
+            return "\(copies.liveNodes) of \(copies.nodes) nodes alive, \(copies.needed) needed"
+        }
+        let disks = "\(copies.fewest) disk\(copies.fewest == 1 ? "" : "s")"
+        let nodes = "\(copies.mayFail) node\(copies.mayFail == 1 ? "" : "s")"
+        return "\(isWarned ? "all" : "every message") on \(disks) · \(nodes) may fail"
+    }
+}

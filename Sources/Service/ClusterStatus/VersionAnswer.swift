@@ -1,0 +1,42 @@
+internal import Cluster
+
+/// The cluster version, and what prevents a newer one (`VersionGate`).
+package struct VersionAnswer: Codable, Hashable, Sendable {
+    /// The version that all nodes write.
+    package var active: UInt32
+    /// The highest version that any node supports.
+    package var newest: UInt32
+    /// The nodes that do not support `newest`, with their ranges: `c (1-1)`. Nodes that are down count until they are forgotten.
+    package var keptBackBy: [String]
+    /// True in a new cluster that has yet to finalize itself.
+    package var automatic: Bool?
+
+    package init(active: UInt32, newest: UInt32, keptBackBy: [String]) {
+        self.active = active
+        self.newest = newest
+        self.keptBackBy = keptBackBy
+    }
+
+    /// The version as one node sees it.
+    init(_ versions: VersionGate) {
+        self.init(active: versions.active, newest: versions.readable.upperBound, keptBackBy: [])
+        if versions.isNewCluster, active < newest { automatic = true }
+    }
+
+    init(_ reports: [VersionAnswer?], _ nodes: [StatusAnswer.NodeAnswer]) {
+        let announced = nodes.map { ($0, VersionGate.announced($0.protocols)) }
+        // A node that reports no version is of a build that knows only the first.
+        active = reports.map { $0?.active ?? 1 }.min() ?? 1
+        newest = announced.compactMap { $1?.upperBound }.max() ?? active
+        // The highest version that any node has switched to. It becomes active once every live node has switched.
+        let marked = announced.compactMap { $1?.lowerBound }.max() ?? active
+        keptBackBy = []
+        let behind = reports.filter { [newest] in $0?.active ?? 1 < newest }
+        if !behind.isEmpty, behind.allSatisfy({ $0?.automatic == true }) { automatic = true }
+        for (node, range) in announced {
+            let isBehind = node.alive && marked > active && range?.lowerBound ?? 0 < marked
+            guard range?.upperBound ?? 0 < newest || isBehind else { continue }
+            keptBackBy.append("\(node.name) (\(node.protocols.isEmpty ? "unknown" : node.protocols))")
+        }
+    }
+}

@@ -1,0 +1,60 @@
+internal import HTTP
+internal import Platform
+
+extension Configuration {
+    private static let adminKeys = ["listen", "tokenFile", "users", "certificateFile", "privateKeyFile"]
+
+    mutating func readAdmin(_ file: ConfigurationSection, _ directory: String) {
+        guard let section = file.section("admin", keys: Configuration.adminKeys) else { return }
+        admin.listen = section.hostPort("listen")
+        admin.tokenFile = section.string("tokenFile").map { resolve($0, directory) }
+        admin.certificateFile = section.string("certificateFile").map { resolve($0, directory) }
+        admin.privateKeyFile = section.string("privateKeyFile").map { resolve($0, directory) }
+        readAdminUsers(section, directory)
+        section.checkCertificatePair()
+        guard let listen = admin.listen else { return }
+        if section.value("tokenFile") == nil, section.value("users") == nil {
+            section.error(
+                "tokenFile", "missing: admin.listen needs a token; try: (umask 077; openssl rand -hex 32 > FILE)")
+        }
+        if !listen.isLoopback, admin.certificateFile == nil {
+            section.warning(
+                "listen", "\(listen) is not a loopback address, so the token is sent unencrypted: set certificateFile")
+        }
+    }
+
+    /// Warnings about admin tokens that are shared or are not text. Unreadable files are reported as errors elsewhere.
+    var adminTokenWarnings: [ConfigurationProblem] {
+        let files =
+            [(path: "admin.tokenFile", file: admin.tokenFile)]
+            + admin.users.enumerated().map { (path: "admin.users[\($0)].tokenFile", file: $1.tokenFile) }
+        var owners: [[UInt8]: String] = [:]
+        return files.compactMap { path, file in
+            guard let file, SecretFile.problem(of: file) == nil else { return nil }
+            do throws(SecretFile.Refusal) {
+                guard let other = owners.updateValue(path, forKey: try SecretFile.readText(file)) else { return nil }
+                let text = "has the same token as \(other), so both get the lower role; give each user a separate token"
+                return ConfigurationProblem(path: path, line: 0, text: text)
+            } catch {
+                return ConfigurationProblem(path: path, line: 0, text: error.text)
+            }
+        }
+    }
+
+    private mutating func readAdminUsers(_ section: ConfigurationSection, _ directory: String) {
+        var names: Set<String> = []
+        for (value, path) in section.list("users") ?? [] {
+            guard
+                let entry = ConfigurationSection(value, at: path, keys: ["name", "role", "tokenFile"], section.report)
+            else { continue }
+            for key in ["name", "role", "tokenFile"] where entry.value(key) == nil {
+                entry.error(key, "missing: each user needs a name, a role and a tokenFile")
+            }
+            guard let name = entry.string("name"), let role = entry.choice("role", of: Role.allCases),
+                let file = entry.string("tokenFile")
+            else { continue }
+            if !names.insert(name).inserted { entry.error("name", "\"\(name)\" is listed twice") }
+            admin.users.append(Admin.User(name: name, role: role, tokenFile: resolve(file, directory)))
+        }
+    }
+}

@@ -1,0 +1,62 @@
+import DNS
+import EventLoop
+import Glibc
+internal import Primitives
+import Routing
+
+/// Reads the settings for direct delivery: the `dns` section, and the keys of upstreams of type `mx`.
+extension Configuration {
+    /// The number of name servers is limited, because they are queried one after another.
+    private static let maximumServers = 8
+
+    mutating func readDNS(_ file: ConfigurationSection, _ directory: String) {
+        let hasRootAnchor = access(DNSSettings.rootAnchorFile, R_OK) == 0
+        dns.settings.trustAnchorFile = hasRootAnchor ? DNSSettings.rootAnchorFile : nil
+        let section = file.section("dns", keys: ["servers", "trustAnchorFile"])
+        let expectation = "a name server such as \"10.0.0.53\" or \"127.0.0.1:5353\""
+        let servers = section?.strings("servers", expectation) ?? []
+        if servers.count > Configuration.maximumServers {
+            section?.error(
+                "servers", "expected at most \(Configuration.maximumServers) name servers, got \(servers.count)")
+        }
+        for item in servers {
+            if let address = SocketAddress(item.text) ?? IPAddress(item.text).map({ .ip($0, port: 53) }),
+                address.address != nil
+            {
+                dns.settings.servers.append(address)
+            } else {
+                section?.report.error(item.path, item.value.place, "expected \(expectation), got \"\(item.text)\"")
+            }
+        }
+        if let anchors = section?.string(
+            "trustAnchorFile", "a file such as \"\(DNSSettings.rootAnchorFile)\", or \"off\"")
+        {
+            dns.settings.trustAnchorFile = anchors == "off" ? nil : resolve(anchors, directory)
+            dns.isValidationDemanded = anchors != "off"
+        } else if !hasRootAnchor, let index = upstreams.firstIndex(where: { $0.kind == .mx }) {
+            file.report.warning(
+                "upstreams[\(index)].type", file.place,
+                "DNSSEC and DANE are unavailable without \(DNSSettings.rootAnchorFile): "
+                    + "install dns-root-data, or set dns.trustAnchorFile"
+            )
+        }
+    }
+
+    func readDirect(_ section: ConfigurationSection, into upstream: inout Upstream) {
+        guard upstream.kind == .mx else {
+            for key in ["port", "maximumConnectionsPerDomain"] where section.value(key) != nil {
+                section.error(key, "valid only with type: \"mx\"")
+            }
+            return
+        }
+        // Settings such as a login or a pinned key describe one server, but an `mx` upstream connects to many.
+        let keys = ["address", "implicitTls", "serverName", "publicKeyPins", "account", "feedback"]
+        for key in keys + Configuration.upstreamLoginKeys where section.value(key) != nil {
+            section.error(key, "not valid with type: \"mx\", which delivers to each recipient domain's MX hosts")
+        }
+        upstream.port = section.integer("port", in: 1...65535).map { UInt16($0) } ?? upstream.port
+        upstream.maximumConnections = 200
+        upstream.maximumConnectionsPerDomain =
+            section.integer("maximumConnectionsPerDomain", in: 1...1000) ?? upstream.maximumConnectionsPerDomain
+    }
+}

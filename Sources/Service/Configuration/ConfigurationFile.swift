@@ -1,0 +1,128 @@
+internal import DNS
+internal import Platform
+internal import Primitives
+internal import Routing
+
+extension Configuration {
+    /// A larger file is assumed not to be a configuration file.
+    private static let maximumFileSize = 1 << 20
+
+    /// Reads and checks a file and the files that it names. Relative paths inside it are relative to it.
+    ///
+    /// - Parameter readsNamedFiles: False for clients of a running node, which must reach it while such a file is broken.
+    package static func load(path: String, readsNamedFiles: Bool = true) -> Reading {
+        load(path: path, readsNamedFiles: readsNamedFiles) { _, check in check() }
+    }
+
+    /// - Parameter context: Called if the file is valid, to run the check of the files that it names, for example as
+    ///   another user.
+    package static func load(
+        path: String, readsNamedFiles: Bool = true, context: (Configuration, _ check: () -> Reading) throws -> Reading
+    ) rethrows -> Reading {
+        let text: [UInt8]
+        switch readFile(path, limit: maximumFileSize) {
+        case .success(let bytes): text = bytes
+        case .failure(let failure):
+            let problem = ConfigurationProblem(path: "", line: 0, text: "cannot be read: \(failure.text)")
+            return Reading(configuration: nil, errors: [problem], warnings: [])
+        }
+        let directory = path.split(atLast: "/").map { $0.before.isEmpty ? "/" : $0.before } ?? ""
+        let reading = read(text, directory: directory)
+        guard readsNamedFiles else { return reading }
+        func check() -> Reading { addingFiles(to: reading, text, directory: directory) }
+        return try reading.configuration.map { try context($0, check) } ?? check()
+    }
+
+    private static func addingFiles(to reading: Reading, _ text: [UInt8], directory: String) -> Reading {
+        var reading = reading
+        var (configuration, _) = parse(text, directory: directory)
+        reading.errors += configuration.fileProblems
+        reading.warnings += configuration.adminTokenWarnings
+        reading.errors += configuration.readReplyRules()
+        reading.configuration?.delivery.replyRules = configuration.delivery.replyRules
+        reading.errors += configuration.readUsers()
+        reading.configuration?.smtp.users = configuration.smtp.users
+        let keys = configuration.readDomainKeys()
+        reading.errors += keys.errors
+        reading.warnings += keys.warnings
+        reading.configuration?.domainKeys = configuration.domainKeys
+        if !reading.errors.isEmpty { reading.configuration = nil }
+        return reading
+    }
+
+    /// Unreadable rules are an error, because the operator's rules would otherwise silently not apply.
+    private mutating func readReplyRules() -> [ConfigurationProblem] {
+        guard let path = delivery.replyRulesFile else { return [] }
+        func problem(_ text: String) -> [ConfigurationProblem] {
+            [ConfigurationProblem(path: "delivery.replyRules", line: 0, text: text)]
+        }
+        let text: String
+        switch readFile(path, limit: Configuration.maximumFileSize) {
+        case .failure(let failure): return problem("\(path) cannot be read: \(failure.text)")
+        case .success(let bytes):
+            guard let valid = String(validating: bytes, as: UTF8.self) else { return problem("\(path) is not UTF-8") }
+            text = valid
+        }
+        let name = path.split(atLast: "/")?.after ?? path
+        do throws(ReplyRuleError) {
+            _ = try ReplyClassifier(extending: text, named: name)
+        } catch {
+            return problem(error.description)
+        }
+        delivery.replyRules = ReplyRulesFile(file: name, text: text)
+        return []
+    }
+
+    private mutating func readUsers() -> [ConfigurationProblem] {
+        guard let path = smtp.usersFile else { return [] }
+        func problem(_ text: String) -> [ConfigurationProblem] {
+            [ConfigurationProblem(path: "smtp.usersFile", line: 0, text: text)]
+        }
+        if let refusal = SecretFile.problem(of: path) { return problem(refusal) }
+        switch readFile(path, limit: UsersFile.maximumSize) {
+        case .failure(let failure): return problem("\(path) cannot be read: \(failure.text)")
+        case .success(let bytes):
+            let report = ConfigurationReport()
+            smtp.users = UsersFile.read(bytes, report)
+            return report.errors.flatMap { problem("\(path): \($0)") }
+        }
+    }
+
+    /// The problems of the files that this configuration names, such as unreadable or unprotected ones.
+    private var fileProblems: [ConfigurationProblem] {
+        var problems: [ConfigurationProblem] = []
+        func check(_ file: String?, _ path: String, secret: Bool = false) {
+            guard let file else { return }
+            let problem = secret ? SecretFile.problem(of: file) : unreadable(file)
+            if let problem { problems.append(ConfigurationProblem(path: path, line: 0, text: problem)) }
+        }
+        problems += certificateProblems
+        if dns.isValidationDemanded, upstreams.contains(where: { $0.kind == .mx }) {
+            check(dns.settings.trustAnchorFile, "dns.trustAnchorFile")
+        }
+        check(admin.tokenFile, "admin.tokenFile", secret: true)
+        for (index, user) in admin.users.enumerated() {
+            check(user.tokenFile, "admin.users[\(index)].tokenFile", secret: true)
+        }
+        check(admin.certificateFile, "admin.certificateFile")
+        check(admin.privateKeyFile, "admin.privateKeyFile", secret: true)
+        check(tracking.certificateFile, "tracking.certificateFile")
+        check(tracking.privateKeyFile, "tracking.privateKeyFile", secret: true)
+        check(api.certificateFile, "api.certificateFile")
+        check(api.privateKeyFile, "api.privateKeyFile", secret: true)
+        for (index, file) in cluster.secretFiles.enumerated() {
+            guard let problem = Configuration.Cluster.problem(of: file) else { continue }
+            problems.append(ConfigurationProblem(path: "cluster.secretFiles[\(index)]", line: 0, text: problem))
+        }
+        for named in feedbackFiles() { check(named.file, named.path, secret: named.isSecret) }
+        for (index, upstream) in upstreams.enumerated() {
+            for file in upstream.login?.files ?? [] {
+                check(file.path, "upstreams[\(index)].\(file.key)", secret: true)
+            }
+            if case .oauth(let client) = upstream.login?.secret {
+                check(client.caFile, "upstreams[\(index)].oauth.caFile")
+            }
+        }
+        return problems
+    }
+}

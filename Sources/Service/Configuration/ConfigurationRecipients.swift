@@ -1,0 +1,99 @@
+import Primitives
+import Routing
+import SMTP
+
+extension Configuration {
+    private static let maximumArchiveAddresses = 10
+
+    mutating func readRecipients(_ file: ConfigurationSection) {
+        let keys = ["aliases", "delimiter", "archive", "allow", "redirect"]
+        guard let section = file.section("recipients", keys: keys) else { return }
+        readDelimiter(section)
+        readAliases(section)
+        readRestriction(section)
+        let archive = section.strings("archive", "a mail address") ?? []
+        if archive.count > Self.maximumArchiveAddresses {
+            section.error("archive", "expected at most \(Self.maximumArchiveAddresses) addresses, got \(archive.count)")
+        }
+        for item in archive {
+            guard let address = Address(addressOrDomain: item.text), !address.localPart.isEmpty else {
+                section.report.error(item.path, item.value.place, "expected a mail address, got \"\(item.text)\"")
+                continue
+            }
+            recipients.archive.append(address)
+            if !recipients.permits(address) {
+                section.report.error(
+                    item.path, item.value.place,
+                    "\(address) may receive no mail; add it to recipients.allow, or remove it")
+            }
+        }
+    }
+
+    private mutating func readDelimiter(_ section: ConfigurationSection) {
+        guard let text = section.string("delimiter", "a character such as \"+\"") else { return }
+        recipients.aliases.delimiters = Array(text.utf8)
+        if !text.utf8.allSatisfy("+-=_.#~".utf8.contains) {
+            section.error("delimiter", "expected one or more of the characters + - = _ . # ~, got \"\(text)\"")
+        }
+    }
+
+    private mutating func readAliases(_ section: ConfigurationSection) {
+        guard let value = section.value("aliases"), case .object(let members) = value.kind else {
+            if let value = section.value("aliases") {
+                section.error("aliases", "expected an object {…}, got \(value.described)")
+            }
+            return
+        }
+        let expectation = "a mail address, or a domain such as \"@example.com\""
+        func report(_ member: JSON5.Member, _ text: String) {
+            section.report.error("\(section.path("aliases")).\(member.key)", member.place, text)
+        }
+        func address(_ text: String, in member: JSON5.Member) -> Address? {
+            // `*` is valid in an address, but an operator who writes `*@` here expects a pattern, so it is rejected.
+            let address = text.hasPrefix(bytes: "*@") ? nil : Address(addressOrDomain: text)
+            if address == nil { report(member, "expected \(expectation), got \"\(text)\"") }
+            return address
+        }
+        var names: [(Address, JSON5.Member)] = []
+        for member in members {
+            let path = "\(section.path("aliases")).\(member.key)"
+            guard let items = section.strings(in: member.value, at: path, expectation),
+                let name = address(member.key, in: member)
+            else { continue }
+            if items.isEmpty { report(member, "expected at least one address, got none") }
+            if recipients.aliases[name] != nil { report(member, "is listed twice; case does not matter") }
+            recipients.aliases[name] = items.compactMap { address($0.text, in: member) }
+            names.append((name, member))
+        }
+        let anyone = Address(parsed: Array("any-address@".utf8))
+        for (name, member) in names {
+            do {
+                _ = try recipients.aliases.expand(name.completed(by: anyone))
+            } catch {
+                report(member, "the alias \(error)")
+            }
+        }
+    }
+
+    private mutating func readRestriction(_ section: ConfigurationSection) {
+        let expectation = "an address, a domain or a pattern such as \"*.example.com\""
+        let items = section.strings("allow", expectation)
+        // An empty list would otherwise allow everyone.
+        if items?.isEmpty == true, section.value("redirect") == nil {
+            section.error("allow", "expected at least one address or domain; omit the key to allow all recipients")
+        }
+        for item in items ?? [] {
+            if item.text.unicodeScalars.contains(where: {
+                $0.properties.isWhitespace || ",<>".unicodeScalars.contains($0)
+            }) {
+                section.report.error(item.path, item.value.place, "expected \(expectation), got \"\(item.text)\"")
+            }
+            recipients.allowed.append(Glob(item.text.removing(prefix: "@") ?? item.text))
+        }
+        guard let text = section.string("redirect", "a mail address") else { return }
+        recipients.redirect = Address(addressOrDomain: text)
+        if recipients.redirect?.localPart.isEmpty != false {
+            section.error("redirect", "expected a mail address, got \"\(text)\"")
+        }
+    }
+}

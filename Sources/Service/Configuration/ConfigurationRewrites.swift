@@ -1,0 +1,148 @@
+package import Primitives
+package import Routing
+package import SMTP
+
+extension Configuration {
+    /// An entry of the `rewrite` section, which changes matching mail when it is accepted.
+    package struct Rewrite: Hashable, Sendable {
+        package struct Field: Hashable, Sendable {
+            package var name: String
+            package var value: String
+        }
+
+        /// A new address for From that keeps the display name.
+        package struct Author: Hashable, Sendable {
+            /// The addresses to replace; empty for all.
+            package var patterns: [Glob]
+            package var address: Address
+        }
+
+        /// Patterns of SMTP users and API keys. An empty list matches all mail, including mail without a login.
+        package var users: [Glob] = []
+        /// Addresses or domains, with `*` for any part.
+        package var senders: [Glob] = []
+        package var clients: [AddressRange] = []
+        /// These patterns must match every recipient, because all recipients get the same content.
+        package var recipientDomains: [Glob] = []
+
+        /// Here and in `authors`, `@example.com` replaces only the domain.
+        package var envelopeSender: Address?
+        package var authors: [Author] = []
+        /// Header fields that replace the message's fields of the same name.
+        package var replaced: [Field] = []
+        package var added: [Field] = []
+        package var removed: [String] = []
+        /// Whether later entries apply too.
+        package var continues = false
+
+        /// What the entry changes, in the words that `baton upstreams explain` prints.
+        package var description: String {
+            var words = envelopeSender.map { ["envelope sender \($0)"] } ?? []
+            words += authors.map { "From address \($0.address)" }
+            words += replaced.map { "\($0.name): \($0.value)" } + added.map { "adds \($0.name): \($0.value)" }
+            return (words + removed.map { "removes \($0)" }).joined(separator: "; ")
+        }
+    }
+
+    private static let rewriteKeys = [
+        "user", "sender", "client", "recipientDomain", "envelopeSender", "from", "replyTo", "add", "replace", "remove",
+        "fromAddress", "continue",
+    ]
+    /// Fields that `add`, `replace` and `remove` cannot change: trace and MIME fields, and those with their own keys.
+    private static let fixedFields: Set<String> = [
+        "received", "return-path", "dkim-signature", "date", "message-id", "mime-version", "content-type",
+        "content-transfer-encoding", "from", "reply-to", "bcc", "resent-bcc",
+    ]
+
+    mutating func readRewrites(_ file: ConfigurationSection) {
+        for (value, path) in file.list("rewrite") ?? [] {
+            guard let section = ConfigurationSection(value, at: path, keys: Configuration.rewriteKeys, file.report)
+            else {
+                continue
+            }
+            var rewrite = Rewrite()
+            rewrite.users = (section.strings("user") ?? []).map { Glob($0.text) }
+            rewrite.senders = (section.strings("sender") ?? []).map { Glob($0.text.lowercased()) }
+            rewrite.recipientDomains = (section.strings("recipientDomain") ?? []).map { Glob($0.text.lowercased()) }
+            for item in section.strings("client") ?? [] {
+                if let range = AddressRange(item.text) {
+                    rewrite.clients.append(range)
+                } else {
+                    section.report.error(
+                        item.path, item.value.place,
+                        "expected an address or range such as \"10.0.3.0/24\", got \"\(item.text)\"")
+                }
+            }
+            if let text = section.string("envelopeSender") {
+                rewrite.envelopeSender = Address(addressOrDomain: text) ?? (try? Address(path: text.utf8))
+                if rewrite.envelopeSender == nil {
+                    section.error("envelopeSender", "expected a mail address or \"@domain\", got \"\(text)\"")
+                }
+            }
+            if let text = section.string("fromAddress") {
+                if let address = Address(addressOrDomain: text)?.withASCIIDomain, !address.isInternationalized {
+                    rewrite.authors = [.init(patterns: rewrite.senders, address: address)]
+                } else {
+                    section.error("fromAddress", "expected a mail address in ASCII or \"@domain\", got \"\(text)\"")
+                }
+                if section.value("from") != nil { section.error("fromAddress", "conflicts with from: set only one") }
+            }
+            rewrite.continues = section.boolean("continue") ?? false
+            for (key, name) in [("from", "From"), ("replyTo", "Reply-To")] {
+                guard let text = section.string(key) else { continue }
+                let addresses = MailboxList.addresses(in: text.utf8)
+                let isList = !addresses.isEmpty && addresses.allSatisfy { $0.contains("@") }
+                if isList, key == "replyTo" || addresses.count == 1, Configuration.isOneLine(text) {
+                    rewrite.replaced.append(.init(name: name, value: text))
+                } else {
+                    section.error(
+                        key,
+                        "expected a mail address with an optional display name (quote a "
+                            + "name that has a comma), got \"\(text)\"")
+                }
+            }
+            rewrite.replaced += fields(section, "replace")
+            rewrite.added = fields(section, "add")
+            rewrite.removed = (section.strings("remove") ?? []).compactMap { item in
+                isChangeable(item.text, section, "remove") ? item.text : nil
+            }
+            if rewrite.description.isEmpty {
+                file.report.error(
+                    path, value.place,
+                    "changes nothing: expected envelopeSender, from, fromAddress, replyTo, add, replace or remove")
+            }
+            rewrites.append(rewrite)
+        }
+    }
+
+    func fields(_ section: ConfigurationSection, _ key: String) -> [Rewrite.Field] {
+        guard let value = section.value(key),
+            let object = ConfigurationSection(anyKeysOf: value, at: section.path(key), section.report)
+        else { return [] }
+        return object.keys.compactMap { name in
+            guard let text = object.string(name), isChangeable(name, section, key) else { return nil }
+            guard Configuration.isOneLine(text) else {
+                object.error(name, "expected text without line breaks, up to 900 bytes")
+                return nil
+            }
+            return Rewrite.Field(name: name, value: text)
+        }
+    }
+
+    private static func isOneLine(_ text: String) -> Bool {
+        text.utf8.count <= 900 && text.utf8.allSatisfy { $0 >= 0x20 && $0 != 0x7f }
+    }
+
+    private func isChangeable(_ name: String, _ section: ConfigurationSection, _ key: String) -> Bool {
+        let isName = (1...76).contains(name.utf8.count) && name.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7f && $0 != 0x3a }
+        if !isName {
+            section.error(key, "\"\(name)\" is not a valid header field name")
+        } else if Configuration.fixedFields.contains(name.lowercased()) {
+            section.error(
+                key, "\(name) cannot be changed this way; for From and Reply-To, use the keys from and replyTo")
+        } else {
+            return true
+        }
+        return false
+    }
+}

@@ -1,0 +1,216 @@
+import Primitives
+import Routing
+import SMTP
+
+extension Configuration {
+    private static let routeKeys = [
+        "recipientDomain", "senderDomain", "sender", "user", "client", "header", "size", "priority", "upstreams",
+        "fallback", "retry", "lifetime", "hours", "days", "timeZone", "assignPriority",
+    ]
+    /// More fallback tiers would be too hard for an operator to reason about.
+    private static let maximumTiers = 8
+    /// Each header field that routes test must be looked up in every message.
+    private static let maximumHeaderFields = 16
+
+    mutating func readRoutes(_ file: ConfigurationSection) {
+        guard let items = file.list("routes") else {
+            // Without routes, all mail may use every upstream.
+            if file.value("routes") == nil { routes = [Route(upstreams: upstreams.map(\.name))] }
+            return
+        }
+        if items.isEmpty {
+            file.error("routes", "expected at least one route, got none; omit the key to use all upstreams")
+        }
+        for item in items {
+            guard
+                let section = ConfigurationSection(
+                    item.value, at: item.path, keys: Configuration.routeKeys, file.report)
+            else { continue }
+            readRoute(section)
+        }
+        checkRoutes(file)
+    }
+
+    private func checkRoutes(_ file: ConfigurationSection) {
+        if let last = routes.last, !last.takesAll {
+            file.warning(
+                "routes",
+                "no catch-all route: unmatched mail may use any upstream; end the list with { upstreams: […] }")
+        }
+        if let early = routes.dropLast().firstIndex(where: \.takesAll) {
+            file.warning("routes", "routes[\(early)] matches all mail: the routes after it are never used")
+        }
+        let marked = routes.count(where: \.asksOfMessage)
+        if marked > Router.maximumMarkedRoutes {
+            file.error(
+                "routes",
+                "expected at most \(Router.maximumMarkedRoutes) routes with user, client, header, size or priority, got \(marked)"
+            )
+        }
+        let fields = Route.headerFields(of: routes)
+        if fields.count > Configuration.maximumHeaderFields {
+            file.error(
+                "routes",
+                "expected at most \(Configuration.maximumHeaderFields) header fields across "
+                    + "all routes (priority uses 3), got \(fields.count)"
+            )
+        }
+    }
+
+    private mutating func readRoute(_ section: ConfigurationSection) {
+        var route = Route(upstreams: names(section, "upstreams"))
+        if section.value("upstreams") == nil {
+            section.error("upstreams", "missing: expected a list of upstream names")
+        }
+        if case .array(let items)? = section.value("upstreams")?.kind, items.isEmpty {
+            section.error("upstreams", "expected at least one upstream name, got none")
+        }
+        route.fallback = readTiers(section, after: route.upstreams)
+        route.recipientDomains = domains(section, "recipientDomain")
+        route.senderDomains = domains(section, "senderDomain")
+        for item in section.strings("sender", "a mail address or \"<>\"") ?? [] {
+            if item.text == "<>" || (try? Address(path: item.text.utf8)) != nil {
+                route.senders.append(item.text.lowercased())
+            } else {
+                section.report.error(
+                    item.path, item.value.place,
+                    "expected a mail address, or \"<>\" for the null sender, got \"\(item.text)\"")
+            }
+        }
+        readMessageKeys(section, into: &route)
+        route.retry = retryWaits(section)
+        route.lifetime = section.duration("lifetime", in: Configuration.lifetimes)
+        route.window = readWindow(section)
+        route.assignedPriority = section.choice("assignPriority", of: Route.Priority.allCases)
+        routes.append(route)
+    }
+
+    /// Reads `fallback`. A list of names is one tier; a list of lists is several tiers, which are tried in order.
+    private func readTiers(_ section: ConfigurationSection, after primary: [String]) -> [[String]] {
+        var tiers: [[String]] = []
+        if case .array(let items)? = section.value("fallback")?.kind, items.contains(where: \.isList) {
+            for item in section.list("fallback") ?? [] {
+                if item.value.isList {
+                    let given = section.strings(in: item.value, at: item.path, Configuration.nameExpectation) ?? []
+                    if given.isEmpty {
+                        section.report.error(item.path, item.value.place, "expected at least one upstream name")
+                    }
+                    tiers.append(names(given, section.report))
+                } else {
+                    section.report.error(
+                        item.path, item.value.place,
+                        "expected a list of names, like the other tiers, got \(item.value.described)")
+                }
+            }
+        } else {
+            tiers = [names(section, "fallback")]
+        }
+        tiers.removeAll(where: \.isEmpty)
+        if tiers.count > Configuration.maximumTiers {
+            section.error("fallback", "expected at most \(Configuration.maximumTiers) tiers, got \(tiers.count)")
+        }
+        var seen = Set(primary)
+        for name in tiers.joined() where !seen.insert(name).inserted {
+            section.warning("fallback", "\"\(name)\" appears twice in the route; only the first occurrence is used")
+        }
+        return tiers
+    }
+
+    private func readMessageKeys(_ section: ConfigurationSection, into route: inout Route) {
+        route.users = (section.strings("user", "a user name such as \"shop\" or \"news-*\"") ?? []).map {
+            Glob($0.text)
+        }
+        let hasUsers = api.listen != nil || smtp.listeners.contains { $0.authentication != .off }
+        if !route.users.isEmpty, !hasUsers {
+            section.warning(
+                "user", "no listener has authentication, and api.listen is not set: the route never matches")
+        }
+        route.clients = section.ranges("client", "an address or range such as \"10.0.3.0/24\"")
+        route.headers = readHeaders(section)
+        if let size = section.section("size", keys: ["over", "upTo"]) {
+            let range = ByteCount(bytes: 1)...ByteCount.gibibytes(1)
+            route.sizeOver = size.size("over", in: range)
+            route.sizeUpTo = size.size("upTo", in: range)
+            if size.value("over") == nil, size.value("upTo") == nil {
+                section.error("size", "expected { over: \"5MiB\" }, { upTo: \"5MiB\" } or both")
+            }
+            if let over = route.sizeOver, let upTo = route.sizeUpTo, over >= upTo {
+                section.error("size", "no message can be over \(over) and at most \(upTo)")
+            }
+        }
+        for item in section.strings("priority", "\"low\", \"normal\" or \"high\"") ?? [] {
+            if let priority = Route.Priority(rawValue: item.text) {
+                route.priorities.append(priority)
+            } else {
+                section.report.error(
+                    item.path, item.value.place, "expected \"low\", \"normal\" or \"high\", got \"\(item.text)\"")
+            }
+        }
+    }
+
+    private func readHeaders(_ section: ConfigurationSection) -> [Route.Header] {
+        guard let value = section.value("header") else { return [] }
+        guard let header = ConfigurationSection(anyKeysOf: value, at: section.path("header"), section.report) else {
+            return []
+        }
+        var headers: [Route.Header] = []
+        if header.keys.isEmpty {
+            section.error("header", "expected a header field and a pattern, such as { \"X-Campaign\": \"news*\" }")
+        }
+        for name in header.keys {
+            let isName = !name.isEmpty && name.utf8.allSatisfy { (0x21...0x7e).contains($0) && $0 != 0x3a }
+            if !isName || name.utf8.count > 64 {
+                header.error(name, "expected the name of a header field such as \"X-Campaign\" (up to 64 characters)")
+                continue
+            }
+            let patterns = (header.strings(name, "a pattern such as \"news*\"") ?? []).map { Glob($0.text) }
+            if !patterns.isEmpty { headers.append(Route.Header(name: name, patterns: patterns)) }
+        }
+        return headers
+    }
+
+    // MARK: Shared
+
+    static let lifetimes = Duration.seconds(10)...Duration.days(60)
+
+    /// The waits between delivery attempts; nil if the key is missing or invalid.
+    func retryWaits(_ section: ConfigurationSection) -> [Duration]? {
+        guard let items = section.list("retry") else { return nil }
+        let range = Duration.seconds(1)...Duration.days(7)
+        let waits = items.compactMap { section.duration($0.value, at: $0.path, in: range) }
+        if items.isEmpty { section.error("retry", "expected at least one duration, got none") }
+        if items.count > 64 { section.error("retry", "expected at most 64 durations, got \(items.count)") }
+        return waits.isEmpty ? nil : waits
+    }
+
+    static let nameExpectation = "the name of an upstream"
+
+    /// Reads a list of upstream names, and reports those that are not configured.
+    func names(_ section: ConfigurationSection, _ key: String) -> [String] {
+        names(section.strings(key, Configuration.nameExpectation) ?? [], section.report)
+    }
+
+    private func names(
+        _ items: [(text: String, value: JSON5, path: String)], _ report: ConfigurationReport
+    ) -> [String] {
+        let known = upstreams.map(\.name)
+        var result: [String] = []
+        for item in items {
+            if known.contains(item.text) {
+                result.append(item.text)
+            } else {
+                let hint =
+                    nearest(item.text, of: known).map { "did you mean \"\($0)\"?" }
+                    ?? "known: \(known.joined(separator: ", "))"
+                report.error(item.path, item.value.place, "no upstream is named \"\(item.text)\"; \(hint)")
+            }
+        }
+        return result
+    }
+
+    private func domains(_ section: ConfigurationSection, _ key: String) -> [String] {
+        section.values(key, "a domain such as \"example.com\" or \"*.example.com\"") { text in
+            isDomainName(text.hasPrefix("*.") ? String(text.dropFirst(2)) : text) ? text.lowercased() : nil
+        }
+    }
+}

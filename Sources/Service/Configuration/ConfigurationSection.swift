@@ -1,0 +1,209 @@
+import EventLoop
+import Primitives
+
+/// One object of the configuration file. It returns typed values, and reports invalid values and unknown or reserved
+/// keys.
+///
+/// Each getter returns nil if the key is missing or its value is invalid, so that the caller keeps its default.
+struct ConfigurationSection {
+    let path: String
+    let place: JSON5.Place
+    let report: ConfigurationReport
+    /// The object's keys, in the order of the file.
+    let keys: [String]
+    private let members: [String: JSON5.Member]
+
+    /// Reports every key that is not in `keys`. The keys in `reserved` are reported as belonging to a later version.
+    init?(_ value: JSON5, at path: String, keys: [String], reserved: [String] = [], _ report: ConfigurationReport) {
+        self.init(anyKeysOf: value, at: path, report)
+        for key in self.keys where !keys.contains(key) {
+            if reserved.contains(key) {
+                error(key, "not supported in this version; remove the key")
+            } else if let best = nearest(key, of: keys) ?? nearest(key, of: reserved) {
+                error(key, "unknown key; did you mean \(best)?")
+            } else {
+                error(key, "unknown key; known here: \(keys.joined(separator: ", "))")
+            }
+        }
+    }
+
+    /// For an object whose keys the operator chooses, such as user names.
+    init?(anyKeysOf value: JSON5, at path: String, _ report: ConfigurationReport) {
+        guard case .object(let members) = value.kind else {
+            report.error(path, value.place, "expected an object {…}, got \(value.described)")
+            return nil
+        }
+        self.path = path
+        self.place = value.place
+        self.report = report
+        keys = members.map(\.key)
+        self.members = Dictionary(zip(keys, members)) { first, _ in first }
+    }
+
+    func path(_ key: String) -> String { path.isEmpty ? key : "\(path).\(key)" }
+
+    func value(_ key: String) -> JSON5? { members[key]?.value }
+
+    /// The position of a key, or of the section if the key is missing.
+    func place(of key: String) -> JSON5.Place { members[key]?.place ?? place }
+
+    func error(_ key: String, _ text: String) { report.error(path(key), place(of: key), text) }
+
+    func warning(_ key: String, _ text: String) { report.warning(path(key), place(of: key), text) }
+
+    func section(_ key: String, keys: [String], reserved: [String] = []) -> ConfigurationSection? {
+        value(key).flatMap { ConfigurationSection($0, at: path(key), keys: keys, reserved: reserved, report) }
+    }
+
+    // MARK: Plain values
+
+    /// Reads a string, which must not be empty.
+    func string(_ key: String, _ expectation: String = "a quoted string") -> String? {
+        value(key).flatMap { string($0, path(key), expectation) }
+    }
+
+    private func string(_ value: JSON5, _ path: String, _ expectation: String) -> String? {
+        guard case .string(let text) = value.kind, !text.isEmpty else {
+            report.error(path, value.place, "expected \(expectation), got \(value.described)")
+            return nil
+        }
+        return text
+    }
+
+    /// Reports the key's value if `convert` returns nil for it.
+    private func read<Value>(_ key: String, _ expectation: String, _ convert: (JSON5.Kind) -> Value?) -> Value? {
+        guard let value = value(key) else { return nil }
+        if let converted = convert(value.kind) { return converted }
+        report.error(path(key), value.place, "expected \(expectation), got \(value.described)")
+        return nil
+    }
+
+    func boolean(_ key: String) -> Bool? {
+        read(key, "true or false") { if case .boolean(let flag) = $0 { flag } else { nil } }
+    }
+
+    func integer(_ key: String, in range: ClosedRange<Int>) -> Int? {
+        read(key, "a whole number from \(range.lowerBound) to \(range.upperBound)") {
+            if case .number(let number) = $0, let whole = Int(exactly: number), range ~= whole { whole } else { nil }
+        }
+    }
+
+    func number(_ key: String, in range: ClosedRange<Double>) -> Double? {
+        read(key, "a number from \(range.lowerBound) to \(range.upperBound)") {
+            if case .number(let number) = $0, range.contains(number) { number } else { nil }
+        }
+    }
+
+    /// Reads a string that must be the raw value of one of these cases.
+    func choice<T: RawRepresentable<String>>(_ key: String, of all: [T]) -> T? {
+        read(key, "one of " + all.map { "\"\($0.rawValue)\"" }.joined(separator: ", ")) { kind in
+            if case .string(let text) = kind { all.first { $0.rawValue == text } } else { nil }
+        }
+    }
+
+    // MARK: Values with units
+
+    func duration(_ key: String, in range: ClosedRange<Duration>) -> Duration? {
+        value(key).flatMap { duration($0, at: path(key), in: range) }
+    }
+
+    func duration(_ value: JSON5, at path: String, in range: ClosedRange<Duration>) -> Duration? {
+        guard case .string(let text) = value.kind, let duration = Duration(text: text) else {
+            report.error(path, value.place, "expected a duration such as \"30s\" or \"2h\", got \(value.described)")
+            return nil
+        }
+        guard range.contains(duration) else {
+            let bounds = "\(range.lowerBound.short) to \(range.upperBound.short)"
+            report.error(path, value.place, "expected a duration from \(bounds), got \"\(text)\"")
+            return nil
+        }
+        return duration
+    }
+
+    func size(_ key: String, in range: ClosedRange<ByteCount>) -> ByteCount? { size(key, in: range, per: "") }
+
+    func sizePerSecond(_ key: String, in range: ClosedRange<ByteCount>) -> ByteCount? {
+        size(key, in: range, per: "/s")
+    }
+
+    private func size(_ key: String, in range: ClosedRange<ByteCount>, per unit: String) -> ByteCount? {
+        guard let value = value(key) else { return nil }
+        guard case .string(let text) = value.kind, text.hasSuffix(unit),
+            let size = ByteCount(text: String(text.dropLast(unit.count)))
+        else {
+            report.error(path(key), value.place, "expected a size such as \"50MiB\(unit)\", got \(value.described)")
+            return nil
+        }
+        guard range.contains(size) else {
+            let bounds = "\(range.lowerBound) to \(range.upperBound)"
+            report.error(path(key), value.place, "expected a size from \(bounds), got \"\(text)\"")
+            return nil
+        }
+        return size
+    }
+
+    /// Reads `HOST:PORT`. Unlike `hostPort`, it also accepts a host name, for addresses that other nodes connect to.
+    func hostPortOrName(_ key: String, _ expectation: String) -> HostPort? {
+        guard let text = string(key, expectation) else { return nil }
+        guard let parsed = HostPort(text: text) else {
+            error(key, "expected \(expectation), got \"\(text)\"")
+            return nil
+        }
+        return parsed
+    }
+
+    func hostPort(_ key: String) -> HostPort? {
+        guard let text = string(key, "an address and port such as \"127.0.0.1:7480\"") else { return nil }
+        guard let parsed = HostPort(text: text), parsed.isNumeric else {
+            error(key, "expected an address and port such as \"127.0.0.1:7480\" or \"[::1]:7480\", got \"\(text)\"")
+            return nil
+        }
+        return parsed
+    }
+
+    // MARK: Lists
+
+    func list(_ key: String) -> [(value: JSON5, path: String)]? {
+        let items: [JSON5]? = read(key, "a list […]") { if case .array(let items) = $0 { items } else { nil } }
+        return items?.enumerated().map { ($1, "\(path(key))[\($0)]") }
+    }
+
+    /// Reads a list of strings. A single string counts as a list of one.
+    func strings(_ key: String, _ expectation: String = "a quoted string") -> [(
+        text: String, value: JSON5, path: String
+    )]? {
+        value(key).flatMap { strings(in: $0, at: path(key), expectation) }
+    }
+
+    /// Reads a list of strings, and reports those for which `parse` returns nil.
+    func values<Value>(_ key: String, _ expectation: String, _ parse: (String) -> Value?) -> [Value] {
+        (strings(key, expectation) ?? []).compactMap { item in
+            if let value = parse(item.text) { return value }
+            report.error(item.path, item.value.place, "expected \(expectation), got \"\(item.text)\"")
+            return nil
+        }
+    }
+
+    /// Reads a list of numeric IP addresses, without ports.
+    func addresses(_ key: String, _ expectation: String) -> [String] {
+        values(key, expectation) { IPAddress($0) == nil ? nil : $0 }
+    }
+
+    func ranges(_ key: String, _ expectation: String) -> [AddressRange] {
+        values(key, expectation) { AddressRange($0) }
+    }
+
+    func strings(
+        in value: JSON5, at path: String, _ expectation: String
+    ) -> [(text: String, value: JSON5, path: String)]? {
+        if case .string(let text) = value.kind, !text.isEmpty { return [(text, value, path)] }
+        guard case .array(let items) = value.kind else {
+            report.error(path, value.place, "expected a list […], got \(value.described)")
+            return nil
+        }
+        return items.enumerated().compactMap { index, item in
+            let place = "\(path)[\(index)]"
+            return string(item, place, expectation).map { ($0, item, place) }
+        }
+    }
+}

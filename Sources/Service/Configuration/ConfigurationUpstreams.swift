@@ -1,0 +1,154 @@
+import DNS
+import EventLoop
+import Primitives
+import Routing
+
+extension Configuration {
+    /// More upstreams would slow the choice for each delivery attempt, and make `baton status` unreadable.
+    package static let maximumUpstreams = 64
+
+    private static let upstreamKeys =
+        [
+            "name", "type", "port", "maximumConnectionsPerDomain", "address", "helo", "sourceAddresses", "weight",
+            "maximumConnections", "maximumMessagesPerConnection", "idleTimeout", "pipelining", "chunking",
+            "maximumRecipients", "maximumMessageSize", "nullSender", "timeouts", "rate", "account", "price", "budget",
+            "warmup", "quotaReserve", "perProvider", "feedback", "envelopeSender", "spf", "singleSignature",
+            "defaultHeaders",
+        ] + upstreamTLSKeys + upstreamLoginKeys
+
+    mutating func readUpstreams(_ file: ConfigurationSection, _ directory: String) {
+        guard let items = file.list("upstreams") else {
+            if file.value("upstreams") == nil {
+                file.error("upstreams", "missing: expected upstreams: [{ name: \"own\", address: [\"10.0.1.5:25\"] }]")
+            }
+            return
+        }
+        if items.isEmpty {
+            file.warning("upstreams", "empty: the node accepts no mail until an upstream is configured")
+        }
+        if items.count > Configuration.maximumUpstreams {
+            file.error("upstreams", "expected at most \(Configuration.maximumUpstreams) upstreams, got \(items.count)")
+        }
+        for item in items.prefix(Configuration.maximumUpstreams) {
+            guard
+                let section = ConfigurationSection(
+                    item.value, at: item.path, keys: Configuration.upstreamKeys, file.report)
+            else { continue }
+            readUpstream(section, directory)
+        }
+    }
+
+    private mutating func readUpstream(_ section: ConfigurationSection, _ directory: String) {
+        let kind = section.choice("type", of: Upstream.Kind.allCases) ?? .smtp
+        var upstream = Upstream(name: readName(section), addresses: kind == .mx ? [] : readAddresses(section))
+        upstream.kind = kind
+        readDirect(section, into: &upstream)
+        readTLS(section, into: &upstream, directory)
+        readLogin(section, into: &upstream, directory)
+        upstream.helo = section.string("helo")
+        if let helo = upstream.helo, !isDomainName(helo) {
+            section.error("helo", "expected a host name such as \"a.out.example.net\", got \"\(helo)\"")
+        }
+        upstream.sourceAddresses = section.addresses("sourceAddresses", "a local address such as \"10.0.1.9\"")
+        readSenderPolicy(section, into: &upstream)
+        readUpstreamLimits(section, into: &upstream)
+        readHeaderEdits(section, into: &upstream)
+        readLimits(section, into: &upstream)
+        readTimeouts(section, into: &upstream)
+        readFeedback(section, into: &upstream, directory)
+        upstreams.append(upstream)
+    }
+
+    private func readSenderPolicy(_ section: ConfigurationSection, into upstream: inout Upstream) {
+        let expectation =
+            "the SPF mechanism that this upstream needs, such as \"include:spf.example.com\" or \"ip4:203.0.113.7\""
+        for item in section.strings("spf", expectation) ?? [] {
+            if let record = try? SPFRecord("v=spf1 \(item.text)"), record.terms.count == 1 {
+                upstream.spf.append(item.text)
+            } else {
+                section.report.error(item.path, item.value.place, "expected \(expectation), got \"\(item.text)\"")
+            }
+        }
+    }
+
+    private func readName(_ section: ConfigurationSection) -> String {
+        guard let name = section.string("name", "a short name such as \"own\"") else {
+            if section.value("name") == nil { section.error("name", "missing: expected a short name such as \"own\"") }
+            return ""
+        }
+        let allowed = name.utf8.allSatisfy {
+            (0x61...0x7a).contains($0 | 0x20) || (0x30...0x39).contains($0) || $0 == 0x2d || $0 == 0x2e || $0 == 0x5f
+        }
+        if !allowed || name.utf8.count > 32 {
+            section.error("name", "expected up to 32 letters, digits, dots, hyphens or underscores, got \"\(name)\"")
+        } else if ["explain", "reset"].contains(name) {
+            section.error("name", "\"\(name)\" is reserved as a subcommand of baton upstreams; choose another name")
+        } else if upstreams.contains(where: { $0.name == name }) {
+            section.error("name", "two upstreams are named \"\(name)\"; names must be unique")
+        }
+        return name
+    }
+
+    private func readAddresses(_ section: ConfigurationSection) -> [String] {
+        let expectation = "a host and port such as \"smtp.example.com:587\""
+        guard let items = section.strings("address", expectation) else {
+            if section.value("address") == nil {
+                section.error("address", "missing: expected [\"smtp.example.com:25\"]")
+            }
+            return []
+        }
+        if items.isEmpty { section.error("address", "expected at least one \(expectation.dropFirst(2)), got none") }
+        if items.count > 32 { section.error("address", "expected at most 32 addresses, got \(items.count)") }
+        var result: [String] = []
+        for item in items {
+            if let parsed = HostPort(text: item.text), parsed.port > 0 {
+                result.append(parsed.description)
+            } else {
+                section.report.error(item.path, item.value.place, "expected \(expectation), got \"\(item.text)\"")
+            }
+        }
+        return result
+    }
+
+    private func readUpstreamLimits(_ section: ConfigurationSection, into upstream: inout Upstream) {
+        upstream.weight = section.number("weight", in: 0...1_000_000) ?? upstream.weight
+        upstream.maximumConnections =
+            section.integer("maximumConnections", in: 1...10_000) ?? upstream.maximumConnections
+        upstream.maximumMessagesPerConnection =
+            section.integer("maximumMessagesPerConnection", in: 1...1_000_000) ?? upstream.maximumMessagesPerConnection
+        upstream.idleTimeout = section.duration("idleTimeout", in: .zero...Duration.hours(1)) ?? upstream.idleTimeout
+        upstream.pipelining = section.boolean("pipelining") ?? upstream.pipelining
+        upstream.chunking = section.boolean("chunking") ?? upstream.chunking
+        upstream.maximumRecipients = section.integer("maximumRecipients", in: 1...50_000) ?? upstream.maximumRecipients
+        upstream.maximumMessageSize = section.size("maximumMessageSize", in: .kibibytes(1)...ByteCount.gibibytes(1))
+        upstream.nullSender = section.boolean("nullSender") ?? upstream.nullSender
+    }
+
+    private func readHeaderEdits(_ section: ConfigurationSection, into upstream: inout Upstream) {
+        upstream.singleSignature = section.boolean("singleSignature")
+        for field in fields(section, "defaultHeaders") {
+            // These fields are added after signing and after the decision about SMTPUTF8.
+            if !field.name.lowercased().hasPrefix("x-") || !field.value.allSatisfy(\.isASCII) {
+                section.error("defaultHeaders", "\(field.name): expected a name that starts with X-, and ASCII text")
+            }
+            upstream.defaultHeaders[field.name] = field.value
+        }
+    }
+
+    private func readTimeouts(_ section: ConfigurationSection, into upstream: inout Upstream) {
+        let keys = ["connect", "greeting", "command", "data", "finalDot"]
+        guard let timeouts = section.section("timeouts", keys: keys) else { return }
+        let range = Duration.milliseconds(100)...Duration.hours(1)
+        upstream.timeouts.connect = timeouts.duration("connect", in: range) ?? upstream.timeouts.connect
+        upstream.timeouts.greeting = timeouts.duration("greeting", in: range) ?? upstream.timeouts.greeting
+        upstream.timeouts.command = timeouts.duration("command", in: range) ?? upstream.timeouts.command
+        upstream.timeouts.data = timeouts.duration("data", in: range) ?? upstream.timeouts.data
+        upstream.timeouts.finalDot = timeouts.duration("finalDot", in: range) ?? upstream.timeouts.finalDot
+        if upstream.timeouts.finalDot < .minutes(1) {
+            timeouts.warning(
+                "finalDot",
+                "too short: a slow reply counts as no reply, so the message may be "
+                    + "delivered twice (RFC 5321 recommends 10 minutes)")
+        }
+    }
+}

@@ -1,0 +1,50 @@
+/// A parsed JSON5 value. Unlike the general `JSON`, every value and key has its line and column, for error messages.
+///
+/// Foundation also parses JSON5, but reports no positions: its syntax errors say only 'not valid', and its type errors give
+/// only a path.
+struct JSON5: Sendable {
+    enum Kind: Sendable {
+        case null
+        case boolean(Bool)
+        case number(Double)
+        case string(String)
+        case array([JSON5])
+        case object([Member])
+    }
+
+    struct Member: Sendable {
+        var key: String
+        var place: Place
+        var value: JSON5
+    }
+
+    /// Counted from 1; columns in bytes.
+    struct Place: Hashable, Sendable {
+        var line: Int
+        var column: Int
+    }
+
+    var kind: Kind
+    var place: Place
+
+    var isList: Bool {
+        if case .array = kind { true } else { false }
+    }
+
+    /// The value in words, for an error message of the form 'expected …, got …'.
+    var described: String {
+        switch kind {
+        case .null: "null"
+        case .boolean(let value): value ? "true" : "false"
+        case .number(let value): value == value.rounded() && abs(value) < 1e15 ? "\(Int(value))" : "\(value)"
+        case .string(let value): "\"\(value)\""
+        case .array(let items): items.isEmpty ? "an empty list" : "a list of \(items.count)"
+        case .object: "an object {…}"
+        }
+    }
+}
+
+struct JSON5Error: Error, Hashable, Sendable {
+    var place: JSON5.Place
+    var text: String
+}

@@ -1,0 +1,97 @@
+package import Authentication
+package import Primitives
+internal import SMTP
+
+/// An account for SMTP AUTH.
+package struct User: Hashable, Sendable {
+    package var name: String
+    package var password: StoredPassword
+    /// The permitted senders, as the file has them: addresses, domains, or patterns of either with `*`.
+    package var senders: [String]
+    package var limits = HourlyUse.Limits()
+    package var maximumMessageSize: ByteCount?
+    /// Whether Baton obeys control headers such as `X-SMTPAPI`, instead of passing them on.
+    package var obeysProviderHeaders = false
+
+    package init(name: String, password: StoredPassword, senders: [String]) {
+        (self.name, self.password, self.senders) = (name, password, senders)
+    }
+}
+
+/// `smtp.usersFile`: JSON5, an object with a key for each user.
+///
+///     { ann: { password: "SCRAM-SHA-256$…", senders: ["ann@example.com", "example.org"], messagesPerHour: 100 } }
+package enum UsersFile {
+    package static let hourlyLimits = 1...1_000_000_000
+    package static let messageSizes = ByteCount.kibibytes(1)...ByteCount.gibibytes(1)
+    static let maximumSize = 16 << 20
+    private static let maximumUsers = 100_000
+    private static let keys = [
+        "password", "senders", "messagesPerHour", "recipientsPerHour", "maximumMessageSize", "providerHeaders",
+    ]
+
+    static func read(_ text: [UInt8], _ report: ConfigurationReport) -> [String: User] {
+        let root: JSON5
+        do throws(JSON5Error) {
+            root = try JSON5Reader.read(text)
+        } catch {
+            report.error("", error.place, error.text)
+            return [:]
+        }
+        guard let file = ConfigurationSection(anyKeysOf: root, at: "", report) else { return [:] }
+        if file.keys.isEmpty {
+            report.error("", file.place, "no users: expected one entry per user; create one with: baton user hash NAME")
+        }
+        if file.keys.count > maximumUsers {
+            report.error("", file.place, "expected at most \(maximumUsers) users, got \(file.keys.count)")
+        }
+        var users: [String: User] = [:]
+        for name in file.keys.prefix(maximumUsers) {
+            guard let section = file.section(name, keys: keys) else { continue }
+            if let problem = problem(of: name) { file.error(name, problem) }
+            if users[name] != nil { file.error(name, "this user is listed twice") }
+            if let user = read(name, section) { users[name] = user }
+        }
+        return users
+    }
+
+    /// Why a user name is invalid; nil if it is valid.
+    package static func problem(of name: String) -> String? {
+        let isFit = name.unicodeScalars.allSatisfy { $0.value > 0x20 && $0.value != 0x7f && $0 != "," }
+        return isFit && (1...128).contains(name.utf8.count)
+            ? nil : "expected a name of up to 128 bytes without spaces, commas or control characters"
+    }
+
+    private static func read(_ name: String, _ section: ConfigurationSection) -> User? {
+        var user: User?
+        if section.value("password") == nil {
+            section.error("password", "missing: create a password hash with: baton user hash \(name.shellQuoted)")
+        } else if let text = section.string("password") {
+            if let password = StoredPassword(text: text) {
+                user = User(name: name, password: password, senders: [])
+            } else {
+                section.error(
+                    "password",
+                    "expected a password hash, \"SCRAM-SHA-256$…\"; create one "
+                        + "with: baton user hash \(name.shellQuoted)"
+                )
+            }
+        }
+        let expectation = "an address, a domain, or \"*\" for any"
+        if section.value("senders") == nil { section.error("senders", "missing: expected \(expectation)") }
+        let senders = section.values("senders", expectation) { isSender($0) ? $0 : nil }
+        user?.senders += senders
+        user?.limits.messages = section.integer("messagesPerHour", in: hourlyLimits)
+        user?.limits.recipients = section.integer("recipientsPerHour", in: hourlyLimits)
+        user?.maximumMessageSize = section.size("maximumMessageSize", in: messageSizes)
+        user?.obeysProviderHeaders = section.boolean("providerHeaders") ?? false
+        return user
+    }
+
+    /// Whether the text is an address or a domain, in which `*` may stand for any part.
+    package static func isSender(_ text: String) -> Bool {
+        if text == "*" { return true }
+        let plain = text.replacing(bytes: "*", with: "x")
+        return plain.contains(bytes: "@") ? (try? Address(path: plain.utf8)) != nil : isDomainName(plain)
+    }
+}

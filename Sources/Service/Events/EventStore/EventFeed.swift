@@ -1,0 +1,56 @@
+internal import Crashes
+internal import EventLoop
+package import MailEvents
+internal import Primitives
+package import SQLiteDatabase
+internal import Store
+
+/// A user's events, for applications that poll.
+extension EventLog {
+    /// A batch is listed only after this time, so that it has reached every node before any reader's cursor passes it.
+    private static let settling = Duration.seconds(2)
+    /// The longest delay between an event and its storage, unless its journal had no owner.
+    private static let longestDelay = Duration.hours(1)
+
+    package func page(_ query: FeedQuery, of user: String) async throws(DatabaseError) -> FeedPage {
+        let keys = BatchKey(user: user)
+        let newest = Clock.wall() + (Duration.zero - EventLog.settling)
+        var range = (
+            after: query.since.map(keys.key) ?? keys.prefix,
+            before: keys.key(at: query.until.map { min($0 + EventLog.longestDelay, newest) } ?? newest)
+        )
+        var page = FeedPage(events: [], next: query.cursor)
+        if let cursor = query.cursor {
+            let key = keys.prefix + cursor.batch
+            try await add(try await events(in: key) ?? [], of: cursor.batch, skipping: cursor.count, query, to: &page)
+            if query.isDescending { range.before = min(range.before, key) } else { range.after = max(range.after, key) }
+        }
+        while page.events.count < query.limit {
+            let entries = try await store.read { [range] file throws(DatabaseError) in
+                try file.entries(
+                    in: EventLog.batches, after: range.after, before: range.before, descending: query.isDescending,
+                    limit: 16)
+            }.get()
+            guard let last = entries.last else { break }
+            for entry in entries where page.events.count < query.limit {
+                let batch = entry.key.removing(prefix: keys.prefix) ?? ""
+                try await add(try entry.events(), of: batch, skipping: 0, query, to: &page)
+            }
+            if query.isDescending { range.before = last.key } else { range.after = last.key }
+        }
+        return page
+    }
+
+    private func add(
+        _ events: [MailEvent], of batch: String, skipping count: Int, _ query: FeedQuery, to page: inout FeedPage
+    ) async throws(DatabaseError) {
+        var count = count
+        let rest = Array((query.isDescending ? events.reversed() : events).dropFirst(count))
+        for event in try await prepared(rest) where page.events.count < query.limit {
+            count += 1
+            if quarantine.contains(event.message.id.ulid) { continue }
+            if event.kind.isPublished, !event.isErased, query.matches(event) { page.events.append(event) }
+        }
+        page.next = FeedCursor(batch: batch, count: count)
+    }
+}

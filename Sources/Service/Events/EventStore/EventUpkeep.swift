@@ -1,0 +1,85 @@
+internal import EventLoop
+internal import MailEvents
+internal import MailHistory
+internal import Primitives
+package import SQLiteDatabase
+internal import Store
+
+/// Retention and erasure.
+extension EventLog {
+    /// The maximum number of rows that one deletion removes.
+    private static let step = 500
+
+    /// Deletes some expired or excess entries on this node only. Returns whether there is more to delete.
+    package func trim(retention: Duration, maximumSize: UInt64) async throws(DatabaseError) -> Bool {
+        let now = Clock.wall()
+        let (oldest, backlogs) = (now + (Duration.zero - retention), Set(webhooks.map(\.backlog)))
+        let orphans = store.status.counts.keys.filter { $0.hasPrefix(Webhook.backlogPrefix) && !backlogs.contains($0) }
+        let (count, beginning) = try await store.read { file throws(DatabaseError) -> (Int, WallTime) in
+            guard file.head > 0 else { return (0, oldest) }
+            var count = try file.discard(
+                in: EventLog.batches, expiringBefore: oldest + EventLog.never, limit: EventLog.step)
+            count += try file.discard(in: EventLog.cursors, expiringBefore: now, limit: EventLog.step)
+            // Delete only stale entries of unknown webhooks, because this node may not have learnt of a new webhook yet.
+            let stale = now + (EventLog.never - PendingEvents.lifetime)
+            for backlog in orphans {
+                count += try file.discard(in: backlog, expiringBefore: stale, limit: EventLog.step)
+            }
+            count += try file.discardMarkers(
+                before: try file.earliest(in: EventLog.batches) ?? now, limit: EventLog.step)
+            if count == 0, try file.size() > maximumSize {
+                // Delete one batch (up to 256 KiB) per MiB of the size limit, so that one step cannot empty a small log.
+                let limit = Int(min(max(maximumSize >> 20, 1), 16))
+                count = try file.discard(in: EventLog.batches, expiringBefore: now + EventLog.never, limit: limit)
+            }
+            return (count, try file.earliest(in: EventLog.batches) ?? now)
+        }.get()
+        guard count == 0 else { return true }
+        return try await index.discard(before: beginning)
+    }
+
+    /// Rewrites the batches that name an erased address. The new versions replace the old ones on all nodes.
+    package func applyErasures() async throws(DatabaseError) {
+        guard try await beginning() != nil else { return }
+        try await forEachBatch(since: WallTime(milliseconds: 0), until: Clock.wall() + .days(365)) {
+            entries throws(DatabaseError) in
+            var rewritten: [StoreEntry] = []
+            for var entry in entries {
+                let events = try entry.events()
+                let redacted = events.map { $0.redacted(erasures) }
+                guard redacted != events else { continue }
+                (entry.value, entry.time) = (EventBatch(redacted).bytes, entry.time + .milliseconds(1))
+                rewritten.append(entry)
+            }
+            if !rewritten.isEmpty { try await store.merge(rewritten) }
+        }
+        try await store.truncateLog()
+        // Even if another node has rewritten the batches, the index still reflects their old versions.
+        try await index.rebuild()
+    }
+}
+
+extension MailEvent {
+    /// Whether the recipient was erased. Such an event is counted in reports but not delivered.
+    var isErased: Bool { Erasures.isMarked(recipient.utf8) }
+
+    func redacted(_ erasures: Erasures) -> MailEvent {
+        let time = message.id.ulid.time
+        guard erasures.mayCover(time) else { return self }
+        func text(_ text: String) -> String { erasures.redacted(text, at: time) }
+        func address(_ text: String) -> String {
+            String(decoding: erasures.redacted(address: Array(text.utf8), at: time), as: UTF8.self)
+        }
+        var event = self
+        (event.message.sender, event.message.user) = (address(message.sender), address(message.user))
+        event.recipient = Erasures.isMarked(event.message.sender.utf8) ? Erasures.marker : address(recipient)
+        (event.reply, event.detail, event.message.messageID) = (text(reply), text(detail), text(message.messageID))
+        event.message.tags.removeAll { text($0).isEmpty }
+        event.message.metadata.removeAll { text($0.value) != $0.value }
+        event.message.headers.removeAll { text($0.value) != $0.value }
+        guard event.isErased else { return event }
+        (event.reply, event.detail, event.userAgent, event.client) = ("", "", "", "")
+        (event.message.metadata, event.message.headers) = ([], [])
+        return event
+    }
+}

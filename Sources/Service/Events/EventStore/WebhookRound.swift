@@ -1,0 +1,186 @@
+internal import Crashes
+internal import EventLoop
+internal import HTTP
+package import MailEvents
+internal import Primitives
+
+/// Posts events to one endpoint. Each client has its own thread and connections, so one endpoint cannot delay another.
+package struct WebhookClient: Sendable {
+    package enum Outcome: Sendable {
+        case delivered
+        /// The endpoint works, but did not accept these events.
+        case refused(String)
+        /// The endpoint may be unable to accept any events at present.
+        case unavailable(String, retryAfter: Duration)
+    }
+
+    private let webhook: Webhook
+    private let pool: HTTPPool
+
+    package init(_ webhook: Webhook) {
+        self.webhook = webhook
+        pool = HTTPPool(timeout: .seconds(15)) { webhook.allowsPrivate || $0.isPublic }
+    }
+
+    package func stop() { pool.stop() }
+
+    package func post(_ events: [MailEvent]) async -> Outcome {
+        let request = WebhookRequest(events, for: webhook, at: Clock.wall())
+        switch await pool.post(to: webhook.url, headers: request.headers, body: request.body) {
+        case .failure(let failure): return .unavailable(failure.text, retryAfter: .zero)
+        case .success(let response):
+            let text = "HTTP status \(response.status)"
+            // Standard Webhooks 1.0.0, 'Delivery success and failure'.
+            switch response.status {
+            case 200..<300: return .delivered
+            case 300..<400: return .unavailable(text + "; redirects are not followed", retryAfter: .zero)
+            case 410: return .unavailable(text, retryAfter: .hours(1))
+            case 429: return .unavailable(text, retryAfter: min(max(response.retryAfter, .seconds(1)), .hours(1)))
+            case 401, 404, 502, 503, 504: return .unavailable(text, retryAfter: min(response.retryAfter, .hours(1)))
+            default: return .refused(text)
+            }
+        }
+    }
+}
+
+/// One round of webhook delivery: the due events of some batches and their outcomes. Progress is stored once per round.
+struct WebhookRound: Sendable {
+    private struct Item: Sendable {
+        /// An index into `batches`, and the event's position in that batch.
+        let batch: Int
+        let position: Int
+        let event: MailEvent
+    }
+
+    private static let concurrency = 8
+    /// The maximum size of a request body in bytes, modelled on SendGrid.
+    private static let maximumBody = 700_000
+    /// A round starts no more requests after this time, which limits how much another node resends after a crash.
+    private static let duration = Duration.seconds(2)
+
+    private let webhook: Webhook
+    let previous: WebhookState
+    private var batches: [(key: String, pending: PendingEvents?, done: Set<Int>, refused: Set<Int>)] = []
+    private var requests: [[Item]] = []
+    /// For each limit on events per request, the request that is being filled: its index in `requests` and its size.
+    private var open: [Int: (index: Int, bytes: Int)] = [:]
+    private var count = 0
+    private(set) var delivered = 0
+    private(set) var dropped = 0
+    private(set) var error: String?
+    private(set) var retryAfter = Duration.zero
+    private(set) var isEndpointDown = false
+
+    init(_ webhook: Webhook, _ state: WebhookState) { (self.webhook, previous) = (webhook, state) }
+
+    var isEmpty: Bool { batches.isEmpty }
+
+    var isFull: Bool { count >= 4000 }
+
+    mutating func drop(_ key: String, _ pending: PendingEvents) {
+        batches.append((key, nil, [], []))
+        dropped += pending.count
+    }
+
+    mutating func add(
+        _ key: String, _ pending: PendingEvents, _ events: [MailEvent], without quarantine: QuarantinedItems,
+        at now: WallTime
+    ) {
+        var skipped: Set<Int> = []
+        for (position, limit) in pending.events(dueAt: now, batch: webhook.batch) {
+            guard position < events.count, !events[position].isErased, webhook.wants(events[position]) else {
+                skipped.insert(position)
+                continue
+            }
+            guard !quarantine.contains(events[position].message.id.ulid) else {
+                skipped.insert(position)
+                dropped += 1
+                continue
+            }
+            let size = events[position].estimatedSize
+            var request = open[limit] ?? (requests.count, 0)
+            if request.index < requests.count,
+                requests[request.index].count >= limit || request.bytes + size > Self.maximumBody
+            {
+                request = (requests.count, 0)
+            }
+            if request.index == requests.count { requests.append([]) }
+            requests[request.index].append(Item(batch: batches.count, position: position, event: events[position]))
+            open[limit] = (request.index, request.bytes + size)
+            count += 1
+        }
+        batches.append((key, pending, skipped, []))
+    }
+
+    mutating func send(through client: WebhookClient) async {
+        let outcomes = await Self.post(requests.map { $0.map(\.event) }, through: client)
+        let isWorking = outcomes.contains { if case .unavailable = $0.outcome { false } else { true } }
+        isEndpointDown = !outcomes.isEmpty && !isWorking
+        for (index, outcome) in outcomes {
+            switch outcome {
+            case .delivered:
+                delivered += requests[index].count
+                for item in requests[index] { batches[item.batch].done.insert(item.position) }
+                continue
+            case .refused(let text): error = text
+            case .unavailable(let text, let delay):
+                (error, retryAfter) = (text, max(retryAfter, delay))
+                // If other requests succeed, these events may be the cause of the failure, so treat them as refused.
+                guard isWorking, delay == .zero else { continue }
+            }
+            for item in requests[index] { batches[item.batch].refused.insert(item.position) }
+        }
+    }
+
+    private static func post(
+        _ requests: [[MailEvent]], through client: WebhookClient
+    ) async -> [(index: Int, outcome: WebhookClient.Outcome)] {
+        let deadline = Clock.instant() + duration
+        return await withTaskGroup(of: (index: Int, outcome: WebhookClient.Outcome).self) { group in
+            var outcomes: [(index: Int, outcome: WebhookClient.Outcome)] = []
+            for (index, events) in requests.enumerated() {
+                if index >= concurrency, let finished = await group.next() {
+                    outcomes.append(finished)
+                    if case .unavailable = finished.outcome { break }
+                    if Clock.instant() >= deadline || Task.isCancelled { break }
+                }
+                group.addTask { (index, await client.post(events)) }
+            }
+            for await finished in group { outcomes.append(finished) }
+            return outcomes
+        }
+    }
+
+    /// The updated backlog entries of the batches that changed. `pending` is nil for a dropped batch.
+    func progress(at now: WallTime) -> [(key: String, pending: PendingEvents?)] {
+        batches.filter { $0.pending == nil || !$0.done.isEmpty || !$0.refused.isEmpty }.map { batch in
+            var pending = batch.pending
+            pending?.update(done: batch.done, refused: batch.refused, at: now, jitter: .random(in: 0...1))
+            return (batch.key, pending)
+        }
+    }
+
+    func state(at now: WallTime) -> WebhookState {
+        var state = previous
+        state.delivered += delivered
+        state.dropped += dropped
+        if dropped > 0 { state.lastDrop = now.milliseconds }
+        if delivered > 0 {
+            state.failingSince = nil
+        } else if error != nil {
+            state.failingSince = state.failingSince ?? now.milliseconds
+        }
+        state.lastError = error ?? state.lastError
+        return state
+    }
+}
+
+extension MailEvent {
+    /// The approximate size of the event's JSON, in bytes.
+    fileprivate var estimatedSize: Int {
+        let labels =
+            message.tags.reduce(0) { $0 + $1.utf8.count + 3 }
+            + message.metadata.reduce(0) { $0 + $1.name.utf8.count + $1.value.utf8.count + 6 }
+        return 500 + reply.utf8.count + detail.utf8.count + userAgent.utf8.count + labels
+    }
+}

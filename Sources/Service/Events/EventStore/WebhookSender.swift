@@ -1,0 +1,116 @@
+internal import EventLoop
+internal import HTTP
+package import MailEvents
+internal import Platform
+internal import Primitives
+internal import SQLiteDatabase
+internal import Store
+
+/// Delivers one webhook's backlog whenever this node is its sender (`events.md`, 'Delivery').
+package final class WebhookSender: Sendable {
+    package struct Environment: Sendable {
+        package var node: String
+        /// The nodes that can send now, sorted; empty without a majority.
+        package var senders: @Sendable () -> [String]
+        package var failed: @Sendable (_ webhook: String, _ reason: String) -> Void
+        package var dropped: @Sendable (_ webhook: String, _ count: Int) -> Void
+
+        package init(
+            node: String, senders: @escaping @Sendable () -> [String],
+            failed: @escaping @Sendable (String, String) -> Void,
+            dropped: @escaping @Sendable (String, Int) -> Void
+        ) {
+            (self.node, self.senders, self.failed, self.dropped) = (node, senders, failed, dropped)
+        }
+    }
+
+    private let webhook: Webhook
+    private let log: EventLog
+    private let environment: Environment
+    private let sleeper = Sleeper("webhook")
+
+    package init(_ webhook: Webhook, _ log: EventLog, _ environment: Environment) {
+        (self.webhook, self.log, self.environment) = (webhook, log, environment)
+    }
+
+    /// Wakes the sender after the backlog has changed.
+    package func wake() { sleeper.wake() }
+
+    /// Delivers events until the task is cancelled.
+    package func run() async {
+        var client: WebhookClient?
+        defer { client?.stop() }
+        var (failures, pausedUntil) = (0, Clock.instant())
+        while !Task.isCancelled {
+            do throws(DatabaseError) {
+                if Clock.instant() >= pausedUntil, var round = try await nextRound() {
+                    let sender = client ?? WebhookClient(webhook)
+                    client = sender
+                    await round.send(through: sender)
+                    guard !Task.isCancelled else { return }
+                    failures = round.isEndpointDown ? failures + 1 : 0
+                    let pause = max(round.retryAfter, failures == 0 ? .zero : .seconds(1 << min(failures - 1, 5)))
+                    pausedUntil = Clock.instant() + pause
+                    try await store(round, passingTurn: failures > 0 && failures % 6 == 0 && round.retryAfter == .zero)
+                    continue
+                }
+            } catch {
+                environment.failed(webhook.name, error.description)
+                pausedUntil = Clock.instant() + .seconds(30)
+            }
+            await sleeper.sleep(seconds: 1)
+        }
+    }
+
+    /// Collects the events that are due. Returns nil if there are none, or if another node is the sender.
+    private func nextRound() async throws(DatabaseError) -> WebhookRound? {
+        let (now, senders) = (Clock.wall(), environment.senders())
+        guard senders.contains(environment.node) else { return nil }
+        let (state, due) = try await log.state(of: webhook)
+        let turn = Int(MailEvent.serial(of: webhook.id) >> 33) + state.turn
+        guard let due, due <= now, senders[turn % senders.count] == environment.node else { return nil }
+        let entries = try await log.store.read { [webhook] file throws(DatabaseError) in
+            try file.entries(
+                in: webhook.backlog, after: .init(after: WallTime(milliseconds: 0)),
+                expiringBefore: now + EventLog.never + .milliseconds(1), limit: 500
+            ).entries
+        }.get()
+        var round = WebhookRound(webhook, state)
+        let beginning = try await log.beginning()
+        for entry in entries where !round.isFull {
+            let (pending, key) = (try entry.pending(), entry.key.split(atFirst: "/")?.before ?? entry.key)
+            guard now - pending.created < PendingEvents.lifetime else {
+                round.drop(entry.key, pending)
+                continue
+            }
+            guard let stored = try await log.events(in: key) else {
+                // A missing batch older than the log has expired. A newer one is still being replicated from another node.
+                if BatchKey.time(of: key) <= beginning ?? now { round.drop(entry.key, pending) }
+                continue
+            }
+            let events = try await log.prepared(stored)
+            // Wait briefly for missing message details, because a click can be stored just before its message's acceptance.
+            if now - pending.created < .seconds(3), events.contains(where: { $0.message.flags.contains(.partial) }) {
+                continue
+            }
+            round.add(entry.key, pending, events, without: log.quarantine, at: now)
+        }
+        return round.isEmpty ? nil : round
+    }
+
+    private func store(_ round: WebhookRound, passingTurn: Bool) async throws(DatabaseError) {
+        let now = Clock.wall()
+        var state = round.state(at: now)
+        if passingTurn { state.turn += 1 }
+        let entries = round.progress(at: now).map { webhook.backlogEntry($0.key, $0.pending) }
+        // Do not wait for replication. If the progress is lost with this node, another node only resends those events.
+        _ = try await log.store.write(entries + [try webhook.stateEntry(state)], within: .zero).get()
+        if let error = round.error, round.previous.failingSince == nil,
+            state.failingSince != nil || round.previous.lastError != error
+        {
+            environment.failed(webhook.name, error)
+        }
+        log.note(delivered: round.delivered, dropped: round.dropped)
+        if round.dropped > 0 { environment.dropped(webhook.name, round.dropped) }
+    }
+}

@@ -1,0 +1,196 @@
+internal import EventLoop
+internal import Feedback
+package import HTTP
+internal import Logging
+internal import Primitives
+internal import Relay
+internal import Routing
+internal import Synchronization
+
+/// `POST /feedback/UPSTREAM`: receives upstreams' delivery events. Unauthenticated clients learn nothing about mail.
+package final class FeedbackAPI: HTTPService {
+    /// The secret or key that authenticates an upstream's requests.
+    struct Proof: Sendable {
+        var form: UpstreamFeedback.Form
+        var secret: [UInt8] = []
+        var key: PublicKey?
+        var topics: Set<String> = []
+    }
+
+    /// The maximum size of a request body, in bytes.
+    static let maximumBody = 1 << 20
+    static let path = "/feedback/"
+
+    private let desk: FeedbackDesk
+    private let log: LogWriter
+    private let fetch: WebFetch
+    private let certificates: CertificateCache
+    private let proofs: Mutex<[String: Proof]>
+    private let refusals = Mutex(RefusedClients())
+
+    init(_ desk: FeedbackDesk, log: LogWriter, proofs: [String: Proof], fetch: WebFetch) {
+        self.desk = desk
+        self.log = log
+        self.fetch = fetch
+        certificates = CertificateCache(fetch)
+        self.proofs = Mutex(proofs)
+    }
+
+    func replace(_ new: [String: Proof]) { proofs.withLock { $0 = new } }
+
+    package func refusal(of head: HTTPRequest) -> HTTPResponse? {
+        guard let upstream = FeedbackAPI.upstream(of: head) else { return .text("", status: 404) }
+        guard proofs.withLock({ $0[upstream] }) != nil else {
+            return refuse(head, upstream, 404, "no upstream with this name has feedback configured")
+        }
+        return head.method == "POST" ? nil : .error(405, "expected POST, got \(head.method)")
+    }
+
+    private static func upstream(of request: HTTPRequest) -> String? {
+        request.path.hasPrefix(path) ? String(request.path.dropFirst(path.count)) : nil
+    }
+
+    package func answer(_ request: HTTPRequest) async -> HTTPResponse {
+        if let refusal = refusal(of: request) { return refusal }
+        // Nil if a reload has just removed the upstream.
+        guard let upstream = FeedbackAPI.upstream(of: request), let proof = proofs.withLock({ $0[upstream] }) else {
+            return .text("", status: 404)
+        }
+        let given = EventRequest(headers: request.headers, body: request.body)
+        switch proof.form {
+        case .ses: return await answerSNS(request, upstream, proof)
+        case .sendgrid:
+            guard let key = proof.key else { return .error(500, "no public key is configured for this upstream") }
+            return await record(SendGridEvents.read(given, key: key), request, upstream)
+        case .mailgun:
+            return await record(MailgunEvents.read(given, secret: proof.secret, at: Clock.wall()), request, upstream)
+        case .postmark: return await record(PostmarkEvents.read(given, secret: proof.secret), request, upstream)
+        case .plain:
+            let reading = PlainEvents.read(given, secret: proof.secret, tags: desk.tags, at: Clock.wall())
+            return await record(reading, request, upstream)
+        }
+    }
+
+    private struct Answer: Encodable {
+        /// Outcomes that were not known before.
+        var new: Int
+        var known: Int
+        /// Events about messages that this cluster did not send, or sent more than seven days ago.
+        var unmatched: Int
+        /// Events that do not concern delivery.
+        var ignored: Int
+    }
+
+    private func record(_ reading: EventsReading, _ request: HTTPRequest, _ upstream: String) async -> HTTPResponse {
+        switch reading {
+        case .forged(let why): return refuse(request, upstream, 403, why.truncated(toBytes: 1000))
+        case .malformed(let why): return refuse(request, upstream, 400, why.truncated(toBytes: 1000))
+        case .events(let events, let others):
+            let taken = await desk.record(events, upstream: upstream, source: "event")
+            if let reason = taken.tryAgain { return .error(503, "try again: \(reason)") }
+            return .json(Answer(new: taken.new, known: taken.known, unmatched: taken.unmatched, ignored: others))
+        }
+    }
+
+    /// Counts and logs a rejection, within the limits of `RefusedClients`.
+    private func refuse(_ request: HTTPRequest, _ upstream: String, _ status: Int, _ why: String) -> HTTPResponse {
+        // Only invalid requests are limited, because valid ones may come from the same address, such as a balancer's.
+        guard refusals.withLock({ $0.isWithinLimit(request.client, at: Clock.instant()) }) else {
+            return .error(429, "too many rejected requests from \(request.client); wait a minute")
+        }
+        desk.count(status == 403 ? "forged" : "malformed", at: status == 404 ? "" : upstream)
+        if refusals.withLock({ $0.refused(request.client, at: Clock.instant()) }) {
+            log.log(
+                "feedback-refused", .warning,
+                [
+                    .init("client", request.client), .init("upstream", String(upstream.prefix(64))),
+                    .init("code", "\(status)"), .init("reason", why),
+                ])
+        }
+        return .error(status, why)
+    }
+
+    // MARK: SNS
+
+    private func answerSNS(_ request: HTTPRequest, _ upstream: String, _ proof: Proof) async -> HTTPResponse {
+        guard let message = SNSMessage(request.body) else {
+            return refuse(request, upstream, 403, "not a signed SNS message")
+        }
+        guard proof.topics.contains(message.topic) else {
+            return refuse(
+                request, upstream, 403, "topic \(message.topic.truncated(toBytes: 128)) does not match feedback.topic")
+        }
+        var key = proof.key
+        if key == nil {
+            guard SNSMessage.isAmazon(message.certificateURL) else {
+                return refuse(
+                    request, upstream, 403, "the signing certificate is not at https://sns.REGION.amazonaws.com/")
+            }
+            do throws(WebFetch.Failure) {
+                key = PublicKey.certificate(pem: try await certificates.certificate(at: message.certificateURL))
+            } catch {
+                log.log("feedback-certificate", .error, [.init("upstream", upstream), .init("reason", error.text)])
+                return .error(503, "try again: the signing certificate cannot be fetched now")
+            }
+        }
+        guard let key, message.isSigned(by: key) else {
+            return refuse(request, upstream, 403, "the signature is invalid")
+        }
+        switch message.kind {
+        case .notification: return await record(SESEvents.read(message), request, upstream)
+        case .subscription: return await confirm(message, request, upstream)
+        case .end:
+            log.log("feedback-unsubscribed", .warning, [.init("upstream", upstream), .init("topic", message.topic)])
+            return .text("")
+        }
+    }
+
+    private func confirm(_ message: SNSMessage, _ request: HTTPRequest, _ upstream: String) async -> HTTPResponse {
+        guard SNSMessage.isAmazon(message.subscribeURL) else {
+            return refuse(request, upstream, 403, "SubscribeURL is not at https://sns.REGION.amazonaws.com/")
+        }
+        do throws(WebFetch.Failure) {
+            _ = try await fetch.get(message.subscribeURL)
+        } catch {
+            log.log("feedback-subscription", .error, [.init("upstream", upstream), .init("reason", error.text)])
+            return .error(503, "try again: the subscription cannot be confirmed now")
+        }
+        log.log("feedback-subscribed", .info, [.init("upstream", upstream), .init("topic", message.topic)])
+        return .text("")
+    }
+}
+
+/// Limits rejections. A client with too many gets no reasons for a while, and cannot flood the log.
+struct RefusedClients {
+    /// The most rejections with a reason that one address gets per `window`.
+    static let limit = 30
+    /// The most log lines per `window`, for all addresses together.
+    static let lines = 60
+    static let window = Duration.minutes(1)
+    /// The most addresses that are tracked.
+    static let clients = 1000
+
+    private var since = Instant(nanoseconds: .min)
+    private var counts: [String: Int] = [:]
+    private var logged = 0
+
+    mutating func isWithinLimit(_ client: String, at now: Instant) -> Bool {
+        begin(now)
+        return counts[client, default: 0] < RefusedClients.limit
+    }
+
+    /// Counts a rejection, and returns whether to log it.
+    mutating func refused(_ client: String, at now: Instant) -> Bool {
+        begin(now)
+        if counts.count < RefusedClients.clients || counts[client] != nil { counts[client, default: 0] += 1 }
+        logged += 1
+        return logged <= RefusedClients.lines
+    }
+
+    private mutating func begin(_ now: Instant) {
+        guard now - since >= RefusedClients.window else { return }
+        since = now
+        counts = [:]
+        logged = 0
+    }
+}

@@ -1,0 +1,139 @@
+package import Configuration
+internal import Feedback
+internal import Glibc
+package import HTTP
+package import NodeServices
+internal import Platform
+internal import Relay
+
+/// The listener for upstreams' events (`feedback.listen`). It also connects `FeedbackDesk` to the other nodes.
+package final class FeedbackServer: Sendable {
+    private let api: FeedbackAPI
+    private let server: ReloadableServer
+    private let thread = WorkThread("feedback-fetch")
+
+    /// Starts listening, if an address is configured. Call it after `AdminServer` handles peers' requests.
+    package convenience init(
+        _ configuration: Configuration, services: NodeServices
+    ) throws(HTTPServerError) {
+        try self.init(configuration, services: services, fetch: nil)
+    }
+
+    /// - Parameter fetch: Nil fetches over the network.
+    init(
+        _ configuration: Configuration, services: NodeServices, fetch: WebFetch?
+    ) throws(HTTPServerError) {
+        let relay = services.relay
+        relay.feedback.connect(
+            to: FeedbackDesk.PeerLine(
+                askAll: { await services.sendFeedbackToAll($0) }, ask: { await services.sendFeedback($0, $1) }))
+        api = FeedbackAPI(
+            relay.feedback, log: relay.log, proofs: try FeedbackServer.proofs(configuration),
+            fetch: fetch ?? WebFetch.curl(on: thread))
+        server = try ReloadableServer(
+            "feedback.listen", on: configuration.feedback.listen, try FeedbackServer.options(configuration),
+            QuarantineGuard(api, services.state.quarantine, stage: "feedback"))
+    }
+
+    /// The real port; 0 without a listener.
+    package var port: UInt16 { server.port }
+    package var clients: HTTPClients { server.clients }
+
+    /// Reads keys, secrets and the certificate again, and binds a changed address.
+    package func prepareReload(_ configuration: Configuration) throws(HTTPServerError) -> PreparedChange {
+        let proofs = try FeedbackServer.proofs(configuration)
+        let moved = try server.prepare(configuration.feedback.listen, try FeedbackServer.options(configuration))
+        return PreparedChange(
+            commit: { [api] in
+                api.replace(proofs)
+                await moved.commit()
+            }, cancel: moved.cancel)
+    }
+
+    package func stop() async {
+        await server.stop()
+        thread.stop()
+    }
+
+    private static func options(_ configuration: Configuration) throws(HTTPServerError) -> HTTPServer.Options {
+        var options = HTTPServer.Options()
+        guard configuration.feedback.listen != nil else { return options }
+        options.maximumBody = FeedbackAPI.maximumBody
+        options.wantsHeaders = true
+        try options.readCertificate(
+            configuration.feedback.certificateFile, configuration.feedback.privateKeyFile, "feedback")
+        return options
+    }
+
+    private static func proofs(_ configuration: Configuration) throws(HTTPServerError) -> [String: FeedbackAPI.Proof] {
+        var proofs: [String: FeedbackAPI.Proof] = [:]
+        guard configuration.feedback.listen != nil else { return proofs }
+        for upstream in configuration.upstreams {
+            guard let feedback = upstream.feedback else { continue }
+            var proof = FeedbackAPI.Proof(form: feedback.form, topics: Set(feedback.topics))
+            let name = "upstream \(upstream.name): feedback"
+            if let file = feedback.secretFile {
+                do throws(SecretFile.Refusal) {
+                    proof.secret = try SecretFile.read(file)
+                } catch {
+                    throw HTTPServerError(text: "\(name).secretFile: \(error.text)")
+                }
+            }
+            if let file = feedback.publicKeyFile {
+                proof.key = PublicKey.publicKey(text: Array(try text(of: file, "\(name).publicKeyFile").utf8))
+                guard proof.key != nil else {
+                    throw HTTPServerError(
+                        text: "\(name).publicKeyFile: \(file) contains no public key (PEM, or base64 of DER)")
+                }
+            }
+            if let file = feedback.certificateFile {
+                proof.key = PublicKey.certificate(pem: Array(try text(of: file, "\(name).certificateFile").utf8))
+                guard proof.key != nil else {
+                    throw HTTPServerError(text: "\(name).certificateFile: \(file) contains no certificate (PEM)")
+                }
+            }
+            proofs[upstream.name] = proof
+        }
+        return proofs
+    }
+
+    private static func text(of file: String, _ name: String) throws(HTTPServerError) -> String {
+        guard let bytes = SmallFile.read(file) else {
+            throw HTTPServerError(text: "\(name): \(file) cannot be read, or is larger than \(SmallFile.limit) bytes")
+        }
+        return String(decoding: bytes, as: UTF8.self)
+    }
+}
+
+extension NodeServices {
+    private static let feedbackPath = "/api/v1/feedback"
+
+    private func feedbackRequest(_ body: [UInt8]) -> HTTPRequest {
+        var request = HTTPRequest(method: "POST", path: NodeServices.feedbackPath)
+        request.body = body
+        return request
+    }
+
+    fileprivate func sendFeedbackToAll(
+        _ body: [UInt8]
+    ) async -> (answers: [(node: String, body: [UInt8])], silent: [String]) {
+        let all = await askPeers(feedbackRequest(body), timeout: PeerTimeout.listing)
+        let good = all.answers.filter { $0.response.status == 200 }
+        let bad = all.answers.filter { $0.response.status != 200 }.map(\.node)
+        return (good.map { ($0.node, $0.response.body) }, (all.silent + bad).sorted())
+    }
+
+    fileprivate func sendFeedback(_ node: String, _ body: [UInt8]) async -> [UInt8]? {
+        if await node == state.facts().name { return await relay.feedback.answer(peer: body) }
+        let response = await ask(node, feedbackRequest(body), timeout: PeerTimeout.command)
+        return response.flatMap { $0.status == 200 ? $0.body : nil }
+    }
+
+    /// Handles another node's lookup of a message, or an event that it forwards.
+    package func answerFeedback(_ request: HTTPRequest) async throws(ServiceError) -> HTTPResponse {
+        guard let answer = await relay.feedback.answer(peer: request.body) else {
+            throw ServiceError("this node records no feedback", .notFound)
+        }
+        return HTTPResponse(contentType: "application/json", body: answer)
+    }
+}

@@ -1,0 +1,173 @@
+package import Campaigns
+package import Configuration
+internal import EventLoop
+internal import EventStore
+package import HTTP
+internal import MailEvents
+internal import Node
+package import NodeServices
+internal import Primitives
+internal import Relay
+internal import SMTP
+internal import SQLiteDatabase
+internal import Synchronization
+internal import Tracking
+
+/// The listener for pixels, links and unsubscribe pages (`tracking.listen`).
+package final class TrackingServer: Sendable {
+    package let clients = HTTPClients(listener: "tracking.listen")
+    private let server: ReloadableServer
+    private let service: TrackingService
+
+    /// Starts listening, if an address is configured.
+    package init(_ configuration: Configuration, broadcasts: BroadcastHost, services: NodeServices)
+        throws(HTTPServerError)
+    {
+        service = TrackingService(services, broadcasts, configuration.tracking, clients)
+        server = try ReloadableServer(
+            clients, on: configuration.tracking.listen, try TrackingServer.options(configuration.tracking),
+            QuarantineGuard(service, services.state.quarantine, stage: "tracking"))
+    }
+
+    /// Rereads the certificate and binds a changed address.
+    package func prepareReload(_ configuration: Configuration) throws(HTTPServerError) -> PreparedChange {
+        let settings = configuration.tracking
+        let change = try server.prepare(settings.listen, try TrackingServer.options(settings))
+        return PreparedChange(
+            commit: { [service] in
+                service.settings.withLock { $0 = settings }
+                await change.commit()
+            }, cancel: change.cancel)
+    }
+
+    package func stop() async { await server.stop() }
+
+    private static func options(_ settings: Configuration.Tracking) throws(HTTPServerError) -> HTTPServer.Options {
+        var options = HTTPServer.Options()
+        guard settings.listen != nil else { return options }
+        (options.maximumBody, options.wantsHeaders) = (8 << 10, true)
+        options.connections = UInt32(Configuration.apiConnections)
+        try options.readCertificate(settings.certificateFile, settings.privateKeyFile, "tracking")
+        return options
+    }
+}
+
+private final class TrackingService: HTTPService {
+    /// A transparent GIF of one pixel.
+    private static let pixel =
+        Base64.decode(Array("R0lGODlhAQABAIAAAAAAAAAAACH5BAEAAAAALAAAAAABAAEAAAIBRAA7".utf8)) ?? []
+    private static let headers = [
+        (name: "Referrer-Policy", value: "no-referrer"),
+        (name: "X-Robots-Tag", value: "noindex"),
+        (
+            name: "Content-Security-Policy",
+            value: "default-src 'none'; style-src 'unsafe-inline'; form-action 'self'; frame-ancestors 'none'"
+        ),
+    ]
+
+    let settings: Mutex<Configuration.Tracking>
+    private let services: NodeServices
+    private let broadcasts: BroadcastHost
+    private let clients: HTTPClients
+    /// Cached, so that a request does not wait for the node's event loop.
+    private let known = Mutex<EventServices?>(nil)
+    private let limiter = Mutex(VisitLimiter())
+
+    init(
+        _ services: NodeServices, _ broadcasts: BroadcastHost, _ settings: Configuration.Tracking,
+        _ clients: HTTPClients
+    ) {
+        (self.services, self.broadcasts, self.clients) = (services, broadcasts, clients)
+        self.settings = Mutex(settings)
+    }
+
+    func refusal(of head: HTTPRequest) -> HTTPResponse? { nil }
+
+    func answer(_ request: HTTPRequest) async -> HTTPResponse {
+        var response = await respond(to: request)
+        response.headers += TrackingService.headers
+        return response
+    }
+
+    private func respond(to request: HTTPRequest) async -> HTTPResponse {
+        if known.withLock({ $0 == nil }), let events = await services.state.eventServices() {
+            known.withLock { $0 = events }
+        }
+        // A new disk has no keys until the other nodes have sent them.
+        guard let events = known.withLock({ $0 }), let keys = events.trackingKeys.keys, !keys.isEmpty else {
+            return .text("Please try again in a minute.\n", status: 503)
+        }
+        // Balancers must check this instead of the admin API's `/readyz`, because redirects work even without a majority.
+        if request.path == "/healthz" {
+            return clients.isDraining ? .readiness("draining\n", status: 404) : .readiness("ok\n", status: 200)
+        }
+        guard let token = keys.token(at: request.path) else { return .text("This link is not valid.\n", status: 404) }
+        switch (token.kind, request.method) {
+        case (.open, "GET"):
+            record(.opened, token, request, in: events.log)
+            return HTTPResponse(contentType: "image/gif", body: TrackingService.pixel)
+        case (.click, "GET"):
+            guard !settings.withLock({ $0.revoked.contains(token.user) }) else {
+                return .text("This link has been disabled.\n", status: 404)
+            }
+            record(.clicked, token, request, in: events.log)
+            var response = HTTPResponse.text("", status: 302)
+            response.headers.append(("Location", token.detail))
+            return response
+        case (.unsubscribe, "GET"): return page(.question, token)
+        case (.unsubscribe, "POST"): return await unsubscribe(token, request, events)
+        default: return .text("Expected GET.\n", status: 405)
+        }
+    }
+
+    /// Every POST except the page's "Undo" unsubscribes, because mailbox providers encode RFC 8058's body in several ways.
+    private func unsubscribe(_ token: TrackingToken, _ request: HTTPRequest, _ events: EventServices) async
+        -> HTTPResponse
+    {
+        let isUndo = request.body.elementsEqual(UnsubscribePage.undo.utf8)
+        let subject = Unsubscription(user: token.user, list: token.detail, address: token.recipient)
+        do throws(DatabaseError) {
+            let isCurrent = await services.catchUp()
+            let since = try await events.unsubscriptions.find([subject])[subject]
+            let isChange = (since == nil) != isUndo
+            let mustWrite = isChange || !isCurrent
+            let outcome = try await events.unsubscriptions.change(
+                adding: mustWrite && !isUndo ? [(subject, since ?? Clock.wall())] : [],
+                removing: mustWrite && isUndo ? [subject] : [])
+            if isChange { record(isUndo ? .resubscribed : .unsubscribed, token, request, in: events.log) }
+            return outcome == .done ? page(isUndo ? .resubscribed : .unsubscribed, token) : page(.unavailable, token)
+        } catch {
+            // The store logs its failure, and `status` shows it.
+            return page(.unavailable, token)
+        }
+    }
+
+    private func page(_ page: UnsubscribePage, _ token: TrackingToken) -> HTTPResponse {
+        HTTPResponse(
+            status: page == .unavailable ? 503 : 200, contentType: "text/html; charset=utf-8",
+            body: Array(page.html(list: token.detail).utf8))
+    }
+
+    private func record(_ kind: MailEvent.Kind, _ token: TrackingToken, _ request: HTTPRequest, in log: EventLog) {
+        let now = Clock.wall()
+        guard !request.isHead, limiter.withLock({ $0.admits(token, onDay: now.milliseconds / 86_400_000) }) else {
+            return
+        }
+        var event = MailEvent(
+            kind, of: MessageFacts(token.message, user: token.user, flags: .partial), to: token.recipient, at: now,
+            serial: .random(in: 0 ... .max))
+        event.detail = token.detail
+        event.userAgent = String(
+            decoding: (request.header("User-Agent") ?? "").utf8.characterSafePrefix(300), as: UTF8.self)
+        if token.kind != .unsubscribe { event.machine = Visitor(userAgent: event.userAgent).rawValue }
+        if settings.withLock({ $0.storeAddresses }) {
+            // The balancer appends the address that it saw.
+            let forwarded = request.header("X-Forwarded-For")?.split(bytes: ",").last.flatMap {
+                IPAddress(client: $0.trimmingScalars { $0 == " " })
+            }
+            event.client = (forwarded ?? IPAddress(client: request.client))?.description ?? ""
+        }
+        log.record(event)
+        if event.isByPerson { broadcasts.noteActivity(kind, by: token.recipient, key: token.user, at: now) }
+    }
+}

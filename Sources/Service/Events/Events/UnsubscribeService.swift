@@ -1,0 +1,154 @@
+internal import Configuration
+internal import Node
+package import NodeServices
+package import Primitives
+internal import SQLiteDatabase
+
+/// `GET /api/v1/unsubscribes`, sorted by user, list and address.
+package struct UnsubscribesAnswer: Codable, Hashable, Sendable {
+    package struct Entry: Codable, Hashable, Sendable {
+        package var address: String
+        /// Empty for clients that do not log in.
+        package var user: String
+        package var list: String
+        /// In a request, nil means now.
+        package var at: String?
+
+        package init(address: String, user: String, list: String, at: String? = nil) {
+            (self.address, self.user, self.list, self.at) = (address, user, list, at)
+        }
+    }
+
+    package var unsubscribes: [Entry]
+    /// The `after` of the next page; nil on the last one.
+    package var next: String?
+}
+
+/// `POST /api/v1/unsubscribes` and `unsubscribes/remove`
+package struct UnsubscribesRequest: Codable, Hashable, Sendable {
+    package static let maximumCount = 5000
+
+    package var unsubscribes: [UnsubscribesAnswer.Entry]
+    package var dryRun: Bool?
+    package var by: String?
+
+    package init(_ entries: [UnsubscribesAnswer.Entry], dryRun: Bool, by: String?) {
+        (unsubscribes, self.dryRun, self.by) = (entries, dryRun, by)
+    }
+}
+
+package struct UnsubscribesChange: Codable, Hashable, Sendable {
+    package struct Refused: Codable, Hashable, Sendable {
+        package var index: Int
+        package var text: String
+    }
+
+    package var changed = 0
+    /// Entries that were already as requested.
+    package var unchanged = 0
+    package var refused: [Refused] = []
+}
+
+/// Manages the addresses that have unsubscribed from lists, and the secret key that protects unsubscribe links.
+package struct UnsubscribeService: Service {
+    package let services: NodeServices
+    package let caller: Caller
+
+    package init(_ services: NodeServices, for caller: Caller) { (self.services, self.caller) = (services, caller) }
+
+    package func page(user: String?, list: String? = nil, match: String = "", after: String?, limit: Int)
+        async throws(ServiceError) -> UnsubscribesAnswer
+    {
+        var answer = UnsubscribesAnswer(unsubscribes: [])
+        guard await services.state.eventServices() != nil else { return answer }
+        // Domains are stored in their ASCII form.
+        let isInternational = match.contains(bytes: "@") && match.utf8.contains { $0 >= 0x80 }
+        let part = isInternational ? Unsubscription(user: "", list: "", address: match).address : match.lowercased()
+        let prefix = user.map { "\($0)\t" + (list.map { "\($0)\t" } ?? "") } ?? ""
+        answer.next = after ?? prefix
+        // Each step examines a bounded number of entries, so a sparse filter may give a short page.
+        for _ in 0..<20 {
+            guard let after = answer.next, answer.unsubscribes.count < limit else { break }
+            let page = try await services.withEvents {
+                [count = answer.unsubscribes.count] events throws(DatabaseError) in
+                try await events.unsubscriptions.scan(after: after, containing: part, limit: limit - count)
+            }
+            for (entry, time) in page.entries
+            where entry.user == user ?? entry.user && entry.list == list ?? entry.list
+                && (part.isEmpty || entry.address.contains(bytes: part))
+            {
+                answer.unsubscribes.append(
+                    .init(address: entry.address, user: entry.user, list: entry.list, at: time.rfc3339))
+            }
+            answer.next = page.next.flatMap { $0.hasPrefix(bytes: prefix) ? $0 : nil }
+        }
+        return answer
+    }
+
+    package func change(_ asked: UnsubscribesRequest, isAdding: Bool) async throws(ServiceError) -> UnsubscribesChange {
+        guard asked.unsubscribes.count <= UnsubscribesRequest.maximumCount else {
+            throw ServiceError("unsubscribes: expected at most \(UnsubscribesRequest.maximumCount) in one request")
+        }
+        let now = await services.state.time()
+        var (change, entries) = (UnsubscribesChange(), [Unsubscription: WallTime]())
+        for (index, entry) in asked.unsubscribes.enumerated() {
+            do throws(ServiceError) {
+                if let text = entry.at, entry.time == nil {
+                    throw ServiceError("at: expected a time such as 2026-12-01T08:00:00Z, got \(text)")
+                }
+                entries[try Unsubscription(entry)] = entry.time ?? now
+            } catch {
+                change.refused.append(.init(index: index, text: error.text))
+            }
+        }
+        let isCurrent = await services.catchUp()
+        let present = try await services.withEvents { [all = Array(entries.keys)] events throws(DatabaseError) in
+            try await events.unsubscriptions.find(all)
+        }
+        let changed = entries.filter { (present[$0.key] != nil) != isAdding }.map { (subject: $0.key, at: $0.value) }
+        (change.changed, change.unchanged) = (
+            changed.count, asked.unsubscribes.count - change.refused.count - changed.count
+        )
+        guard asked.dryRun != true, !entries.isEmpty else { return change }
+        // A copy that may be stale cannot show that an entry needs no change.
+        let written = isCurrent ? changed : entries.map { (subject: $0.key, at: present[$0.key] ?? $0.value) }
+        let outcome = try await services.withEvents { events throws(DatabaseError) in
+            try await events.unsubscriptions.change(
+                adding: isAdding ? written : [], removing: isAdding ? [] : written.map(\.subject))
+        }
+        // Even without a change, a majority was needed: the request may repeat one that timed out.
+        if outcome == .done, written.isEmpty { return change }
+        try await confirm(outcome, as: .init(listing: written.map(\.subject.address).sorted()))
+        return change
+    }
+
+    package func rotateTrackingKey() async throws(ServiceError) -> DoneAnswer {
+        let outcome = try await services.withEvents { events throws(DatabaseError) in
+            try await events.trackingKeys.add().get()
+        }
+        try await confirm(outcome, as: .init("the key for tracking links"))
+        return DoneAnswer(text: "new mail uses a new key; the links in earlier mail keep working")
+    }
+}
+
+extension UnsubscribesAnswer.Entry {
+    /// Nil unless `at` is Unix time, RFC 3339, or a date with an optional time in UTC.
+    package var time: WallTime? {
+        guard let text = at?.replacing(bytes: " ", with: "T") else { return nil }
+        if let seconds = UInt32(text) { return WallTime(milliseconds: Int64(seconds) * 1000) }
+        let withColon = "\(text.dropLast(2)):\(text.suffix(2))"
+        return [text, text + "Z", text + "T00:00:00Z", withColon].lazy.compactMap { WallTime(rfc3339: $0) }.first
+    }
+}
+
+extension Unsubscription {
+    fileprivate init(_ entry: UnsubscribesAnswer.Entry) throws(ServiceError) {
+        if !entry.user.isEmpty, let problem = UsersFile.problem(of: entry.user) {
+            throw ServiceError("user \(entry.user): \(problem)")
+        }
+        guard (1...100).contains(entry.list.utf8.count), entry.list.utf8.allSatisfy({ $0 >= 0x20 && $0 != 0x7f }) else {
+            throw ServiceError("list: expected a name of 1 to 100 bytes without control characters, or *")
+        }
+        self.init(user: entry.user, list: entry.list, address: try Parse.mailbox(entry.address, "address"))
+    }
+}

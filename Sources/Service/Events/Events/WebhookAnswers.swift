@@ -1,0 +1,57 @@
+/// `GET /api/v1/webhooks`, without secrets.
+package struct WebhooksAnswer: Codable, Hashable, Sendable {
+    package struct Endpoint: Codable, Hashable, Sendable {
+        package var name: String
+        package var url: String
+        package var format: String
+        package var users: [String]
+        package var events: [String]
+        package var batch: Int
+        package var allowPrivate: Bool
+        package var by: String
+        package var at: String
+        /// Numbers of events.
+        package var delivered: Int
+        package var waiting: Int
+        package var dropped: Int
+        package var failingSince: String?
+        package var lastError: String?
+    }
+
+    package var webhooks: [Endpoint]
+}
+
+/// `POST /api/v1/webhooks`
+package struct WebhookSettings: Codable, Hashable, Sendable {
+    package var name: String
+    package var url: String?
+    package var format: String?
+    package var users: [String]?
+    package var events: [String]?
+    package var batch: Int?
+    package var allowPrivate: Bool?
+    /// Updates an existing webhook, which keeps its backlog and the settings that the request omits.
+    package var replace: Bool?
+    package var newSecret: Bool?
+    /// The application's existing secret.
+    package var secret: String?
+    package var by: String?
+
+    package init(name: String, url: String?) { (self.name, self.url) = (name, url) }
+}
+
+package struct WebhookAnswer: Codable, Hashable, Sendable {
+    package var name: String
+    /// What the receiver verifies requests with; nil in a format without signatures.
+    package var secret: String?
+}
+
+/// The body of `POST /api/v1/webhooks/NAME/test`, `replay` and `remove`.
+package struct WebhookAction: Codable, Hashable, Sendable {
+    package var event: String?
+    package var since: String?
+    package var until: String?
+    package var by: String?
+
+    package init(by: String?) { self.by = by }
+}

@@ -1,0 +1,112 @@
+internal import HTTP
+package import NodeServices
+package import Primitives
+internal import SMTP
+internal import SQLiteDatabase
+
+extension HistoryService {
+    /// Erases an address on this node and, unless `reach` is `.local`, on all other nodes.
+    ///
+    /// - Parameters:
+    ///   - time, key: From the node that forwards the erasure. All nodes must record the same entry, or each would take the
+    ///     others' entries for new ones.
+    ///   - eraseContacts: Removes the address from this node's lists.
+    package func erase(
+        _ asked: EraseRequest, at time: WallTime?, key: String?, for caller: Caller,
+        eraseContacts: (String) async throws(ServiceError) -> Void
+    ) async throws(ServiceError) -> EraseAnswer {
+        let address = try Parse.mailbox(asked.address, "address")
+        let (now, ownKey) = (await services.state.time(), try await services.withErasures { $0.currentKey })
+        let (time, key) = (time ?? now, key ?? ownKey)
+        let forwarded = HTTPRequest(
+            method: "POST", path: "/api/v1/mail/erase", query: [("at", time.rfc3339), ("key", key)],
+            body: HTTPResponse.json(asked).body)
+        // In parallel, since each node may take seconds to rewrite its files.
+        async let responses =
+            reach == .local ? PeerAnswers() : services.askPeers(forwarded, timeout: PeerTimeout.command)
+        var answer = try await eraseHere(address, at: time, key: key, eraseContacts)
+        var peers = await responses
+        for (node, other) in peers.decoded(as: EraseAnswer.self) {
+            answer.removed = max(answer.removed, other.removed)
+            answer.remains += other.remains
+            if other.rewritesFiles != true {
+                answer.remains.append("the files of \(node), which runs an older release")
+                await eraseOtherSpellings(of: asked, atOlder: node, forwarded, &answer)
+            }
+        }
+        answer.silent += peers.silent
+        // The audit log must not keep the erased address.
+        await services.audit(
+            .init("an address @\(address.split(atLast: "@")?.after ?? "")", count: answer.removed), by: caller)
+        return answer
+    }
+
+    /// Nodes of older releases match an address literally, so each equivalent form of it needs its own request.
+    private func eraseOtherSpellings(
+        of asked: EraseRequest, atOlder node: String, _ forwarded: HTTPRequest, _ answer: inout EraseAnswer
+    ) async {
+        for spelling in spellings(of: asked.address).dropFirst() {
+            var request = forwarded
+            request.body = HTTPResponse.json(EraseRequest(spelling, by: asked.by, reason: asked.reason)).body
+            guard await services.ask(node, request, timeout: PeerTimeout.command)?.status == 200 else {
+                return answer.silent.append(node)
+            }
+        }
+    }
+
+    /// Erases what queries can return. `ErasureSweeper` clears the other files afterwards.
+    private func eraseHere(
+        _ address: String, at time: WallTime, key: String, _ eraseContacts: (String) async throws(ServiceError) -> Void
+    ) async throws(ServiceError) -> EraseAnswer {
+        var answer = EraseAnswer(removed: 0, remains: [], silent: [])
+        let node = await services.state.facts().name
+        // Use `relay.mail`, so that files left from before the history was disabled are erased too.
+        answer.removed = try await services.relay.mail?.erase(address, at: time, key: key).intoHistory() ?? 0
+        answer.id = services.relay.mail?.erasures.entry(for: address, at: time, key: key).id
+        // Compact now: messages moved from a damaged journal may be in a newer one, which `ErasureSweeper` would skip.
+        await services.relay.compactOwnedJournals()
+        do throws(DatabaseError) {
+            for spelling in spellings(of: address) { try await services.idempotencyLog.erase(spelling) }
+        } catch {
+            answer.remains.append("possibly requests.db on \(node), which cannot be updated: \(error)")
+        }
+        do throws(ServiceError) {
+            try await eraseContacts(address)
+        } catch {
+            answer.remains.append("possibly lists on \(node), which cannot be updated: \(error.text)")
+        }
+        do throws(DatabaseError) {
+            let names = try await services.relay.damagedFiles()
+            answer.remains += names.map { "possibly \($0) on \(node), until you delete it" }
+        } catch {
+            answer.remains.append("possibly damaged files on \(node), which could not be listed: \(error)")
+        }
+        return answer
+    }
+
+    /// The nodes that have not finished the erasure. Older releases are omitted: the erase response listed them in `remains`.
+    package func progress(ofErasure id: String, _ replicator: HistoryReplicator, _ sweeper: ErasureSweeper)
+        async throws(ServiceError) -> ErasureAnswer
+    {
+        guard let progress = try await services.withErasures({ $0.progress(of: id) }) else {
+            throw ServiceError("\(id) is not the id of an erasure, as POST mail/erase returns it")
+        }
+        if progress == .unknown { replicator.wake() }
+        let reason: String? =
+            switch progress {
+            case .unknown: "has not received the erasure yet"
+            case .pending: services.relay.mail?.failure.map { "failed: \($0)" } ?? "rewriting the message history"
+            case .unswept: sweeper.currentActivity
+            case .complete: nil
+            }
+        let me = await services.state.facts().name
+        var waiting = reason.map { [ErasureAnswer.Node(node: me, reason: $0)] } ?? []
+        if reach == .cluster {
+            let request = HTTPRequest(method: "GET", path: "/api/v1/mail/erasures/\(id)")
+            var peers = await services.askPeers(request, timeout: PeerTimeout.listing)
+            waiting += peers.decoded(as: ErasureAnswer.self).flatMap(\.answer.waitingFor)
+            waiting += peers.silent.map { ErasureAnswer.Node(node: $0, reason: "not responding") }
+        }
+        return ErasureAnswer(waitingFor: waiting.sorted { $0.node < $1.node })
+    }
+}

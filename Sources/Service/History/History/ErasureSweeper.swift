@@ -1,0 +1,139 @@
+internal import EventLoop
+internal import HTTP
+internal import MailHistory
+package import NodeServices
+internal import Platform
+internal import Primitives
+internal import Relay
+internal import SQLiteDatabase
+internal import Synchronization
+
+/// Applies erasures to this node's files other than the history databases (`architecture.md`, 'Erasure').
+///
+/// It needs only the hashes, so it works the same for a command, for an erasure that the node missed, and after a crash.
+package final class ErasureSweeper: Sendable {
+    private static let poll = 0.25
+    private static let pauseAfterFailure = 30.0
+    /// After waiting this long for the journals, a sweep starts over if newer erasures have arrived, so as not to delay them.
+    private static let patience = Duration.seconds(5)
+    /// The pause between requests for checkpoints doubles. A request can be lost, or reach a node that no longer owns the journal.
+    private static let requestPauses = Duration.seconds(2)...Duration.seconds(60)
+
+    private let services: NodeServices
+    private let sleeper = Sleeper("erasure-timer")
+    private let activity = Mutex("starting")
+
+    package init(_ services: NodeServices) { self.services = services }
+
+    private var relay: RelayHandle { services.relay }
+
+    /// What unswept erasures are waiting for, in words.
+    var currentActivity: String { activity.withLock { $0 } }
+
+    /// Returns when its task is cancelled.
+    package func run() async {
+        guard let history = relay.mail else { return }
+        var nextStoreSweep = Clock.instant() + .hours(1)
+        while !Task.isCancelled {
+            var pause = 1.0
+            do throws(DatabaseError) {
+                try await sweep(history)
+                // A restored backup, or a node that was away, can bring the unsubscribes of an erased address back.
+                if Clock.instant() >= nextStoreSweep, try await sweepStore(history.erasures, { false }) {
+                    nextStoreSweep = Clock.instant() + .days(1)
+                }
+                activity.withLock { $0 = "starting" }
+            } catch {
+                relay.log.log("erasure-failed", .warning, [.init("reason", error.description)])
+                activity.withLock { $0 = "failed, and will try again: \(error)" }
+                pause = ErasureSweeper.pauseAfterFailure
+            }
+            await sleeper.sleep(seconds: pause)
+        }
+    }
+
+    private func sweep(_ history: HistoryFollower) async throws(DatabaseError) {
+        let due = history.erasures.unswept
+        guard let latest = due.map(\.time).max() else { return }
+        activity.withLock { $0 = "rewriting trace and feedback files" }
+        try await relay.redactTracesAndFeedback()
+        activity.withLock { $0 = "rewriting requests.db" }
+        try await services.idempotencyLog.apply(history.erasures)
+        // Before version 2 journals cannot be compacted, which `baton erase` reports.
+        if await services.state.status().versions.mayWrite(2) {
+            let patientUntil = Clock.instant() + ErasureSweeper.patience
+            func goesOn() async -> Bool {
+                await sleeper.sleep(seconds: ErasureSweeper.poll)
+                return !Task.isCancelled && (Clock.instant() < patientUntil || history.erasures.unswept == due)
+            }
+            let time = WallTime(milliseconds: latest)
+            guard try await catchUp(openedBy: time, goesOn),
+                try await compact(openedBy: time, goesOn)
+            else { return }
+            activity.withLock { $0 = "rewriting the event log" }
+            try await services.state.eventServices()?.log.applyErasures()
+            guard try await sweepStore(history.erasures, goesOn) else { return }
+        }
+        try await history.markSwept(due).get()
+        relay.log.log("erasure-applied", .info, [.init("count", "\(due.count)")])
+    }
+
+    /// Waits until the store has other nodes' contact removals, then erases the addresses from the unsubscribes and the WAL.
+    private func sweepStore(_ erasures: Erasures, _ goesOn: () async -> Bool) async throws(DatabaseError) -> Bool {
+        guard let store = await relay.store() else { return true }
+        activity.withLock { $0 = "rewriting the store" }
+        while await !relay.isStoreCurrent() {
+            guard await goesOn() else { return false }
+        }
+        try await Unsubscriptions(store: store).apply(erasures)
+        try await store.truncateLog()
+        return true
+    }
+
+    /// Waits for the frames that peers have committed so far, because a lagging copy may show a finished message as still queued.
+    private func catchUp(
+        openedBy time: WallTime, _ goesOn: () async -> Bool
+    ) async throws(DatabaseError) -> Bool {
+        activity.withLock { $0 = "catching up on journals" }
+        var targets: [String: UInt64] = [:]
+        repeat {
+            let files = try await relay.journalFiles(openedBy: time)
+            if !files.isSubset(of: targets.keys) {
+                let request = HTTPRequest(method: "GET", path: "/api/v1/history/committed")
+                var peers = await services.askPeers(request, timeout: PeerTimeout.listing)
+                // A local replica may be of a retired journal, so take targets only from owned journals and from peers.
+                var offsets = await relay.committedOffsets(ownedOnly: true)
+                for (_, theirs) in peers.decoded(as: [String: UInt64].self) {
+                    offsets.merge(theirs, uniquingKeysWith: max)
+                }
+                targets.merge(offsets) { first, _ in first }
+            }
+            let own = await relay.committedOffsets()
+            if files.allSatisfy({ own[$0] ?? 0 >= targets[$0] ?? .max }) { return true }
+        } while await goesOn()
+        return false
+    }
+
+    /// Has the owners append checkpoints, and waits until this node's copies are compacted or deleted.
+    private func compact(
+        openedBy time: WallTime, _ goesOn: () async -> Bool
+    ) async throws(DatabaseError) -> Bool {
+        guard try await !relay.journalFiles(openedBy: time).isEmpty else { return true }
+        activity.withLock { $0 = "compacting journals" }
+        await relay.compactJournals()
+        var (requestAt, pause) = (Clock.instant(), ErasureSweeper.requestPauses.lowerBound)
+        repeat {
+            let files = try await relay.journalFiles(openedBy: time)
+            if await relay.isCompactionPending() {
+                guard Clock.instant() >= requestAt else { continue }
+                let request = HTTPRequest(method: "POST", path: "/api/v1/history/compact")
+                _ = await services.askPeers(request, timeout: PeerTimeout.listing)
+                (requestAt, pause) = (Clock.instant() + pause, min(pause * 2, ErasureSweeper.requestPauses.upperBound))
+            } else if await files.isSubset(of: relay.committedOffsets().keys) {
+                // Compaction is done, and no file of a retired journal remains.
+                return true
+            }
+        } while await goesOn()
+        return false
+    }
+}

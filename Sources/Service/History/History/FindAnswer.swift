@@ -1,0 +1,118 @@
+package import MailHistory
+internal import Primitives
+
+/// `GET /api/v1/mail`: one row for each recipient, newest first.
+package struct FindAnswer: Codable, Hashable, Sendable {
+    package struct Mail: Codable, Hashable, Sendable {
+        package var id: String
+        package var accepted: String
+        /// Empty for the null sender.
+        package var sender: String
+        package var recipient: String
+        /// The recipient's index in the envelope.
+        package var index: UInt32
+        package var user: String?
+        /// `waiting`, `delivered`, `deferred`, `held`, `bounced`, `expired`, `suppressed`, `cancelled`.
+        package var state: String
+        package var changed: String
+        /// From acceptance to the present state.
+        package var delaySeconds: Double
+        package var upstream: String?
+        package var code: Int?
+        package var reply: String?
+        /// The upstream's id for the message.
+        package var queueId: String?
+        package var tries: UInt32
+        package var bytes: UInt64
+        package var messageId: String
+        package var subject: String?
+        package var complained: Bool
+        /// Nil unless the recipient used a tracking link.
+        package var opens: Int?
+        package var clicks: Int?
+        package var unsubscribed: Bool?
+
+        package init(_ row: MailRow) {
+            id = row.id.description
+            accepted = row.accepted.rfc3339
+            sender = row.sender
+            recipient = row.address
+            index = row.recipient
+            user = row.user.isEmpty ? nil : row.user
+            state = row.state.name
+            changed = row.changed.rfc3339
+            delaySeconds = row.delay.inSeconds
+            upstream = row.upstream.isEmpty ? nil : row.upstream
+            code = row.code == 0 || row.hasOperatorNote ? nil : row.code
+            reply = row.reply.isEmpty ? nil : row.reply
+            queueId = row.queueID
+            tries = row.tries
+            bytes = row.size
+            messageId = row.messageID
+            subject = row.subject.isEmpty ? nil : row.subject
+            complained = row.isComplaint
+        }
+    }
+
+    package var mail: [Mail]
+    /// The first day in any node's history.
+    package var since: String?
+    /// Set if the search ran out of time; older mail was not searched.
+    package var endedAt: String?
+    package var silent: [String]
+    /// Dates that may be incomplete, because a node's file is damaged and not replaced yet.
+    package var damaged: [String]?
+
+    package init(mail: [Mail], since: String? = nil, endedAt: String? = nil) {
+        (self.mail, self.since, self.endedAt, silent) = (mail, since, endedAt, [])
+    }
+}
+
+/// `GET /api/v1/history`: the extent of this node's history.
+package struct HistoryAnswer: Codable, Hashable, Sendable {
+    package var node: String
+    package var since: String?
+    package var bytes: UInt64
+    /// As in `FindAnswer`.
+    package var damaged: [String]?
+    /// Between nodes: how far each journal was read.
+    var positions: [String: MailHistory.Position]?
+}
+
+/// `POST /api/v1/mail/erase`
+package struct EraseRequest: Codable, Hashable, Sendable {
+    package var address: String
+    package var by: String?
+    package var reason: String?
+
+    package init(_ address: String, by: String?, reason: String?) {
+        self.address = address
+        self.by = by
+        self.reason = reason
+    }
+}
+
+package struct EraseAnswer: Codable, Hashable, Sendable {
+    /// The number of rows that were removed, on the node that had the most.
+    package var removed: Int
+    /// Describes the places that may still contain the address.
+    package var remains: [String]
+    package var silent: [String]
+    /// Only between nodes. True if the node also rewrites its files; nil from a release that only deletes rows.
+    package var rewritesFiles: Bool?
+    /// For `GET /api/v1/mail/erasures/ID`. Nil from a released build.
+    package var id: String?
+    /// Added by `baton erase --wait`.
+    package var waitingFor: [ErasureAnswer.Node]?
+}
+
+/// `GET /api/v1/mail/erasures/ID`
+package struct ErasureAnswer: Codable, Hashable, Sendable {
+    package struct Node: Codable, Hashable, Sendable {
+        package var node: String
+        package var reason: String
+    }
+
+    /// The nodes that have not removed the address from all their files yet.
+    package var waitingFor: [Node]
+}

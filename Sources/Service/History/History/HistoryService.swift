@@ -1,0 +1,161 @@
+internal import HTTP
+package import MailHistory
+package import NodeServices
+package import Primitives
+package import Relay
+internal import SQLiteDatabase
+
+extension NodeServices {
+    package func requireHistory() throws(ServiceError) -> HistoryFollower {
+        guard let history else {
+            throw ServiceError("message history is disabled: history.retention is \"off\"", .notFound)
+        }
+        return history
+    }
+}
+
+extension Result where Failure == DatabaseError {
+    /// The value, or an error response for a history that cannot be read.
+    package func fromHistory() throws(ServiceError) -> Success {
+        try mapError { ServiceError("cannot read the message history: \($0)", .failed) }.get()
+    }
+
+    /// Converts a failed update of the history to an HTTP 500 error.
+    package func intoHistory() throws(ServiceError) -> Success {
+        try mapError { ServiceError("cannot update the message history: \($0)", .failed) }.get()
+    }
+}
+
+extension HistoryFollower {
+    /// A name is `ID.INDEX` for one recipient, or `ID` for all recipients of a message.
+    package func find(named names: [String]) async throws(ServiceError) -> [FindAnswer.Mail] {
+        var recipients: [ULID: [UInt32]] = [:]
+        for name in names {
+            let (text, index) = name.split(atFirst: ".") ?? (name, "")
+            guard let id = ULID(text: text) else { continue }
+            recipients[id, default: []] += UInt32(index).map { [$0] } ?? []
+        }
+        return try await find(Array(recipients.keys), recipients: recipients).fromHistory().map { FindAnswer.Mail($0) }
+    }
+}
+
+/// Searches, counts and erases the message history, and merges the results of all nodes.
+package struct HistoryService: Sendable {
+    let services: NodeServices
+    let reach: Reach
+
+    package init(_ services: NodeServices, reach: Reach = .cluster) { (self.services, self.reach) = (services, reach) }
+
+    /// The history's rows for the messages whose id has this prefix.
+    package func mail(id prefix: String, limit: Int) async throws(ServiceError) -> FindAnswer {
+        var query = MailQuery()
+        query.ids = try Parse.idRange(prefix)
+        query.limit = limit
+        return try await mail(query, parameters: [("id", prefix), ("limit", "\(limit)")])
+    }
+
+    /// - Parameter parameters: The same query as it is sent to peers.
+    package func mail(_ query: MailQuery, parameters: [(name: String, value: String)]) async throws(ServiceError)
+        -> FindAnswer
+    {
+        let history = try services.requireHistory()
+        let own = try await history.find(query).fromHistory()
+        let extent = try await history.extent().fromHistory()
+        var answer = FindAnswer(
+            mail: own.rows.map { FindAnswer.Mail($0) }, since: extent.begin?.rfc3339, endedAt: own.endedAt?.rfc3339)
+        answer.damaged = FindAnswer.union([extent.damaged])
+        guard reach == .cluster else { return answer }
+        let request = HTTPRequest(method: "GET", path: "/api/v1/mail", query: parameters)
+        var peers = await services.askPeers(request, timeout: PeerTimeout.command)
+        for (_, other) in peers.decoded(as: FindAnswer.self) {
+            answer.mail += other.mail
+            answer.damaged = FindAnswer.union([answer.damaged, other.damaged])
+            answer.since = [answer.since, other.since].compactMap { $0 }.min()
+            answer.endedAt = [answer.endedAt, other.endedAt].compactMap { $0 }.max()
+        }
+        answer.silent = peers.silent
+        answer.mail = FindAnswer.merged(answer.mail, limit: query.limit)
+        try await update(&answer, query, history)
+        return answer
+    }
+
+    /// Fetches the newest state of unfinished rows. A node that was down when a message finished still reports it as
+    /// unfinished, and the others' newer rows may not match the query.
+    private func update(_ answer: inout FindAnswer, _ query: MailQuery, _ history: HistoryFollower)
+        async throws(ServiceError)
+    {
+        let open: Set<String> = ["waiting", "deferred", "held"]
+        let rows = answer.mail.filter { open.contains($0.state) }.map { "\($0.id).\($0.index)" }
+        guard !rows.isEmpty else { return }
+        var newest = try await history.find(named: rows)
+        for start in stride(from: 0, to: rows.count, by: Self.rowsAtOnce) {
+            let some = rows[start...].prefix(Self.rowsAtOnce)
+            // Older nodes ignore `rows`, and return every recipient of the messages in `ids`.
+            let ids = Set(some.map { $0.prefix(ULID.textSize) })
+            let question = HTTPRequest(
+                method: "GET", path: "/api/v1/mail",
+                query: [("ids", ids.joined(separator: ",")), ("rows", some.joined(separator: ","))])
+            var peers = await services.askPeers(question, timeout: PeerTimeout.command)
+            newest += peers.decoded(as: FindAnswer.self).flatMap(\.answer.mail)
+        }
+        let known = Set(answer.mail.map { "\($0.id) \($0.index)" })
+        let all = answer.mail + newest.filter { known.contains("\($0.id) \($0.index)") }
+        answer.mail = FindAnswer.merged(all, limit: query.limit).filter {
+            query.state == nil || $0.state == query.state?.name
+        }
+    }
+
+    private static let rowsAtOnce = 1000
+
+    /// The one message in the history whose id has this prefix; nil if there is none.
+    package func finishedMessage(_ prefix: String) async throws(ServiceError) -> ULID? {
+        guard services.history != nil else { return nil }
+        let ids = Set(try await mail(id: prefix, limit: 100).mail.map(\.id))
+        guard ids.count <= 1 else {
+            throw ServiceError("\(prefix) matches several message ids; give more characters", .conflict)
+        }
+        return ids.first.flatMap { ULID(text: $0) }
+    }
+
+    /// The extent of this node's history. If a period is given, also how far the node has read each journal in it.
+    package func extentHere(since: WallTime?, until: WallTime?) async throws(ServiceError) -> HistoryAnswer {
+        var answer = HistoryAnswer(node: await services.state.facts().name, bytes: 0)
+        guard let history = services.history else { return answer }
+        if let since, let until {
+            answer.positions = try await history.positions(since: since, until: until).fromHistory()
+        }
+        let extent = try await history.extent().fromHistory()
+        (answer.since, answer.bytes) = (extent.begin?.rfc3339, extent.size.bytes)
+        answer.damaged = FindAnswer.union([extent.damaged])
+        return answer
+    }
+}
+
+extension FindAnswer {
+    /// Nil instead of an empty list.
+    static func union(_ dates: [[String]?]) -> [String]? {
+        let all = Set(dates.compactMap(\.self).joined())
+        return all.isEmpty ? nil : all.sorted()
+    }
+
+    /// Merges the nodes' rows. For each recipient the latest state wins.
+    static func merged(_ mail: [Mail], limit: Int) -> [Mail] {
+        struct Key: Hashable { var id: String, index: UInt32 }
+        var latest: [Key: Mail] = [:]
+        for one in mail {
+            let key = Key(id: one.id, index: one.index)
+            guard var known = latest[key] else {
+                latest[key] = one
+                continue
+            }
+            let isComplaint = known.complained || one.complained
+            // A node that read the journal after its retirement lacks the subject.
+            let subject = known.subject ?? one.subject
+            if one.changed > known.changed || one.changed == known.changed && one.tries > known.tries { known = one }
+            (known.complained, known.subject) = (isComplaint, subject)
+            latest[key] = known
+        }
+        let sorted = latest.values.sorted { ($0.id, $1.index) > ($1.id, $0.index) }
+        return Array(sorted.prefix(limit))
+    }
+}

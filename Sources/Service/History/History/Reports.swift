@@ -1,0 +1,197 @@
+internal import HTTP
+package import MailHistory
+package import NodeServices
+package import Primitives
+
+/// Reports. Several nodes hold each segment of the totals, and exactly one of them counts it: the one with the most complete copy.
+extension HistoryService {
+    /// The totals, with engagement and rates from the event log.
+    ///
+    /// - Parameter compares: Adds the figures of the preceding period.
+    package func report(_ query: ReportQuery, compares: Bool) async throws(ServiceError) -> ReportAnswer {
+        let events = try await services.eventReport(query)
+        var answer: ReportAnswer
+        if query.by == .tag || query.tag != nil {
+            guard query.by != .node, query.by != .cause, !compares else {
+                throw ServiceError("tags cannot be combined with compare, or with grouping by node or cause")
+            }
+            guard await services.state.eventServices() != nil else {
+                throw ServiceError(
+                    "tags are recorded only with cluster version 2; see baton cluster finalize", .conflict)
+            }
+            var sums = ReportSums()
+            sums.groups = events.groups.mapValues(\.sums)
+            answer = ReportAnswer(query, sums, isShared: false)
+            // Take the total from the event log: a sum of the rows would count a message once for each of its tags.
+            answer.total = ReportAnswer.Row("", events.total.sums, isShared: false)
+        } else {
+            answer = try await totals(query, compares: compares)
+        }
+        answer.complete(with: events)
+        return answer
+    }
+
+    package func totals(_ query: ReportQuery, compares: Bool = false) async throws(ServiceError) -> ReportAnswer {
+        if reach == .local { return try await reportHere(query) }
+        var query = query
+        var question = HTTPRequest(method: "GET", path: "/api/v1/history")
+        let length = query.until - query.since
+        let earliest = compares ? query.since + (Duration.zero - length) : query.since
+        question.query = [(name: "since", value: earliest.rfc3339), (name: "until", value: query.until.rfc3339)]
+        var extents = await services.askPeers(question, timeout: PeerTimeout.command)
+        let others = extents.decoded(as: HistoryAnswer.self).map(\.answer)
+        let known = [try await extentHere(since: earliest, until: query.until)] + others
+        // Released nodes, which report no `events`, cannot count by minute. Their replicas do it for them.
+        let counting = known.filter {
+            query.by != .minute || ($0.positions ?? [:]).values.allSatisfy { $0.events != nil }
+        }
+        query.nodes = counting.filter { $0.positions?.isEmpty == false || $0.since != nil }.map(\.node).sorted()
+        if query.nodes.isEmpty { query.nodes = [known[0].node] }
+        query.counters = Self.counters(counting, query)
+        var answer = try await ask(query)
+        answer.remembered = known.compactMap(\.since).min()
+        answer.damaged = FindAnswer.union(known.map(\.damaged))
+        answer.silent = Array(Set(answer.silent + extents.silent)).sorted()
+        guard compares else { return answer }
+        query.until = query.since
+        query.since = query.since + (Duration.zero - length)
+        let before = try await ask(query)
+        let earlier = Dictionary(uniqueKeysWithValues: before.rows.map { ($0.key, $0) })
+        // Compare no rows if they are grouped by time, because the preceding period has different keys.
+        for index in answer.rows.indices where query.by.interval == nil {
+            answer.rows[index].compare(with: earlier[answer.rows[index].key])
+        }
+        answer.total.compare(with: before.total)
+        return answer
+    }
+
+    /// By default, a segment's first replica among `query.nodes` counts it. Returns the exceptions, with the node that counts each.
+    private static func counters(_ answers: [HistoryAnswer], _ query: ReportQuery) -> [String: String] {
+        var holders: [String: [(node: String, position: MailHistory.Position)]] = [:]
+        for answer in answers {
+            let firstDay = answer.since.flatMap { WallTime(rfc3339: $0) }.map(MailHistory.day) ?? .max
+            for (segment, var position) in answer.positions ?? [:] {
+                position.hasRows = position.hasRows ?? (ReportQuery.day(ofSegment: segment) >= firstDay)
+                holders[segment, default: []].append((answer.node, position))
+            }
+        }
+        let needsRows = query.by.needsRows
+        return holders.compactMapValues { holders in
+            // Released nodes report no event counts, so compare those only if every holder has one.
+            let hasEvents = holders.allSatisfy { $0.position.events != nil }
+            func rank(_ position: MailHistory.Position) -> (Int, Int, Int) {
+                (needsRows && position.hasRows == true ? 1 : 0, hasEvents ? position.events ?? 0 : 0, position.frames)
+            }
+            guard let best = holders.max(by: { rank($0.position) < rank($1.position) }) else { return nil }
+            let first = best.position.nodeNames.first(where: query.nodes.contains)
+            let isDefaultGood = holders.contains { $0.node == first && rank($0.position) == rank(best.position) }
+            return isDefaultGood && holders.allSatisfy { $0.position.nodes == best.position.nodes } ? nil : best.node
+        }
+    }
+
+    /// Adds up what the nodes count.
+    private func ask(_ query: ReportQuery) async throws(ServiceError) -> ReportAnswer {
+        var sums = ReportSums()
+        var silent: Set<String> = []
+        // Split the query: a request between nodes is limited to 256 KiB, and each entry of `counters` takes up to 100 bytes.
+        for part in query.split(maximumCounters: 2000) { silent.formUnion(try await add(part, to: &sums)) }
+        var answer = ReportAnswer(query, sums, isShared: false)
+        answer.silent = silent.sorted()
+        return answer
+    }
+
+    /// Returns the nodes that did not respond.
+    private func add(
+        _ query: ReportQuery, to sums: inout ReportSums
+    ) async throws(ServiceError) -> [String] {
+        var question = HTTPRequest(method: "GET", path: "/api/v1/report")
+        // Released nodes do not know months, so peers are asked for days.
+        let isByMonth = query.by == .month
+        question.query = [
+            (name: "by", value: isByMonth ? "day" : query.by.rawValue), (name: "since", value: query.since.rfc3339),
+            (name: "until", value: query.until.rfc3339), (name: "nodes", value: query.nodes.joined(separator: ",")),
+        ]
+        if !query.counters.isEmpty {
+            let pairs = query.counters.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }
+            question.query.append((name: "counters", value: pairs.joined(separator: ",")))
+        }
+        for (name, value) in [("provider", query.provider), ("upstream", query.upstream), ("user", query.user)] {
+            if let value { question.query.append((name: name, value: value)) }
+        }
+        let own = try await reportHere(query)
+        var peers = await services.askPeers(question, timeout: PeerTimeout.command)
+        let all = [own] + peers.decoded(as: ReportAnswer.self).map(\.answer)
+        for answer in all {
+            for row in answer.rows {
+                sums.groups[isByMonth ? String(row.key.prefix(7)) : row.key, default: Sums()].add(row.sums)
+            }
+            for cause in answer.causes {
+                var found = Sums()
+                (found.deferred, found.bounced, found.example) = (cause.deferred, cause.bounced, cause.example)
+                sums.causes[cause.cause, default: Sums()].add(found)
+            }
+        }
+        return peers.silent
+    }
+
+    private func reportHere(_ query: ReportQuery) async throws(ServiceError) -> ReportAnswer {
+        let sums = try await services.requireHistory().report(query).fromHistory()
+        return ReportAnswer(query, sums, isShared: true)
+    }
+}
+
+extension ReportQuery {
+    /// The last 24 hours, from the full hour, because totals are stored by the hour.
+    package init(lastDayBefore now: WallTime, by grouping: Grouping) {
+        self.init(since: WallTime(milliseconds: (now + .days(-1)).milliseconds / 3_600_000 * 3_600_000), until: now)
+        by = grouping
+    }
+}
+
+extension ReportAnswer {
+    init(_ query: ReportQuery, _ sums: ReportSums, isShared: Bool) {
+        by = query.by.rawValue
+        since = query.since.rfc3339
+        until = query.until.rfc3339
+        provider = query.provider
+        let groups = isShared ? sums.groups : ReportAnswer.balanced(sums.groups, query)
+        rows = groups.map { Row($0.key, $0.value, isShared: isShared) }
+        if query.by.interval != nil {
+            rows.sort { $0.key < $1.key }
+        } else {
+            rows.sort { ($0.size, $1.key) > ($1.size, $0.key) }
+        }
+        var all = sums.groups.values.reduce(into: Sums()) { $0.add($1) }
+        all.accepted = max(all.accepted, all.finished)
+        total = Row("", all, isShared: false)
+        causes = sums.causes.map {
+            Cause(cause: $0.key, deferred: $0.value.deferred, bounced: $0.value.bounced, example: $0.value.example)
+        }
+        causes.sort { ($0.deferred + $0.bounced, $1.cause) > ($1.deferred + $1.bounced, $0.cause) }
+        silent = []
+    }
+
+    /// Acceptances are counted under the empty key, because they have no upstream or cause yet. This moves them to the group
+    /// that has their result, so that each row adds up.
+    private static func balanced(_ counted: [String: Sums], _ query: ReportQuery) -> [String: Sums] {
+        var groups = counted
+        for (key, sums) in counted where sums.accepted < sums.finished {
+            groups[key]?.accepted = sums.finished
+            if query.by == .upstream { groups[""]?.accepted -= sums.finished - sums.accepted }
+        }
+        // Mail without a rejection or deferral has no place in a report by cause.
+        if query.by == .cause || query.by == .upstream && groups[""]?.accepted ?? 0 <= 0 { groups[""] = nil }
+        if query.fillsGaps { for key in query.intervalKeys where groups[key] == nil { groups[key] = Sums() } }
+        return groups
+    }
+}
+
+extension ReportAnswer.Row {
+    fileprivate var size: Int { max(accepted, delivered + bounced + deferred) }
+
+    fileprivate mutating func compare(with row: ReportAnswer.Row?) {
+        before = Before(
+            accepted: row?.accepted ?? 0, delivered: row?.delivered ?? 0, deferred: row?.deferred ?? 0,
+            bounced: row?.bounced ?? 0)
+    }
+}

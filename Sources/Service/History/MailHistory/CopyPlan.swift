@@ -1,0 +1,52 @@
+internal import Primitives
+
+/// Decides which segments of one day a node copies, and from whom. Every node computes the same assignment from the same
+/// inventories, so no coordination is needed.
+package struct CopyPlan: Hashable, Sendable {
+    package struct Inventory: Hashable, Sendable {
+        package var node: String
+        /// The node's segments, keyed by journal id.
+        package var segments: [String: MailHistory.Position]
+        /// The journals on the node's disk that it is still reading, with the frames read so far.
+        package var reading: [String: Int]
+
+        package init(node: String, segments: [String: MailHistory.Position], reading: [String: Int] = [:]) {
+            self.node = node
+            self.segments = segments
+            self.reading = reading
+        }
+    }
+
+    /// The journals to copy, by the node that has them.
+    package private(set) var wanted: [String: [String]] = [:]
+    /// Whether every segment has enough complete copies.
+    package private(set) var isSettled = true
+
+    package init(day: Int, me: String, inventories: [Inventory], copies: Int) {
+        // Rank the nodes by a hash of the day, which spreads the days over the nodes.
+        let order = inventories.map { (rank: SHA256.hash(Array("\(day) \($0.node)".utf8)), inventory: $0) }
+            .sorted { $0.rank.lexicographicallyPrecedes($1.rank) }.map(\.inventory)
+        for journal in Set(inventories.flatMap(\.segments.keys)).sorted() {
+            let held = order.compactMap { one in one.segments[journal].map { (node: one.node, position: $0) } }
+            guard let best = held.map(\.position).max(by: { $0.isBehind($1) }) else { continue }
+            let complete = held.filter { !$0.position.isBehind(best) }
+            guard complete.count < copies else { continue }
+            isSettled = false
+            let lacking = order.filter { $0.segments[journal]?.isBehind(best) ?? true }
+            // A node that is still reading the journal will complete the segment without a copy.
+            let idle = lacking.filter { $0.reading[journal] ?? .max >= best.frames }.map(\.node)
+            let missing = copies - complete.count - (lacking.count - idle.count)
+            let replicas = best.nodeNames
+            let candidates = idle.filter(replicas.contains) + idle.filter { !replicas.contains($0) }
+            guard candidates.prefix(max(0, missing)).contains(me) else { continue }
+            let source = complete.first { $0.position.hasRows == true } ?? complete[0]
+            wanted[source.node, default: []].append(journal)
+        }
+    }
+
+    /// How many of the responding nodes should hold each segment. Each `unknown` node (down, or too old to report its segments) is
+    /// assumed to hold one copy, so that a restart does not make the others copy its whole share.
+    package static func copies(replicas: Int, responding: Int, unknown: Int) -> Int {
+        min(replicas, responding, max(2, replicas - unknown))
+    }
+}

@@ -1,0 +1,23 @@
+internal import Synchronization
+
+/// Remembers a database's last failure for `baton status`.
+package final class DatabaseHealth: Sendable {
+    private let last = Mutex<DatabaseError?>(nil)
+
+    package init() {}
+
+    package var failure: DatabaseError? { last.withLock { $0 } }
+
+    /// Runs an operation and records its result. Damage stays recorded, because operations on intact pages still succeed.
+    package func observe<Value>(_ work: () throws(DatabaseError) -> Value) -> Result<Value, DatabaseError> {
+        let result = Result(catching: work)
+        last.withLock { last in
+            guard last?.isDamaged != true else { return }
+            if case .failure(let error) = result { last = error } else { last = nil }
+        }
+        return result
+    }
+
+    /// Clears the failure after the damaged files were removed.
+    package func reset() { last.withLock { $0 = nil } }
+}

@@ -1,0 +1,339 @@
+internal import Primitives
+
+/// The SQLite file with the messages accepted on one day (UTC) and their totals. It is deleted as a whole when it expires.
+///
+/// Changes from several frames are buffered and written in one transaction with the journals' positions, so every frame is
+/// counted exactly once, even after a crash.
+final class DayFile {
+    /// A journal's read position in this file, and its replicas. This is a class because every frame changes it.
+    private final class JournalEntry {
+        let key: Int64
+        /// The number of the last frame that was read.
+        var frames: UInt64
+        /// The node that opened the journal, followed by the other replicas.
+        var nodes: [String]
+        var isChanged = false
+        /// Totals that are not written yet.
+        var sums: [SumKey: Sums] = [:]
+
+        init(key: Int64, frames: UInt64, nodes: [String]) {
+            self.key = key
+            self.frames = frames
+            self.nodes = nodes
+        }
+    }
+
+    private struct RowID: Hashable {
+        var id: MessageID
+        var recipient: UInt32
+    }
+
+    private typealias Entry = RowWriter.Entry
+
+    /// The maximum number of unfinished rows that are cached, so that their outcomes need no lookup in the file.
+    private static let keptRows = 4000
+
+    let day: Int
+    private let database: Database
+    private let select: Database.Statement
+    private var writer: RowWriter
+    private var journals: [JournalID: JournalEntry] = [:]
+    /// The journal whose frame is being read.
+    private var present: (id: JournalID, entry: JournalEntry)?
+    /// The highest key in the file.
+    private var newest = Int64.min
+    /// Reads and writes share one transaction, because each separate query would lock the file again.
+    private var isInTransaction = false
+    /// The number of consecutive commits that had no change for this file.
+    private(set) var idleCommits = 0
+
+    private var rows: [RowID: Entry] = [:]
+    /// The rows that are not written yet.
+    private var changed: [(key: Int64, entry: Entry)] = []
+
+    static func name(of day: Int) -> String {
+        let time = WallTime(milliseconds: Int64(day) * RowKey.day)
+        return "mail-\(time.rfc3339.prefix(10)).db"
+    }
+
+    /// The file that keeps a day's sums once its messages have expired.
+    static func sumsName(of day: Int) -> String { name(of: day).replacing("mail-", with: "sums-") }
+
+    init(_ path: String, day: Int) throws(DatabaseError) {
+        self.day = day
+        database = try Database(path, .create)
+        database.keepMemory()
+        // Data lost in a power failure is read again from the journals. Index writes are scattered over many pages, so an 8 MiB
+        // cache keeps them in memory, and the WAL is checkpointed 16 MiB at a time.
+        try database.execute(
+            """
+            PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA secure_delete = ON;
+            PRAGMA cache_size = -8192; PRAGMA wal_autocheckpoint = 4000;
+            """)
+        try database.transaction { [database] () throws(DatabaseError) in
+            try DayFile.createTables(in: database, withMessages: true)
+        }
+        select = try database.statement("SELECT \(MailRow.columns) FROM mail WHERE key = ?")
+        writer = try RowWriter(database)
+        var newest: Int64?
+        try database.run("SELECT max(key) FROM mail") { if !$0.isNull(0) { newest = $0.integer(0) } }
+        self.newest = newest ?? .min
+    }
+
+    /// Creates the tables and upgrades files from released builds. Those builds can still use the upgraded file.
+    static func createTables(in database: Database, withMessages: Bool) throws(DatabaseError) {
+        try database.execute(withMessages ? schema : sumsSchema)
+        guard withMessages, try !database.hasQueueHashes() else { return }
+        try database.execute(
+            """
+            ALTER TABLE mail ADD COLUMN queue_hash INTEGER;
+            CREATE INDEX by_queue_id ON mail (queue_hash) WHERE \(IndexedHashes.Column.queueID.isIndexed);
+            """)
+    }
+
+    private static let sumsSchema = """
+        CREATE TABLE IF NOT EXISTS journals (
+            key INTEGER PRIMARY KEY, id BLOB NOT NULL UNIQUE, frames INTEGER NOT NULL, nodes TEXT NOT NULL);
+        CREATE TABLE IF NOT EXISTS sums (
+            journal INTEGER NOT NULL, hour INTEGER NOT NULL, provider TEXT NOT NULL, upstream TEXT NOT NULL,
+            user TEXT NOT NULL, cause TEXT NOT NULL, accepted INTEGER NOT NULL, delivered INTEGER NOT NULL,
+            deferred INTEGER NOT NULL, bounced INTEGER NOT NULL, suppressed INTEGER NOT NULL,
+            cancelled INTEGER NOT NULL, delays BLOB, example TEXT,
+            PRIMARY KEY (journal, hour, provider, upstream, user, cause)) WITHOUT ROWID;
+        CREATE TABLE IF NOT EXISTS complaints (
+            hour INTEGER NOT NULL, provider TEXT NOT NULL, upstream TEXT NOT NULL, user TEXT NOT NULL,
+            count INTEGER NOT NULL, PRIMARY KEY (hour, provider, upstream, user)) WITHOUT ROWID;
+        CREATE TABLE IF NOT EXISTS complaint_copies (
+            journal INTEGER NOT NULL, hour INTEGER NOT NULL, provider TEXT NOT NULL, upstream TEXT NOT NULL,
+            user TEXT NOT NULL, count INTEGER NOT NULL,
+            PRIMARY KEY (journal, hour, provider, upstream, user)) WITHOUT ROWID;
+        """
+
+    /// `complaints` and `mail.is_complaint` are about complaints that this node received. `complaint_copies` and
+    /// `complaint_marks` hold those of other nodes, separately, because released builds would count them again.
+    private static let schema =
+        sumsSchema + """
+            CREATE TABLE IF NOT EXISTS names (key INTEGER PRIMARY KEY, text TEXT NOT NULL UNIQUE);
+            CREATE TABLE IF NOT EXISTS mail (
+                key INTEGER PRIMARY KEY, id BLOB NOT NULL, journal INTEGER NOT NULL, domain INTEGER NOT NULL,
+                local TEXT NOT NULL, sender INTEGER NOT NULL, user INTEGER, size INTEGER NOT NULL, message_id TEXT,
+                message_hash INTEGER, subject TEXT, state INTEGER NOT NULL, upstream INTEGER, delay INTEGER NOT NULL,
+                code INTEGER, reply TEXT, tries INTEGER NOT NULL, was_deferred INTEGER, is_complaint INTEGER,
+                is_report INTEGER);
+            CREATE INDEX IF NOT EXISTS by_recipient ON mail (domain, local);
+            CREATE INDEX IF NOT EXISTS by_sender ON mail (sender);
+            CREATE INDEX IF NOT EXISTS by_user ON mail (user) WHERE user IS NOT NULL;
+            CREATE INDEX IF NOT EXISTS by_message_id ON mail (message_hash) WHERE message_hash IS NOT NULL;
+            CREATE INDEX IF NOT EXISTS by_failure ON mail (state) WHERE state <> 1;
+            CREATE INDEX IF NOT EXISTS by_other_script ON mail (key) WHERE \(SubjectSearch.hasOtherScript);
+            CREATE TABLE IF NOT EXISTS complaint_marks (key INTEGER PRIMARY KEY, journal INTEGER NOT NULL);
+            CREATE VIRTUAL TABLE IF NOT EXISTS subjects
+                USING fts5 (subject, content = 'mail', content_rowid = 'key', detail = 'none');
+            """
+
+    // MARK: Journals
+
+    /// Marks a frame as read and attributes the following changes to its journal. Returns false if it was read before.
+    func begin(frame number: UInt64, of id: JournalID, nodes: [String]) throws(DatabaseError) -> Bool {
+        try enter(id)
+        guard let entry = present?.entry else { return false }
+        guard number > entry.frames else { return false }
+        entry.frames = number
+        entry.isChanged = true
+        if entry.nodes.isEmpty { entry.nodes = nodes }
+        return true
+    }
+
+    private func enter(_ journal: JournalID) throws(DatabaseError) {
+        if !isInTransaction {
+            try database.run("BEGIN IMMEDIATE")
+            isInTransaction = true
+        }
+        if present?.id != journal { present = (journal, try entry(of: journal)) }
+    }
+
+    private func entry(of journal: JournalID) throws(DatabaseError) -> JournalEntry {
+        if let known = journals[journal] { return known }
+        let entry = try readEntry(of: journal)
+        journals[journal] = entry
+        return entry
+    }
+
+    private func readEntry(of journal: JournalID) throws(DatabaseError) -> JournalEntry {
+        var found: JournalEntry?
+        let id = Database.Value.blob(journal.ulid.bytes)
+        try database.run("SELECT key, frames, nodes FROM journals WHERE id = ?", [id]) { row in
+            found = JournalEntry(
+                key: row.integer(0), frames: UInt64(row.integer(1)),
+                nodes: row.text(2).split(separator: " ").map(String.init))
+        }
+        if let found { return found }
+        try database.run("INSERT INTO journals (id, frames, nodes) VALUES (?, 0, '')", [id])
+        return JournalEntry(key: database.lastKey, frames: 0, nodes: [])
+    }
+
+    // MARK: Rows
+
+    func row(_ id: MessageID, _ recipient: UInt32) throws(DatabaseError) -> MailRow? {
+        if let entry = rows[RowID(id: id, recipient: recipient)] { return entry.row }
+        // An index that exceeds 16 bits would find the row of another recipient.
+        guard recipient <= UInt16.max, RowKey(id, recipient).value <= newest else { return nil }
+        for place in 0..<RowKey.places {
+            var found: MailRow?
+            var isOther = false
+            select.bind(1, .integer(RowKey(id, recipient, place: place).value))
+            try database.run(select) { row in
+                isOther = row.blob(0) != id.ulid.bytes
+                if !isOther { found = MailRow(row, recipient: recipient) }
+            }
+            if let found {
+                var rows = [found]
+                try database.resolveNames(in: &rows)
+                return rows[0]
+            }
+            guard isOther else { return nil }
+        }
+        return nil
+    }
+
+    /// Adds a new row. The caller must have checked with `row` that it does not exist.
+    func add(_ row: MailRow) { noteChange(of: keep(row, isNew: true)) }
+
+    /// Changes a row if it exists. `body` returns whether the row must be written.
+    func change(_ id: MessageID, _ recipient: UInt32, _ body: (inout MailRow) -> Bool) throws(DatabaseError) {
+        var entry = rows[RowID(id: id, recipient: recipient)]
+        if entry == nil, let stored = try row(id, recipient) { entry = keep(stored, isNew: false) }
+        if let entry, body(&entry.row) { noteChange(of: entry) }
+    }
+
+    /// Stores a row from another node, unless this file has a later state of it. The totals do not change.
+    ///
+    /// - Parameter complaint: The segment with a complaint about the row.
+    func merge(_ copy: MailRow, journal: JournalID, complaint: JournalID?) throws(DatabaseError) {
+        try enter(journal)
+        if try row(copy.id, copy.recipient) == nil {
+            add(copy)
+        } else if journal != complaint {
+            try change(copy.id, copy.recipient) { row in
+                guard (copy.changed, copy.tries) >= (row.changed, row.tries),
+                    copy.state.isFinal || !row.state.isFinal
+                        || row.state == .cancelled
+                else { return false }
+                (row.state, row.upstream, row.changed, row.code) = (copy.state, copy.upstream, copy.changed, copy.code)
+                (row.reply, row.tries, row.wasDeferred) = (row.isErased ? "" : copy.reply, copy.tries, copy.wasDeferred)
+                return true
+            }
+        }
+        guard let complaint else { return }
+        // Commit first, because the row's key is known only once the row is written.
+        try commit()
+        try enter(complaint)
+        for place in 0..<RowKey.places {
+            try database.run(
+                "INSERT OR REPLACE INTO complaint_marks SELECT key, ? FROM mail WHERE key = ? AND id = ?",
+                [
+                    .integer(try entry(of: complaint).key),
+                    .integer(RowKey(copy.id, copy.recipient, place: place).value),
+                    .blob(copy.id.ulid.bytes),
+                ])
+        }
+    }
+
+    private func keep(_ row: MailRow, isNew: Bool) -> Entry {
+        let entry = Entry(row, isNew: isNew)
+        rows[RowID(id: row.id, recipient: row.recipient)] = entry
+        return entry
+    }
+
+    private func noteChange(of entry: Entry) {
+        entry.journal = present?.entry.key ?? 0
+        guard !entry.isChanged else { return }
+        entry.isChanged = true
+        changed.append((RowKey(entry.row.id, entry.row.recipient).value, entry))
+    }
+
+    func count(_ key: SumKey, _ change: (inout Sums) -> Void) {
+        guard let journal = present?.entry else { preconditionFailure("counted before a frame began") }
+        change(&journal.sums[key, default: Sums()])
+    }
+
+    var pendingRows: Int { changed.count }
+
+    // MARK: Writing
+
+    /// Writes all pending changes atomically. After an error the file must be reopened.
+    func commit() throws(DatabaseError) {
+        guard isInTransaction else {
+            idleCommits += 1
+            return
+        }
+        idleCommits = 0
+        // Write the rows in key order, which is their order in the file.
+        changed.sort { $0.key < $1.key }
+        try writer.write(changed.map(\.entry))
+        for (_, entry) in changed { (entry.isNew, entry.isChanged) = (false, false) }
+        if let last = changed.last { newest = max(newest, last.key) }
+        for entry in journals.values where entry.isChanged {
+            for (key, sums) in entry.sums { try database.add(sums, key, journal: entry.key) }
+            entry.sums = [:]
+            entry.isChanged = false
+            try database.run(
+                "UPDATE journals SET frames = ?, nodes = ? WHERE key = ?",
+                [.integer(Int64(entry.frames)), .text(entry.nodes.joined(separator: " ")), .integer(entry.key)])
+        }
+        try database.run("COMMIT")
+        isInTransaction = false
+        changed = []
+        keepUnfinished()
+    }
+
+    private func keepUnfinished() {
+        let unfinished = rows.filter { !$0.value.row.state.isFinal }
+        rows.removeAll(keepingCapacity: true)
+        if unfinished.count <= DayFile.keptRows { for (id, entry) in unfinished { rows[id] = entry } }
+    }
+
+    /// Records a spam complaint. Only one node receives the report, so it is not counted under a journal.
+    func complained(_ message: MessageID, _ address: String, provider: (String) -> String) throws(DatabaseError) {
+        try commit()
+        // Drop the cached rows, which the update below would make stale.
+        rows = [:]
+        // Use the recipient index, because a message can have 50,000 rows and as many complaints.
+        let (local, domain) = address.split(atLast: "@") ?? (address, "")
+        let first = RowKey.first(at: message.ulid.time)
+        var recipients: [UInt32] = []
+        try database.run(
+            """
+            SELECT key FROM mail INDEXED BY by_recipient
+            WHERE domain = (SELECT key FROM names WHERE text = ?) AND local = ? AND key >= ? AND key < ? AND id = ?
+            """,
+            [
+                .text(domain), .text(local), .integer(first),
+                .integer(first + RowKey.first(at: WallTime(milliseconds: 1))), .blob(message.ulid.bytes),
+            ]
+        ) { recipients.append(UInt32($0.integer(0) & 0xffff)) }
+        for recipient in recipients {
+            guard let row = try row(message, recipient), !row.isComplaint else { continue }
+            try database.transaction { () throws(DatabaseError) in
+                for place in 0..<RowKey.places {
+                    try database.run(
+                        "UPDATE mail SET is_complaint = 1 WHERE key = ? AND id = ?",
+                        [.integer(RowKey(message, row.recipient, place: place).value), .blob(message.ulid.bytes)])
+                }
+                try database.run(
+                    """
+                    INSERT INTO complaints VALUES (?, ?, ?, ?, 1)
+                    ON CONFLICT (hour, provider, upstream, user) DO UPDATE SET count = count + 1
+                    """,
+                    [
+                        .integer(Int64(row.hour)), .text(provider(row.domain)), .text(row.upstream), .text(row.user),
+                    ])
+            }
+            return
+        }
+    }
+}
+
+extension MailRow {
+    var hour: Int { Int(accepted.milliseconds / 3_600_000) }
+}

@@ -1,0 +1,170 @@
+package import Primitives
+internal import SMTP
+
+/// Erasure has two steps: `erase` deletes rows, which hides them from queries, and `scrub` rewrites each changed file, because
+/// SQLite leaves deleted bytes in the search index, in its log and in the unused parts of pages.
+extension MailHistory {
+    /// The days that have a file, newest first.
+    package var days: [Int] {
+        get throws(DatabaseError) { try files().map(\.day) }
+    }
+
+    /// Erases an address as recipient and as sender, and wherever it is quoted. Returns how many rows had it.
+    package func erase(_ address: String, at time: WallTime, key: String? = nil) throws(DatabaseError) -> Int {
+        try erasures.load()
+        try erasures.add([erasures.entry(for: address, at: time, key: key)])
+        try removeLeftovers()
+        var count = 0
+        let spellings = spellings(of: address)
+        for day in try days {
+            for spelling in spellings {
+                let erased = try open(day, .write) { file, database throws(DatabaseError) in
+                    // Erase regardless of the acceptance time, because another node's clock may be ahead.
+                    try DayErasure(file, database).erase(spelling, at: time, until: nil)
+                }
+                count += erased ?? 0
+            }
+            // An international domain has further spellings, such as with decomposed letters. Only the hash finds those.
+            if spellings.count > 1 { try applyErasures(to: day) }
+        }
+        return count
+    }
+
+    /// Applies erasures of which only the hash is known: those of other nodes, and those that a crash interrupted.
+    package func applyErasures(to day: Int) throws(DatabaseError) {
+        _ = try open(day, .write) { file, database throws(DatabaseError) in
+            let erasure = DayErasure(file, database)
+            for (address, time) in try erasure.addresses(in: erasures) where RowKey.day(of: time) >= day {
+                _ = try erasure.erase(address, at: time, until: time)
+            }
+        }
+    }
+
+    package func needsScrub(_ day: Int) throws(DatabaseError) -> Bool {
+        try open(day, .read) { _, database throws(DatabaseError) in try database.flags().contains(.needsRewrite) }
+            == true
+    }
+
+    package func scrub(_ day: Int) throws(DatabaseError) {
+        guard let file = file(of: day) else { return }
+        try rewrite(file, keeping: file.hasMessages ? .all : .none)
+    }
+}
+
+/// Erases addresses in one file.
+private struct DayErasure {
+    private let file: HistoryFile
+    private let database: Database
+
+    init(_ file: HistoryFile, _ database: Database) {
+        self.file = file
+        self.database = database
+    }
+
+    /// The erased addresses that occur in the file, with the times of their erasure.
+    func addresses(in erasures: Erasures) throws(DatabaseError) -> [(String, WallTime)] {
+        var queries = ["SELECT example FROM sums", "SELECT user FROM sums", "SELECT user FROM complaints"]
+        if file.hasMessages {
+            queries += [
+                "SELECT text FROM names",
+                """
+                SELECT local || '@' || (SELECT text FROM names WHERE key = domain)
+                FROM (SELECT DISTINCT domain, local FROM mail)
+                """,
+                "SELECT reply FROM mail WHERE instr(reply, '@')", "SELECT subject FROM mail WHERE instr(subject, '@')",
+            ]
+        }
+        // Key by bytes, as SQLite compares, because Swift treats composed and decomposed letters as equal.
+        var found: [[UInt8]: WallTime] = [:]
+        for query in queries {
+            try database.run(query) { row in
+                for address in Erasures.candidates(in: row.text(0)) {
+                    if let time = erasures.time(of: address) { found[Array(address.lowercased().utf8)] = time }
+                }
+            }
+        }
+        return found.map { (String(decoding: $0.key, as: UTF8.self), $0.value) }
+    }
+
+    /// - Parameter until: Mail that was accepted after this time is kept.
+    func erase(_ address: String, at time: WallTime, until: WallTime?) throws(DatabaseError) -> Int {
+        var count = 0
+        try database.transaction { () throws(DatabaseError) in
+            let before = try database.integer("SELECT total_changes()")
+            let hour = Database.Value.integer(until.map { $0.milliseconds / 3_600_000 } ?? .max)
+            try database.run(
+                "UPDATE sums SET example = NULL WHERE hour <= ? AND example GLOB ?", [hour, .containing(address)])
+            for table in ["sums", "complaints", "complaint_copies"] where try database.has(table: table) {
+                try database.run(
+                    "UPDATE OR IGNORE \(table) SET user = ? WHERE hour <= ? AND lower(user) = ?",
+                    [.text(Erasures.pseudonym(time)), hour, .text(address)])
+            }
+            if file.hasMessages { count = try eraseRows(address, at: time, until: until) }
+            if try database.integer("SELECT total_changes()") > before { try database.add(flags: .needsRewrite) }
+        }
+        return count
+    }
+
+    /// Deleted rows stop appearing in searches at once, but their words stay in the full-text index until `scrub` rebuilds it.
+    private func eraseRows(_ address: String, at time: WallTime, until: WallTime?) throws(DatabaseError) -> Int {
+        let (local, domain) = address.split(atLast: "@") ?? (address, "")
+        var isDue = "1"
+        if let until, RowKey.day(of: until) == file.day {
+            isDue = "key < \(RowKey.first(at: until) + RowKey.first(at: WallTime(milliseconds: 1)))"
+        }
+        let isOwn = """
+            \(isDue) AND (sender = (SELECT key FROM names WHERE text = ?1)
+                OR domain = (SELECT key FROM names WHERE text = ?2) AND local = ?3)
+            """
+        let values: [Database.Value] = [.text(address), .text(domain), .text(local)]
+        try database.run("DELETE FROM mail WHERE state NOT IN (0, 2, 3) AND \(isOwn)", values)
+        var count = database.changes
+        // Unfinished messages have yet to be counted, so their rows stay, without the address.
+        try database.run(
+            """
+            UPDATE mail SET local = '\(Erasures.placeholder)', size = 0, message_id = NULL, message_hash = NULL,
+                subject = NULL, reply = NULL WHERE \(isOwn)
+            """, values)
+        count += database.changes
+        // ?2 ("@domain") is tested before ?1 (the whole address): SQLite finds a literal "@" much faster than a character class.
+        let quotes = ["reply", "subject", "message_id"].map { "\($0) GLOB ?2 AND \($0) GLOB ?1" }
+        // Clear each hash together with the text that it was computed from.
+        var checksums = "message_hash = iif(message_id GLOB ?1, NULL, message_hash)"
+        if try database.hasQueueHashes() {
+            checksums += ", queue_hash = iif(reply GLOB ?1 OR message_id GLOB ?1, NULL, queue_hash)"
+        }
+        try database.run(
+            """
+            UPDATE mail SET reply = iif(reply GLOB ?1, NULL, reply), subject = iif(subject GLOB ?1, NULL, subject),
+                message_id = iif(message_id GLOB ?1, NULL, message_id), \(checksums)
+            WHERE \(isDue) AND (\(quotes.joined(separator: " OR ")))
+            """, [.containing(address), .containing("@" + domain)])
+        var keys: [Int64] = []
+        try database.run("SELECT key FROM names WHERE lower(text) = ?", [.text(address)]) { keys.append($0.integer(0)) }
+        for key in keys {
+            for (column, name) in [("sender", Erasures.placeholder), ("user", Erasures.pseudonym(time))] {
+                try database.run("INSERT OR IGNORE INTO names (text) VALUES (?)", [.text(name)])
+                try database.run(
+                    "UPDATE mail SET \(column) = (SELECT key FROM names WHERE text = ?) WHERE \(column) = ? AND \(isDue)",
+                    [.text(name), .integer(key)])
+            }
+            try database.run(
+                "DELETE FROM names WHERE key = ?1 AND NOT EXISTS (SELECT 1 FROM mail WHERE sender = ?1 OR user = ?1)",
+                [.integer(key)])
+        }
+        return count
+    }
+}
+
+extension Database.Value {
+    /// A GLOB pattern that matches this text anywhere, in upper or lower case. SQLite's `lower` handles only ASCII.
+    static func containing(_ text: String) -> Database.Value {
+        let classes = text.unicodeScalars.map { scalar in
+            let others = [scalar.properties.lowercaseMapping, scalar.properties.uppercaseMapping]
+                .filter { $0.unicodeScalars.count == 1 && !$0.unicodeScalars.contains(scalar) }
+            if !others.isEmpty { return "[\(scalar)\(others.joined())]" }
+            return "*?[".unicodeScalars.contains(scalar) ? "[\(scalar)]" : String(scalar)
+        }
+        return .text("*" + classes.joined() + "*")
+    }
+}

@@ -1,0 +1,54 @@
+internal import Primitives
+
+/// Generates the hashes that index Message-IDs or queue ids compactly: a partition number in the high bits and the CRC-32C of the
+/// text in the low bits. Searches also compare the text, to exclude collisions.
+///
+/// Rows fill one partition after another. With the checksum alone, each commit would rewrite pages all over the index of a busy
+/// day, and compete with the journals for the disk.
+struct IndexedHashes {
+    enum Column: String {
+        case messageID = "message_hash"
+        /// In delivered rows, 0 if there is no queue id, and NULL if it is not indexed, as in rows of released builds.
+        case queueID = "queue_hash"
+
+        /// The condition of the column's partial index, which a query has to repeat in order to use it.
+        var isIndexed: String { self == .messageID ? "message_hash IS NOT NULL" : "state = 1" }
+    }
+
+    static let rowsPerPartition: Int64 = 1 << 15
+
+    /// The number of rows so far, assuming that all partitions before the last are full.
+    private var count: Int64
+
+    init(_ column: Column, in database: Database) throws(DatabaseError) {
+        let last = try IndexedHashes.lastPartition(column, database)
+        let rows = try database.integer(
+            "SELECT count(*) FROM mail WHERE \(column.isIndexed) AND \(column.rawValue) > ?", [.integer(last << 32)])
+        count = last * IndexedHashes.rowsPerPartition + min(rows, IndexedHashes.rowsPerPartition)
+    }
+
+    /// Returns the hash for a new row.
+    mutating func next(for text: String) -> Int64 {
+        defer { count += 1 }
+        return IndexedHashes.value(text, in: count / IndexedHashes.rowsPerPartition)
+    }
+
+    /// A subquery for the keys of the rows that may have this text.
+    static func keys(of text: String, _ column: Column, in database: Database) throws(DatabaseError) -> String {
+        let hashes = (0...(try lastPartition(column, database))).map { String(value(text, in: $0)) }
+        return
+            "SELECT key FROM mail WHERE \(column.isIndexed) AND \(column.rawValue) IN (\(hashes.joined(separator: ",")))"
+    }
+
+    private static func lastPartition(_ column: Column, _ database: Database) throws(DatabaseError) -> Int64 {
+        let highest = try database.integer("SELECT max(\(column.rawValue)) FROM mail WHERE \(column.isIndexed)")
+        // No real day exceeds 16 bits of partitions, but a damaged file may claim to.
+        return Int64(UInt16(clamping: highest >> 32))
+    }
+
+    private static func value(_ text: String, in partition: Int64) -> Int64 {
+        var (checksum, text) = (CRC32C(), text)
+        text.withUTF8 { checksum.update(UnsafeRawBufferPointer($0).bytes) }
+        return partition << 32 | Int64(checksum.value)
+    }
+}

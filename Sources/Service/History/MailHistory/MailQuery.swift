@@ -1,0 +1,177 @@
+package import Primitives
+internal import SMTP
+
+/// A search of the message history. All conditions that are set must match.
+package struct MailQuery: Hashable, Sendable {
+    /// The recipient: `ann@example.net`, `@example.net`, or a substring of an address, which is slower to search.
+    package var to: String?
+    /// The sender, in the same forms as `to`.
+    package var from: String?
+    /// Words of the subject.
+    package var subject: String?
+    /// The complete Message-ID.
+    package var messageID: String?
+    /// The complete id that the upstream assigned (`MailRow.queueID`).
+    package var queueID: String?
+    package var user: String?
+    package var upstream: String?
+    package var state: MailRow.State?
+    /// A substring of the last reply. Successful replies are searched only if `state` selects them.
+    package var reply: String?
+    package var isComplaint = false
+    /// Matches rows that took longer than this from acceptance to their current state.
+    package var laterThan: Duration?
+    package var ids: ClosedRange<ULID>?
+    /// Recipient indexes to match. `ids` must then contain a single message.
+    var recipients: [UInt32] = []
+    package var since = WallTime(milliseconds: 0)
+    package var until = WallTime(milliseconds: .max)
+    package var limit = 100
+
+    package init() {}
+}
+
+/// The results of a search, newest first.
+package struct MailFindings: Hashable, Sendable {
+    package var rows: [MailRow] = []
+    /// Set if the search timed out. Mail older than this time was not searched.
+    package var endedAt: WallTime?
+}
+
+/// Searches one day's file.
+struct DaySearch {
+    let day: Int
+    let database: Database
+
+    func find(_ query: MailQuery, limit: Int) throws(DatabaseError) -> [MailRow] {
+        let isComplaint =
+            try database.has(table: "complaint_marks")
+            ? "(is_complaint = 1 OR key IN (SELECT key FROM complaint_marks))" : "is_complaint = 1"
+        guard var (conditions, values) = try conditions(query) else { return [] }
+        if query.isComplaint { conditions.append(isComplaint) }
+        // The condition for a queue id also selects replies that merely contain it, so the limit applies afterwards.
+        let queueID = query.queueID.map(MailRow.withoutBrackets)
+        values.append(.integer(queueID == nil ? Int64(limit) : -1))
+        let text = conditions.isEmpty ? "" : "WHERE " + conditions.joined(separator: " AND ")
+        var rows: [MailRow] = []
+        try database.run(
+            "SELECT \(MailRow.columns), key, \(isComplaint) FROM mail \(text) ORDER BY key DESC LIMIT ?", values
+        ) { row in
+            var found = MailRow(row, recipient: UInt32(truncatingIfNeeded: row.integer(17) & 0xffff))
+            found.isComplaint = row.integer(18) == 1
+            if rows.count < limit, queueID == nil || found.queueID == queueID { rows.append(found) }
+        }
+        try database.resolveNames(in: &rows)
+        return rows
+    }
+
+    /// Builds the SQL conditions and their parameters. Returns nil if nothing on this day can match.
+    private func conditions(_ query: MailQuery) throws(DatabaseError) -> ([String], [Database.Value])? {
+        var conditions: [String] = []
+        var values: [Database.Value] = []
+        func add(_ condition: String, _ value: Database.Value...) {
+            conditions.append(condition)
+            values += value
+        }
+        if let to = query.to?.lowercased() {
+            if let (local, name) = to.split(atLast: "@") {
+                guard
+                    let domains = try keys(of: spellings(of: "@" + name).map { String($0.unicodeScalars.dropFirst()) })
+                else { return nil }
+                add("domain IN (\(domains))")
+                if !local.isEmpty { add("local = ?", .text(local)) }
+            } else {
+                add(
+                    "(local LIKE ? ESCAPE '\\' OR domain IN (SELECT key FROM names WHERE text LIKE ? ESCAPE '\\'))",
+                    .text(pattern(to)), .text(pattern(to)))
+            }
+        }
+        if let from = query.from?.lowercased() {
+            if from == "<>" || from.contains(bytes: "@"), !from.hasPrefix(bytes: "@") {
+                guard let senders = try keys(of: from == "<>" ? [""] : spellings(of: from)) else { return nil }
+                add("sender IN (\(senders))")
+            } else {
+                let patterns =
+                    from.hasPrefix(bytes: "@")
+                    ? spellings(of: from).map { "%" + $0.backslashEscaping("%_") } : [pattern(from)]
+                let matches = patterns.map { _ in "text LIKE ? ESCAPE '\\'" }.joined(separator: " OR ")
+                add("sender IN (SELECT key FROM names WHERE \(matches))")
+                values += patterns.map(Database.Value.text)
+            }
+        }
+        if let user = query.user {
+            guard let key = try key(of: user) else { return nil }
+            add("user = ?", .integer(key))
+        }
+        if let upstream = query.upstream {
+            guard let key = try key(of: upstream) else { return nil }
+            add("upstream = ?", .integer(key))
+        }
+        if let messageID = query.messageID {
+            let whole = messageID.hasPrefix(bytes: "<") ? messageID : "<\(messageID)>"
+            add(
+                "key IN (\(try IndexedHashes.keys(of: whole, .messageID, in: database))) AND message_id = ?",
+                .text(whole))
+        }
+        if let id = query.queueID.map(MailRow.withoutBrackets) {
+            if try database.hasQueueHashes() {
+                let unindexed = "SELECT key FROM mail WHERE state = 1 AND queue_hash IS NULL"
+                add("key IN (\(try IndexedHashes.keys(of: id, .queueID, in: database)) UNION ALL \(unindexed))")
+            }
+            add("(instr(reply, ?) OR instr(message_id, ?))", .text(id), .text(id))
+        }
+        if let state = query.state {
+            add("state = ?", .integer(Int64(state.rawValue)))
+            // Repeat the condition of the partial index `by_failure`, so that SQLite uses it.
+            if state != .delivered { add("state <> 1") }
+        }
+        if let reply = query.reply {
+            add("(code || ' ' || reply) LIKE ? ESCAPE '\\'", .text(pattern(reply)))
+            if query.state == nil { add("state <> 1") }
+        }
+        if let least = query.laterThan { add("delay > ?", .integer(least.milliseconds)) }
+        if let subject = query.subject {
+            guard let words = SubjectSearch.condition(subject) else { return nil }
+            conditions.append(words.sql)
+            values += words.values
+        }
+        if let ids = query.ids {
+            add("id BETWEEN ? AND ?", .blob(ids.lowerBound.bytes), .blob(ids.upperBound.bytes))
+            let keys = query.recipients.flatMap { recipient in
+                (0..<RowKey.places).map { RowKey(MessageID(ids.lowerBound), recipient, place: $0).value }
+            }
+            if keys.isEmpty {
+                addTimes(from: ids.lowerBound.time, to: ids.upperBound.time, add)
+            } else {
+                add("key IN (SELECT value FROM json_each(?))", .text("\(keys)"))
+            }
+        }
+        addTimes(from: query.since, to: query.until, add)
+        return (conditions, values)
+    }
+
+    private func addTimes(from start: WallTime, to end: WallTime, _ add: (String, Database.Value...) -> Void) {
+        if RowKey.day(of: start) == day { add("key >= ?", .integer(RowKey.first(at: start))) }
+        if RowKey.day(of: end) == day {
+            add("key < ?", .integer(RowKey.first(at: end) + RowKey.first(at: WallTime(milliseconds: 1))))
+        }
+    }
+
+    private func key(of text: String) throws(DatabaseError) -> Int64? {
+        var key: Int64?
+        try database.run("SELECT key FROM names WHERE text = ?", [.text(text)]) { key = $0.integer(0) }
+        return key
+    }
+
+    /// The keys of these names as a list for SQL's `IN`; nil if the file has none of them.
+    private func keys(of texts: [String]) throws(DatabaseError) -> String? {
+        var keys: [String] = []
+        for text in texts { if let key = try key(of: text) { keys.append(String(key)) } }
+        return keys.isEmpty ? nil : keys.joined(separator: ",")
+    }
+
+    /// A `LIKE` pattern that matches the literal text anywhere.
+    private func pattern(_ text: String) -> String {
+        "%" + text.backslashEscaping("%_") + "%"
+    }
+}

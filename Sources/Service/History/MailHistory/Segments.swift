@@ -1,0 +1,88 @@
+package import Primitives
+
+/// A *segment* is what one journal contributed to one day: totals and rows. It is the unit that nodes copy, and that exactly one
+/// node counts in a report. The complaints that a node received on a day form a segment too, under a random id.
+extension MailHistory {
+    /// How complete a node's copy of a segment is.
+    package struct Position: Codable, Hashable, Sendable {
+        /// The number of the last frame that was read (`HistoryWriter.Position.frames`), or the number of complaints.
+        package var frames: Int
+        /// The node that opened the journal, then the other replicas.
+        package var nodes: String
+        /// How many acceptances and outcomes are counted. Unlike `frames`, it reveals a gap. Nil from a released node.
+        package var events: Int?
+        /// Whether the day still has its finished messages. Nil from a released node.
+        package var hasRows: Bool?
+
+        package init(frames: Int, nodes: String, events: Int? = nil, hasRows: Bool? = nil) {
+            self.frames = frames
+            self.nodes = nodes
+            self.events = events
+            self.hasRows = hasRows
+        }
+
+        package var nodeNames: [String] { nodes.split(separator: " ").map(String.init) }
+
+        func isBehind(_ other: Position) -> Bool { (events ?? 0, frames) < (other.events ?? 0, other.frames) }
+    }
+
+    /// The key in the table `journals` of the segment for this node's own complaints (the table `complaints`).
+    static let ownComplaints: Int64 = -1
+    /// Marks a segment of complaints. It follows the node's name in the column `journals.nodes`.
+    static let complaintsMark = "#complaints"
+
+    /// For each day, a stamp that changes whenever its file does. No file is opened.
+    package var stamps: [Int: String] {
+        get throws(DatabaseError) { Dictionary(uniqueKeysWithValues: try files().map { ($0.day, $0.stamp) }) }
+    }
+
+    /// The positions of a day's segments, keyed by journal id.
+    package func segments(of day: Int) throws(DatabaseError) -> [String: Position] {
+        try read(day) { file, database throws(DatabaseError) in try database.segments(of: file) } ?? [:]
+    }
+
+    /// The number of the last frame read from each of these journals. Journals that were read to their end are omitted.
+    package func progress(of journals: Set<JournalID>) throws(DatabaseError) -> [String: Int] {
+        try fileLock.withLock { _ throws(DatabaseError) in try HistoryWriter.progress(of: journals, in: directory) }
+    }
+
+    /// Brings the segment of this node's own complaints up to date. Files of released builds lack it.
+    package func publishComplaints(of day: Int) throws(DatabaseError) {
+        _ = try open(day, .write) { _, database throws(DatabaseError) in
+            let count = try database.integer("SELECT total(count) FROM complaints")
+            let key = Database.Value.integer(MailHistory.ownComplaints)
+            guard try count != database.integer("SELECT frames FROM journals WHERE key = ?", [key]) else { return }
+            try database.run(
+                """
+                INSERT INTO journals VALUES (?, randomblob(16), ?, ?)
+                ON CONFLICT (key) DO UPDATE SET frames = excluded.frames
+                """,
+                [key, .integer(count), .text("\(me) \(MailHistory.complaintsMark)")])
+        }
+    }
+}
+
+extension Database {
+    func segments(of file: HistoryFile) throws(DatabaseError) -> [String: MailHistory.Position] {
+        let hasRows = try !flags().contains(.trimmed) && file.hasMessages
+        var segments: [String: MailHistory.Position] = [:]
+        // Cancellations are left out, since they can be undone. A copied segment has `frames` 0 until it is complete.
+        try run(
+            """
+            SELECT id, frames, nodes,
+                (SELECT total(accepted + delivered + deferred + bounced + suppressed) FROM sums WHERE journal = key)
+            FROM journals WHERE frames > 0
+            """
+        ) { row in
+            segments[ULID(bytes: row.blob(0)).description] = MailHistory.Position(
+                frames: Int(row.integer(1)), nodes: row.text(2), events: Int(row.integer(3)), hasRows: hasRows)
+        }
+        return segments
+    }
+
+    func key(ofSegment id: ULID) throws(DatabaseError) -> Int64? {
+        var key: Int64?
+        try run("SELECT key FROM journals WHERE id = ?", [.blob(id.bytes)]) { key = $0.integer(0) }
+        return key
+    }
+}

@@ -1,0 +1,68 @@
+package import Primitives
+
+/// The key under which totals are kept. All events of a message are counted in the hour in which it was accepted.
+package struct SumKey: Codable, Hashable, Sendable {
+    /// Hours since 1970.
+    package var hour: Int
+    /// The recipient's mailbox provider, such as `google` or `other`.
+    package var provider: String
+    /// The upstream that decided the outcome; empty if none was involved.
+    package var upstream = ""
+    package var user: String
+    /// The cause of a rejection or deferral (`ReplyClass`); empty for other outcomes.
+    package var cause = ""
+}
+
+/// Recipient counts by outcome.
+package struct Sums: Hashable, Sendable {
+    package var accepted = 0
+    package var delivered = 0
+    /// Recipients that were deferred at least once.
+    package var deferred = 0
+    /// Recipients that failed permanently or expired.
+    package var bounced = 0
+    package var suppressed = 0
+    package var cancelled = 0
+    package var complained = 0
+    /// The times from acceptance to delivery.
+    package var delays = Histogram()
+    /// The latest reply with this cause.
+    package var example = ""
+
+    package init() {}
+
+    /// Recipients with a final result.
+    package var finished: Int { delivered + bounced + suppressed + cancelled }
+
+    package mutating func add(_ other: Sums) {
+        accepted += other.accepted
+        delivered += other.delivered
+        deferred += other.deferred
+        bounced += other.bounced
+        suppressed += other.suppressed
+        cancelled += other.cancelled
+        complained += other.complained
+        if other.delays.count > 0 { delays.merge(other.delays) }
+        if !other.example.isEmpty { example = other.example }
+    }
+}
+
+extension Histogram {
+    /// The non-empty buckets, encoded as pairs of index and count.
+    package var encoded: [UInt8] {
+        var writer = ByteWriter()
+        for (bucket, count) in filled {
+            writer.writeVariable(UInt64(bucket))
+            writer.writeVariable(count)
+        }
+        return writer.bytes
+    }
+
+    package mutating func add(encoded bytes: [UInt8]) {
+        var reader = ByteReader(bytes)
+        while let bucket = try? reader.readVariable(), let count = try? reader.readVariable() {
+            // Another node may have sent these bytes, and the sum must not overflow.
+            add(min(count, UInt64(UInt32.max)), inBucket: Int(truncatingIfNeeded: bucket))
+        }
+    }
+}

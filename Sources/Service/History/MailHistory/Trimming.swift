@@ -1,0 +1,75 @@
+package import Primitives
+internal import Synchronization
+
+extension MailHistory {
+    /// How close the free disk space is to the minimum below which no mail is accepted.
+    package enum Pressure: Comparable, Sendable {
+        case none
+        /// Finished messages are dropped from all days before today.
+        case tight
+        /// Finished messages are dropped from today as well.
+        case critical
+
+        package func drops(day: Int, today: Int) -> Bool { self >= (day < today ? .tight : .critical) }
+    }
+
+    /// Why a day's messages were dropped.
+    package enum DropReason: String, Sendable { case retention, size, disk, erasure }
+
+    /// Drops messages beyond the limits, oldest day first. Totals stay for 13 months. Within the retention period unfinished
+    /// messages stay too, because their outcomes are still to be counted.
+    ///
+    /// - Parameters:
+    ///   - close: Called before a day's file is replaced.
+    ///   - dropped: Called with each file that lost messages.
+    package func bound(
+        _ limits: Limits, now: WallTime, pressure: () -> Pressure, close: (Int) -> Void,
+        dropped: (_ name: String, DropReason) -> Void
+    ) throws(DatabaseError) {
+        let retention = limits.retention ?? .zero
+        let today = RowKey.day(of: now)
+        let first = today - Int(retention.components.seconds / 86400)
+        try removeLeftovers()
+        if pressure() > .none { for name in try emptyQuarantine() { dropped(name, .disk) } }
+        for file in try quarantined where now - file.time > retention {
+            try HistoryFile.remove("\(directory)/\(file.name)")
+            dropped(file.name, .retention)
+        }
+        var size = try self.size.bytes
+        // One day's failure must not keep the others from making room.
+        var failure: DatabaseError?
+        for file in try files().reversed() {
+            do throws(DatabaseError) {
+                guard file.hasMessages else {
+                    guard file.day < today - MailHistory.sumsFor else { continue }
+                    try fileLock.withLock { _ throws(DatabaseError) in try HistoryFile.remove(file.path) }
+                    continue
+                }
+                let reason: DropReason
+                if file.day < first {
+                    reason = .retention
+                } else if pressure().drops(day: file.day, today: today) {
+                    reason = .disk
+                } else if size > limits.size.bytes, file.day < today {
+                    reason = .size
+                } else {
+                    continue
+                }
+                if reason != .retention, try !hasFinishedRows(file.day) { continue }
+                close(file.day)
+                guard try rewrite(file, keeping: reason == .retention ? .none : .unfinished) else { continue }
+                size = try self.size.bytes
+                dropped(file.name, reason)
+            } catch {
+                failure = error
+            }
+        }
+        if let failure { throw failure }
+    }
+
+    private func hasFinishedRows(_ day: Int) throws(DatabaseError) -> Bool {
+        try open(day, .read) { _, database throws(DatabaseError) in
+            try database.integer("SELECT 1 FROM mail WHERE NOT \(MailHistory.changeable) LIMIT 1")
+        } == 1
+    }
+}

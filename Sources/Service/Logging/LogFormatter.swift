@@ -1,0 +1,126 @@
+internal import Glibc
+internal import Node
+internal import Primitives
+internal import SMTP
+
+/// Formats log entries as text (`logs.md`, 'Log lines').
+struct LogFormatter: Sendable {
+    let node: String
+    let level: LogWriter.Level
+    /// Whether lines carry their priority for systemd's journal.
+    let isJournal: Bool
+
+    func append(_ entry: LogWriter.Entry, to text: inout LogText) {
+        switch entry {
+        case .note(let note, let wall):
+            guard level <= note.level else { return }
+            if isJournal { text.prefix(SystemdJournal.prefix(for: note.level)) }
+            append(note, wall, to: &text)
+        case .refused(let rejection, let wall):
+            if level <= .info { append(rejection, wall, to: &text) }
+        case .event(let event, let severity, let fields, let wall):
+            guard level <= severity else { return }
+            if isJournal { text.prefix(SystemdJournal.prefix(for: severity)) }
+            text.begin(event, at: wall)
+            if severity > .info { text.add("level", "\(severity)") }
+            for field in fields { text.add(field.key, field.value) }
+            text.add("node", node)
+            text.end()
+        }
+    }
+
+    private func append(_ rejection: Rejection, _ wall: WallTime, to text: inout LogText) {
+        // Log collectors truncate long lines, so a long recipient list is split over several.
+        let perLine = 25
+        for start in stride(from: 0, to: max(1, rejection.recipients.count), by: perLine) {
+            text.begin("refused", at: wall)
+            text.add("client", rejection.client)
+            text.add("stage", rejection.stage.description)
+            text.add("code", rejection.code)
+            text.add("reason", rejection.reason)
+            if !rejection.user.isEmpty { text.add("user", rejection.user) }
+            if let sender = rejection.sender { text.add("from", sender) }
+            let recipients = rejection.recipients[start...].prefix(perLine)
+            if !recipients.isEmpty { text.add("to", recipients.map(\.description).joined(separator: ",")) }
+            text.end()
+        }
+    }
+
+    private func append(_ note: Note, _ wall: WallTime, to text: inout LogText) {
+        switch note {
+        case .accepted(let accepted, let took): append(accepted, took: took, wall, to: &text)
+        case .result(let result): append(result, wall, to: &text)
+        case .done(let message, let sent, let bounced, let age):
+            text.begin("done", at: wall)
+            text.add("id", message.ulid)
+            text.add("sent", sent)
+            text.add("bounced", bounced)
+            text.add("age", thousandths: age.milliseconds)
+            text.end()
+        default:
+            let (event, fields) = note.described
+            text.begin(event, at: wall)
+            if note.level > .info { text.add("level", "\(note.level)") }
+            for field in fields { text.add(field.key, field.value) }
+            text.add("node", node)
+            text.end()
+        }
+    }
+
+    private func append(_ accepted: Note.Accepted, took: Duration, _ wall: WallTime, to text: inout LogText) {
+        text.begin("accepted", at: wall)
+        text.add("id", accepted.id.ulid)
+        text.add("client", accepted.client)
+        text.add("helo", accepted.helo)
+        if !accepted.user.isEmpty { text.add("user", accepted.user) }
+        if !accepted.tls.isEmpty { text.add("tls", accepted.tls) }
+        text.add("from", accepted.from)
+        text.add("message_id", accepted.messageIDField)
+        text.add("size", Int(clamping: accepted.size))
+        text.add("recipients", accepted.recipients)
+        if let concerns = accepted.concerns { text.add("concerns", concerns.ulid) }
+        text.add("node", node)
+        text.add("ms", thousandths: took.nanoseconds / 1000)
+        text.end()
+    }
+
+    private func append(_ result: Note.Result, _ wall: WallTime, to text: inout LogText) {
+        text.begin("result", at: wall)
+        text.add("id", result.id.ulid)
+        text.add("to", result.to)
+        text.add("upstream", result.upstream)
+        text.add("remote", result.remote)
+        text.add("status", result.status.rawValue)
+        if result.code != 0 { text.add("code", Int(result.code)) }
+        if !result.enhanced.isEmpty { text.add("enhanced", result.enhanced) }
+        if !result.replyClass.isEmpty { text.add("class", result.replyClass) }
+        text.add("reply", result.reply)
+        if result.status == .sent, let remote = remoteID(result.reply) { text.add("remote_id", remote) }
+        text.add("attempt", Int(result.attempt))
+        text.add("delay", thousandths: result.delay.milliseconds)
+        text.add("delays", thousandths: result.queued.milliseconds, result.transaction.milliseconds)
+        text.add("node", node)
+        text.add("epoch", Int(clamping: result.epoch))
+        if let next = result.next { text.add("next", next.short.filter { $0 != " " }) }
+        text.end()
+    }
+
+    /// The upstream's queue ID: the word after 'queued as', which most servers include in their reply.
+    private func remoteID(_ reply: [UInt8]) -> ArraySlice<UInt8>? {
+        let mark: StaticString = "queued as "
+        let end = reply.withUnsafeBytes { reply -> Int? in
+            guard let start = reply.baseAddress else { return nil }
+            var at = 0
+            while at + mark.utf8CodeUnitCount < reply.count {
+                if reply[at] == mark.utf8Start[0], at == 0 || reply[at - 1] == 0x20 || reply[at - 1] == 0x0a,
+                    memcmp(start + at, mark.utf8Start, mark.utf8CodeUnitCount) == 0
+                {
+                    return at + mark.utf8CodeUnitCount
+                }
+                at += 1
+            }
+            return nil
+        }
+        return end.map { reply[$0...].prefix { $0 != 0x20 && $0 != 0x0a } }
+    }
+}

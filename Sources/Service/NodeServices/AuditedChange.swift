@@ -1,0 +1,80 @@
+internal import HTTP
+package import MailHistory
+internal import Platform
+internal import Primitives
+package import Relay
+
+/// What a request changed, for the audit log. The action's name comes from the route.
+package struct AuditedChange: Sendable {
+    package var subject: String
+    package var count: Int?
+    /// For a route that serves several commands, the word to append to its audit action, such as `retry` in `queue retry`.
+    package var verb: String?
+    /// The ids of the affected messages, unless `subject` names them all.
+    package var messages: [String] = []
+
+    package static let shownNames = 3
+
+    package init(_ subject: String, count: Int? = nil, verb: String? = nil) {
+        self.subject = subject
+        self.count = count
+        self.verb = verb
+    }
+
+    package init(listing names: [String]) { self.init(AuditedChange.list(names), count: names.count) }
+
+    package static func list(_ names: [String], of total: Int? = nil) -> String {
+        let shown = names.prefix(shownNames)
+        let rest = (total ?? names.count) - shown.count
+        return shown.joined(separator: ", ") + (rest > 0 ? " and \(rest) more" : "")
+    }
+}
+
+extension NodeServices {
+    /// Records a change after it was made, and sends the entry to the other nodes.
+    package func audit(_ change: AuditedChange, by caller: Caller) async {
+        guard let from = caller.origin else { return }
+        let now = await state.time()
+        let id = ULID(
+            high: UInt64(max(0, now.milliseconds)) << 16 | .random(in: 0..<1 << 16), low: .random(in: 0 ... .max))
+        let entry = AuditEntry(
+            id: id, by: caller.name, from: from, node: await state.facts().name,
+            action: [caller.action, change.verb].compactMap(\.self).joined(separator: " "),
+            subject: change.subject, count: change.count, reason: caller.reason)
+        let lists = AuditedMessages.lists(of: change.messages, for: entry)
+        // A stalled disk must not block commands. The entry is then written late, and the peers have it meanwhile.
+        await TaskPool.wait(atMost: .seconds(5)) { [audit] in await audit.add([entry], lists) }
+        let question = HTTPRequest(method: "POST", path: "/api/v1/audit", body: HTTPResponse.json([entry]).body)
+        _ = await askPeers(question, timeout: PeerTimeout.glance)
+        // A slow peer must not hold up the response. It fetches the remaining lists later.
+        let deadline = ContinuousClock.now + .seconds(3)
+        for list in lists where ContinuousClock.now < deadline { _ = await send(list, timeout: PeerTimeout.glance) }
+    }
+
+    /// Audits a write to the cluster's records, and throws unless a majority has stored it.
+    package func confirm(_ outcome: RecordOutcome, as change: AuditedChange, by caller: Caller)
+        async throws(ServiceError)
+    {
+        switch outcome {
+        case .done: await audit(change, by: caller)
+        case .refused(let reason): throw ServiceError(reason, .conflict)
+        case .unanswered:
+            // The request fails, but the record was written and will spread.
+            var pending = change
+            pending.subject += ", not yet confirmed by a majority"
+            await audit(pending, by: caller)
+            throw ServiceError(
+                "too few nodes responded; the change takes effect once a majority of "
+                    + "the nodes has stored it (see baton status)",
+                .unavailable)
+        }
+    }
+
+    /// Sends a list of audited messages to the other nodes, and returns those that did not store it.
+    package func send(_ list: AuditedMessages, timeout: Duration) async -> [String] {
+        let request = HTTPRequest(method: "POST", path: "/api/v1/audit/messages", body: HTTPResponse.json(list).body)
+        var peers = await askPeers(request, timeout: timeout)
+        _ = peers.decoded(as: DoneAnswer.self)
+        return peers.silent
+    }
+}

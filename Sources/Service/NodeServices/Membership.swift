@@ -1,0 +1,40 @@
+package import Node
+
+/// The nodes that this one knows, by name. Only a node's current disk represents it; copies on its former disks are lost.
+package struct Membership {
+    package struct Member: Sendable {
+        package var status: NodeStatus.PeerStatus
+        package var name: String { status.replica.node }
+
+        package func says(_ key: String) -> String? { status.says[key].map { String(decoding: $0, as: UTF8.self) } }
+    }
+
+    /// Without this node, and without those that were forgotten.
+    package private(set) var others: [Member] = []
+    /// The nodes that `baton node forget` removed.
+    package private(set) var forgotten: Set<String> = []
+
+    package init(_ status: NodeStatus, me: String) {
+        var byName: [String: NodeStatus.PeerStatus] = [:]
+        for peer in status.peers where peer.replica.node != me && !peer.isForgotten {
+            if let known = byName[peer.replica.node], !Membership.supersedes(peer, known) { continue }
+            byName[peer.replica.node] = peer
+        }
+        forgotten = Set(status.peers.filter(\.isForgotten).map(\.replica.node)).subtracting(byName.keys)
+        others = byName.values.map { Member(status: $0) }.sorted { $0.name < $1.name }
+    }
+
+    /// Of two disks of one node, the live one is current, or else the one that was heard last.
+    private static func supersedes(_ a: NodeStatus.PeerStatus, _ b: NodeStatus.PeerStatus) -> Bool {
+        if a.isAlive != b.isAlive { return a.isAlive }
+        if a.isConnected != b.isConnected { return a.isConnected }
+        let far = Duration.seconds(Int64(Int32.max))
+        return (a.silentFor ?? far) < (b.silentFor ?? far)
+    }
+}
+
+extension NodeServices {
+    package func otherNodes() async -> [Membership.Member] {
+        await Membership(state.status(), me: state.facts().name).others
+    }
+}

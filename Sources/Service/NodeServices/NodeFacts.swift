@@ -1,0 +1,84 @@
+internal import EventLoop
+package import Primitives
+package import Relay
+package import SMTPServer
+
+/// Status data that the deterministic `Node` does not have: the process's settings, connections and timings.
+package struct NodeFacts: Sendable {
+    package struct RefusalKey: Hashable, Sendable {
+        package var code: Int
+        package var reason: String
+    }
+
+    /// A peer that the cluster's transport rejects.
+    package struct RefusedPeer: Hashable, Sendable {
+        package var address: String
+        package var reason: String
+        /// What the operator should do; empty if `reason` already says it.
+        package var remedy = ""
+        /// It has the name of a node that runs elsewhere.
+        package var isNameTaken: Bool
+    }
+
+    package var name: String
+    package var cluster: String
+    package var upFor: Duration
+    /// The number of copies of a new journal.
+    package var replicas = 1
+    package var disk = ""
+    package var zone = ""
+    /// Where peers reach it; empty without a cluster.
+    package var address = ""
+    package var refusedPeers: [RefusedPeer] = []
+    /// By peer name, the share of this node's packets that were retransmitted recently.
+    package var packetLoss: [String: Double] = [:]
+    /// How long the disk took for each sync since the process began.
+    package var syncTime = Histogram()
+    package var refusals: [RefusalKey: UInt64] = [:]
+    /// The counts of feedback events, by upstream and kind.
+    package var feedback: [FeedbackDesk.CountKey: UInt64] = [:]
+    package var clientConnections = 0
+    package var drain: DrainProgress?
+    /// The certificates that this node uses.
+    package var certificates: [ShownCertificate] = []
+    package var handshakes = Handshakes()
+}
+
+extension NodeFacts {
+    package init(_ relay: RelayHandle) async {
+        let configuration = relay.configuration
+        self.init(
+            name: configuration.node.name, cluster: configuration.cluster.name,
+            upFor: Clock.instant() - relay.began.instant)
+        let present = relay.presentConfiguration
+        replicas = present.cluster.replicas
+        disk = relay.directory.replica.disk.description
+        zone = present.node.zone ?? ""
+        address = await relay.advertised() ?? ""
+        let peers = await relay.peers()
+        refusedPeers = RefusedPeer.current(peers.refusals)
+        for peer in peers.connections where peer.isConnected {
+            if let name = peer.id?.node { packetLoss[name] = peer.packetLoss }
+        }
+        syncTime = relay.syncTimes
+        clientConnections = await relay.smtpConnections()
+        drain = await relay.drainProgress()
+        certificates = await relay.certificates()
+        handshakes = await relay.handshakes()
+        feedback = relay.feedback.counts()
+        for (key, count) in await relay.refusals() {
+            refusals[RefusalKey(code: key.code, reason: key.reason), default: 0] += count
+        }
+    }
+}
+
+extension NodeFacts.RefusedPeer {
+    /// Keeps the last 20 s, since a refused peer retries every few seconds. Omits refusals of replaced disks, which need no action.
+    fileprivate static func current(_ refusals: [PeerRefusal]) -> [NodeFacts.RefusedPeer] {
+        let since = Clock.wall() + .seconds(-20)
+        return refusals.filter { $0.last > since && $0.cause != .otherDisk }.map {
+            NodeFacts.RefusedPeer(
+                address: $0.about, reason: $0.reason, remedy: $0.remedy, isNameTaken: $0.cause == .nameTaken)
+        }
+    }
+}

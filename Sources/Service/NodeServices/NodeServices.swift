@@ -1,0 +1,96 @@
+package import Cluster
+package import Crashes
+package import Feedback
+package import Node
+package import Primitives
+package import Relay
+package import SendingAPI
+package import Submission
+
+/// What every feature needs of the node that it runs on. In the product, `RelaySource.swift` implements the protocols.
+package struct NodeServices: Sendable {
+    package let state: any NodeState
+    package let queue: any NodeQueue
+    package let records: any RecordService
+    package let peers: any PeerTransport
+    package let audit: AuditStore
+    package let idempotencyLog: IdempotencyLog
+
+    package init(
+        _ state: any NodeState, _ node: some NodeQueue & RecordService & PeerTransport, audit: AuditStore,
+        idempotencyLog: IdempotencyLog
+    ) {
+        (self.state, queue, records, peers) = (state, node, node, node)
+        (self.audit, self.idempotencyLog) = (audit, idempotencyLog)
+    }
+
+    package var relay: RelayHandle { state.relay }
+    package var history: HistoryFollower? { state.history }
+
+    package func stored<Value: RecordValue>(_: Value.Type) async -> [Value] {
+        await records.records(prefix: Value.prefix).compactMap { Value($0) }
+    }
+}
+
+/// The node as a whole.
+package protocol NodeState: Sendable {
+    /// Direct access to the running relay, for operations that unit tests do not mock.
+    var relay: RelayHandle { get }
+    /// Nil while `history.retention` is "off".
+    var history: HistoryFollower? { get }
+    var quarantine: QuarantinedItems { get }
+    /// How late the event loop is. Never blocks.
+    var loopDelay: Duration { get }
+    func status() async -> NodeStatus
+    func time() async -> WallTime
+    func facts() async -> NodeFacts
+    /// Nil while the suppression list is in the cluster's records.
+    func suppressionStore() async -> SuppressionStore?
+    /// Nil until the cluster is finalized.
+    func eventServices() async -> EventServices?
+}
+
+/// The messages in this node's journals.
+package protocol NodeQueue: Sendable {
+    /// Oldest first. `matched` includes those beyond the limit.
+    func list(_ filter: QueueFilter, limit: Int) async -> (messages: [MessageStatus], matched: Int)
+    func message(_ id: MessageID) async -> MessageStatus?
+    /// The message as recipients get it; nil if it cannot be read.
+    func content(of message: MessageStatus) async -> [UInt8]?
+    /// A message's events, also after it has finished.
+    func trace(_ id: MessageID) async -> Trace?
+    /// What upstreams reported about a message after they had accepted it.
+    func feedback(on id: MessageID) async -> [FeedbackRecord]
+    /// The recent SMTP dialogues with upstreams about a message.
+    func dialogues(of id: MessageID) async -> [Dialogue]
+    /// Messages whose last attempt has no outcome in this node's copies of these journals.
+    func undecidedMessages(in journals: Set<JournalID>) async -> [MessageID]
+    func perform(_ command: Command) async -> CommandAnswer
+    func submit(_ imported: ImportedMessage) async -> ImportOutcome
+}
+
+/// The cluster's records, which every node stores (`queue.md`, 'Cluster records').
+package protocol RecordService: Sendable {
+    /// The live records whose key has this prefix, in any order.
+    func records(prefix: String) async -> [ClusterRecord]
+    /// Writes a record, or removes it if `value` is nil.
+    func record(_ key: String, _ value: [UInt8]?) async -> RecordOutcome
+    /// Writes all of the records or none.
+    func write(_ records: [RecordWrite], by: String) async -> RecordOutcome
+    /// Declares a node permanently gone.
+    func forget(_ node: String) async -> RecordOutcome
+    /// Declares disks permanently lost, so that journals continue without them.
+    func giveUp(_ disks: [ReplicaID]) async -> RecordOutcome
+    /// Lets all nodes write this format version.
+    func finalize(_ version: UInt32, reason: [UInt8]) async -> RecordOutcome
+}
+
+/// Requests between nodes, over the cluster's connections.
+package protocol PeerTransport: Sendable {
+    /// Nil if the whole response did not arrive in time.
+    func ask(_ peer: ReplicaID, _ what: [UInt8], timeout: Duration) async -> [UInt8]?
+    /// The other nodes that must store this idempotency key; nil if all nodes must.
+    func holders(ofKeyWithHash hash: UInt64) async -> KeyHolders?
+    /// Sets the handler for other nodes' requests.
+    func answerPeers(with answer: @escaping @Sendable ([UInt8]) async -> [UInt8]) async
+}

@@ -1,0 +1,48 @@
+package import Primitives
+internal import SMTP
+
+/// Reads the values that requests of several features contain. `name` is the field that an error names.
+package enum Parse {
+    package static func mailbox(_ text: String, _ name: String) throws(ServiceError) -> String {
+        guard let address = try? Address(path: text.utf8) else {
+            throw ServiceError("\(name): \(text) is not a valid address")
+        }
+        guard !address.domain.isEmpty else { throw ServiceError("\(name): \(text) has no domain") }
+        return address.description
+    }
+
+    package static func domain(_ text: String, _ name: String) throws(ServiceError) -> String {
+        guard (try? Address(path: "x@\(text)".utf8)) != nil else {
+            throw ServiceError("\(name): expected a domain such as example.net, got \(text.isEmpty ? "nothing" : text)")
+        }
+        return text
+    }
+
+    package static func end(_ text: String?, from now: WallTime) throws(ServiceError) -> WallTime? {
+        guard let text else { return nil }
+        guard let end = TimeText.end(text, from: now) else {
+            throw ServiceError("until: expected \(TimeText.expectation), in the future; got \(text)")
+        }
+        return end
+    }
+
+    /// `2d` ago, or a date.
+    package static func past(_ text: String, _ name: String, _ now: WallTime) throws(ServiceError) -> WallTime {
+        guard let time = TimeText.past(text, before: now) else {
+            throw ServiceError("\(name): expected \(TimeText.expectation), got \(text)")
+        }
+        return time
+    }
+
+    package static func id(_ text: String, _ name: String) throws(ServiceError) -> ULID {
+        guard let id = ULID(text: text) else { throw ServiceError("\(name): expected a message id, got \(text)") }
+        return id
+    }
+
+    package static func idRange(_ prefix: String) throws(ServiceError) -> ClosedRange<ULID> {
+        guard let range = ULID.range(prefix: prefix) else {
+            throw ServiceError("\(prefix) is not a message id or the start of one")
+        }
+        return range
+    }
+}

@@ -1,0 +1,148 @@
+internal import Cluster
+internal import EventLoop
+internal import FoundationEssentials
+package import HTTP
+package import Primitives
+
+/// Encodes requests and responses of the admin API for the `Ask` and `Answer` messages between nodes: a line of JSON,
+/// then the body.
+package enum PeerMessage {
+    private struct Question: Codable {
+        var method: String
+        var path: String
+        var query: [[String]]
+    }
+
+    private struct Reply: Codable {
+        var status: Int
+        var contentType: String
+    }
+
+    package static func encode(_ request: HTTPRequest) -> [UInt8] {
+        let query = request.query.map { [$0.name, $0.value] }
+        return line(Question(method: request.method, path: request.path, query: query)) + request.body
+    }
+
+    package static func decode(request bytes: [UInt8]) -> HTTPRequest? {
+        guard let (head, body) = split(bytes, as: Question.self) else { return nil }
+        var request = HTTPRequest(method: head.method, path: head.path)
+        request.query = head.query.compactMap { $0.count == 2 ? (name: $0[0], value: $0[1]) : nil }
+        request.body = body
+        return request
+    }
+
+    package static func encode(_ response: HTTPResponse) -> [UInt8] {
+        line(Reply(status: response.status, contentType: response.contentType)) + response.body
+    }
+
+    package static func decode(response bytes: [UInt8]) -> HTTPResponse? {
+        guard let (head, body) = split(bytes, as: Reply.self) else { return nil }
+        return HTTPResponse(status: head.status, contentType: head.contentType, body: body)
+    }
+
+    /// Splits ids into batches, because a request to another node is limited to 256 KiB.
+    package static func parts(_ ids: [String]) -> [[String]] {
+        stride(from: 0, to: ids.count, by: 4000).map { Array(ids[$0..<min(ids.count, $0 + 4000)]) }
+    }
+
+    private static func line(_ head: some Encodable) -> [UInt8] {
+        // If encoding fails, the JSON line is empty, which the receiver rejects.
+        ((try? JSONEncoder().encode(head)).map { Array($0) } ?? []) + [0x0a]
+    }
+
+    private static func split<Head: Decodable>(_ bytes: [UInt8], as: Head.Type) -> (Head, [UInt8])? {
+        guard let end = bytes.firstIndex(of: 0x0a) else { return nil }
+        guard let head = try? JSONDecoder().decode(Head.self, from: Data(bytes[..<end])) else { return nil }
+        return (head, Array(bytes[(end + 1)...]))
+    }
+}
+
+/// Timeouts for requests to other nodes.
+package enum PeerTimeout {
+    /// `status` responds within a second, even if nodes are down (`commands.md`, 'baton status').
+    package static let glance = Duration.milliseconds(700)
+    package static let listing = Duration.seconds(5)
+    /// A command waits for a majority to sync, and a bulk command for many syncs. This stays below the client's 30 s.
+    package static let command = Duration.seconds(25)
+    package static let examination = Duration.seconds(20)
+}
+
+/// The other nodes' responses to one request.
+package struct PeerAnswers: Sendable {
+    package struct One: Sendable {
+        package var node: String
+        package var response: HTTPResponse
+        /// The round-trip time.
+        package var took: Duration
+    }
+
+    package var answers: [One] = []
+    /// The nodes that did not respond in time.
+    package var silent: [String] = []
+
+    package init() {}
+
+    /// A suffix for an error text.
+    package static func note(silent: [String]) -> String {
+        silent.isEmpty ? "" : " (no response from: \(silent.joined(separator: ", ")))"
+    }
+
+    /// Decodes the successful responses. Any other response except 404 adds its node to `silent`.
+    package mutating func decoded<Answer: Decodable>(as: Answer.Type = Answer.self) -> [(node: String, answer: Answer)]
+    {
+        var good: [(node: String, answer: Answer)] = []
+        for one in answers {
+            if one.response.status == 200, let answer: Answer = one.response.decode() {
+                good.append((one.node, answer))
+            } else if one.response.status != 404 {
+                silent.append(one.node)
+            }
+        }
+        silent.sort()
+        return good
+    }
+}
+
+extension NodeServices {
+    /// Sends a request to all other nodes in parallel. Nodes that are down count as silent at once.
+    package func askPeers(_ request: HTTPRequest, timeout: Duration) async -> PeerAnswers {
+        await askPeers(request, await otherNodes(), timeout)
+    }
+
+    package func askPeers(_ request: HTTPRequest, _ members: [Membership.Member], _ timeout: Duration) async
+        -> PeerAnswers
+    {
+        var all = await askPeers(request, members.filter(\.status.isAlive).map(\.status.replica), timeout)
+        all.silent = (all.silent + members.filter { !$0.status.isAlive }.map(\.name)).sorted()
+        return all
+    }
+
+    package func askPeers(_ request: HTTPRequest, _ replicas: [ReplicaID], _ timeout: Duration) async -> PeerAnswers {
+        let question = PeerMessage.encode(request)
+        var all = PeerAnswers()
+        await withTaskGroup(of: (String, HTTPResponse?, Duration).self) { group in
+            for replica in replicas {
+                group.addTask {
+                    let began = Clock.instant()
+                    let answer = await peers.ask(replica, question, timeout: timeout)
+                    return (replica.node, answer.flatMap { PeerMessage.decode(response: $0) }, Clock.instant() - began)
+                }
+            }
+            for await (node, response, took) in group {
+                if let response {
+                    all.answers.append(.init(node: node, response: response, took: took))
+                } else {
+                    all.silent.append(node)
+                }
+            }
+        }
+        all.answers.sort { $0.node < $1.node }
+        all.silent.sort()
+        return all
+    }
+
+    /// Sends a request to one other node; nil if it did not respond.
+    package func ask(_ node: String, _ request: HTTPRequest, timeout: Duration) async -> HTTPResponse? {
+        await askPeers(request, otherNodes().filter { $0.name == node }, timeout).answers.first?.response
+    }
+}

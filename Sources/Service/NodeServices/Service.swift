@@ -1,0 +1,44 @@
+package import Relay
+
+/// Who calls a service, and why.
+package struct Caller: Sendable {
+    package let name: String
+    package let reason: String
+    /// The client's address, or `socket`. Nil if another node forwarded the request; that node writes the audit entry.
+    package let origin: String?
+    /// The action name under which the audit log records the caller's changes.
+    package let action: String?
+
+    package init(name: String, reason: String, origin: String?, action: String?) {
+        (self.name, self.reason, self.origin, self.action) = (name, reason, origin, action)
+    }
+}
+
+/// Whether a query covers only this node's data, or merges the results of all nodes.
+package enum Reach: Sendable { case local, cluster }
+
+/// A feature's operations on behalf of one caller. Both HTTP APIs create one for each request.
+package protocol Service: Sendable {
+    var services: NodeServices { get }
+    var caller: Caller { get }
+}
+
+extension Service {
+    package func audit(_ change: AuditedChange) async { await services.audit(change, by: caller) }
+
+    package func confirm(_ outcome: RecordOutcome, as change: AuditedChange) async throws(ServiceError) {
+        try await services.confirm(outcome, as: change, by: caller)
+    }
+}
+
+/// The result of a command.
+package struct DoneAnswer: Codable, Hashable, Sendable {
+    package var done: Bool
+    package var text: String
+    /// The nodes that did not respond.
+    package var silent: [String]
+
+    package init(done: Bool = true, text: String, silent: [String] = []) {
+        (self.done, self.text, self.silent) = (done, text, silent)
+    }
+}

@@ -1,0 +1,109 @@
+internal import FoundationEssentials
+package import HTTP
+package import MailAPI
+internal import Primitives
+
+// What the route tables of both HTTP APIs need to call a service.
+
+extension RouteTable {
+    /// Rejects a request that exceeds `RequestLimits`, and otherwise routes it.
+    package func respondWithinLimits(to request: HTTPRequest, from caller: Caller, in context: Context) async
+        -> HTTPResponse
+    {
+        do throws(ServiceError) {
+            // Peers are exempt from the query limits, because they put long lists of ids into one parameter.
+            if case .user = caller { try RequestLimits.checkQuery(of: request) }
+            try RequestLimits.checkBody(of: request)
+        } catch {
+            return error.response.withShortError
+        }
+        return await respond(to: request, from: caller, in: context).withShortError
+    }
+}
+
+extension ServiceError: HTTPError {
+    package var response: HTTPResponse {
+        let status =
+            switch kind {
+            case .invalid: 400
+            case .forbidden: 403
+            case .notFound: 404
+            case .conflict: 409
+            case .tooLarge: 413
+            case .rateLimited: 429
+            case .failed: 500
+            case .peerFailed: 502
+            case .unavailable: 503
+            }
+        return .error(status, text)
+    }
+}
+
+extension Caller {
+    package init(of request: HTTPRequest, origin: String?) {
+        let (name, reason) = request.attribution
+        self.init(name: name, reason: reason, origin: origin, action: request.auditAction)
+    }
+}
+
+extension HTTPResponse {
+    /// Cuts the middle out of a long error, which may quote megabytes of input. The field name comes first, and the remedy last.
+    fileprivate var withShortError: HTTPResponse {
+        let kept = 1000
+        guard status >= 400, body.count > 2 * kept, let text = (decode() as ErrorAnswer?)?.error,
+            text.utf8.count > 2 * kept
+        else { return self }
+        let end = String(decoding: text.utf8.suffix(kept).drop(while: UTF8.isContinuation), as: UTF8.self)
+        return .error(status, "\(text.truncated(toBytes: kept))…\(end)")
+    }
+}
+
+extension HTTPRequest {
+    /// The authenticated user, or on the Unix socket the name that the request claims.
+    package func person(_ claimed: String?) -> String { user ?? claimed ?? "admin" }
+
+    package var attribution: (by: String, reason: String) {
+        let fields = try? JSONDecoder().decode(Attribution.self, from: Data(body))
+        return (person(fields?.by), fields?.reason ?? "")
+    }
+
+    package func limit(otherwise: Int) throws(ServiceError) -> Int {
+        let text = value("limit") ?? "\(otherwise)"
+        guard let limit = Int(text) else { throw ServiceError("limit: expected a number, got \(text)") }
+        return min(max(1, limit), RequestLimits.listed)
+    }
+
+    /// - Parameter example: Shown if the body is not of this type.
+    package func json<Body: Decodable>(like example: String) throws(ServiceError) -> Body {
+        do { return try JSONDecoder().decode(Body.self, from: Data(body)) } catch {
+            throw ServiceError("expected JSON such as \(example)")
+        }
+    }
+
+    /// Reads a JSON body, and rejects the fields that `read` leaves: a misspelt one could send mail to the wrong people.
+    package func fields<Value>(_ read: (inout ObjectReader) throws(RequestError) -> Value) throws(ServiceError) -> Value
+    {
+        do throws(RequestError) {
+            var fields = try ObjectReader(json: body)
+            fields.ignore("by", "reason")
+            let value = try read(&fields)
+            try fields.end()
+            return value
+        } catch {
+            throw ServiceError(error)
+        }
+    }
+}
+
+/// `by` and `reason` of a body, decoded separately so that no mistyped field hides them.
+private struct Attribution: Decodable {
+    private enum Key: CodingKey { case by, reason }
+
+    let by, reason: String?
+
+    init(from decoder: any Decoder) throws {
+        let fields = try decoder.container(keyedBy: Key.self)
+        by = try? fields.decode(String.self, forKey: .by)
+        reason = try? fields.decode(String.self, forKey: .reason)
+    }
+}

@@ -1,0 +1,119 @@
+internal import Cluster
+internal import EventLoop
+internal import FoundationEssentials
+internal import Primitives
+package import Relay
+package import SQLiteDatabase
+package import Store
+
+/// The replicated store as services use it: with JSON values, and with failures as `ServiceError`.
+extension Store {
+    package func query<Value: Sendable>(_ body: @escaping @Sendable (StoreFile) throws(DatabaseError) -> Value)
+        async throws(ServiceError) -> Value
+    {
+        try await read(body).fromStore()
+    }
+
+    /// Nil if there is no entry, or it was removed.
+    package func bytes(_ key: String, in collection: String) async throws(ServiceError) -> [UInt8]? {
+        let entry = try await query { file throws(DatabaseError) in try file.entry(key, in: collection) }
+        return entry.flatMap { $0.value.isEmpty ? nil : $0.value }
+    }
+
+    package func value<Value: Decodable>(_ key: String, in collection: String) async throws(ServiceError) -> Value? {
+        try await bytes(key, in: collection).map { bytes throws(ServiceError) in
+            try StoreEntry(collection: collection, key: key, value: bytes).decoded()
+        }
+    }
+
+    /// The visible entries whose keys have this prefix, in order. There may be more than `limit`.
+    package func entries(in collection: String, prefix: String, limit: Int = .max) async throws(ServiceError)
+        -> [StoreEntry]
+    {
+        var (entries, next) = ([StoreEntry](), prefix as String?)
+        while let after = next, after.hasPrefix(bytes: prefix), entries.count < limit {
+            let page = try await query { file throws(DatabaseError) in
+                try file.scan(collection, after: after, limit: min(limit, 200), at: Clock.wall())
+            }
+            entries += page.entries.filter { $0.key.hasPrefix(bytes: prefix) }
+            next = page.next
+        }
+        return entries
+    }
+
+    /// `done` means that a majority has these entries, and all earlier changes of this node.
+    package func save(_ entries: [StoreEntry]) async throws(ServiceError) -> RecordOutcome {
+        try await write(entries, within: .seconds(10)).fromStore() ? .done : .unanswered
+    }
+
+    /// Writes what `decide` returns to this node's file. Nothing changes between its reads and the write.
+    package func change<Value: Sendable>(
+        _ decide: @escaping @Sendable (StoreFile) throws(DatabaseError) -> ([StoreEntry], Value)
+    ) async throws(ServiceError) -> Value {
+        try await withCheckedContinuation { continuation in update(decide) { continuation.resume(returning: $0) } }
+            .fromStore()
+    }
+}
+
+extension StoreEntry {
+    package init(_ key: String, in collection: String, json value: some Encodable) throws(ServiceError) {
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = .withoutEscapingSlashes
+        do { self.init(collection: collection, key: key, value: Array(try encoder.encode(value))) } catch {
+            throw ServiceError("\(error)", .failed)
+        }
+    }
+
+    package init(removing key: String, in collection: String) { self.init(collection: collection, key: key, value: []) }
+
+    package func decoded<Value: Decodable>() throws(ServiceError) -> Value {
+        do { return try JSONDecoder().decode(Value.self, from: Data(value)) } catch {
+            throw ServiceError("this version of Baton cannot read \(key) in \(collection): \(error)", .failed)
+        }
+    }
+}
+
+extension ServiceError {
+    package init(_ error: DatabaseError) { self.init(error.description, .failed) }
+}
+
+extension NodeServices {
+    /// Runs work on the event log or the unsubscriptions.
+    package func withEvents<Value>(_ work: (EventServices) async throws(DatabaseError) -> Value)
+        async throws(ServiceError)
+        -> Value
+    {
+        guard let events = await state.eventServices() else {
+            throw ServiceError(
+                "events, webhooks and unsubscribes need cluster version 2: \(VersionGate.finalizeCommand)", .conflict)
+        }
+        do { return try await work(events) } catch { throw ServiceError(error) }
+    }
+
+    /// - Parameter feature: In the plural, for the error.
+    package func requireStore(for feature: String) async throws(ServiceError) -> Store {
+        guard let store = await relay.store() else {
+            throw ServiceError("\(feature) need cluster version 2: \(VersionGate.finalizeCommand)", .conflict)
+        }
+        return store
+    }
+
+    /// Fetches every change that any node has confirmed so far. Returns false if no majority responded.
+    ///
+    /// After false, the local copy may be stale. Write the change even if the copy already seems to have it.
+    @discardableResult
+    package func catchUp() async -> Bool { await state.suppressionStore() == nil ? true : await relay.catchUpStore() }
+
+    /// Like `catchUp`, but throws after a failure.
+    package func waitForStore() async throws(ServiceError) {
+        if await catchUp() { return }
+        throw ServiceError(
+            "this node cannot catch up with a majority of the nodes; try again, or see baton status", .unavailable)
+    }
+}
+
+extension Result where Failure == DatabaseError {
+    package func fromStore() throws(ServiceError) -> Success {
+        try mapError { ServiceError("the store failed: \($0)", .unavailable) }.get()
+    }
+}

@@ -1,0 +1,83 @@
+internal import HTTP
+internal import Node
+package import NodeServices
+internal import Primitives
+
+extension ActionRequest.Filter {
+    /// Reads a filter from query parameters, which have the same names as its JSON keys.
+    package init(query: [(name: String, value: String)]) throws(ServiceError) {
+        self.init()
+        for (name, value) in query {
+            switch name {
+            case "to": to = value
+            case "from": from = value
+            case "user": user = value
+            case "client": client = value
+            case "provider": provider = value
+            case "messageId": messageId = value
+            case "upstream": upstream = value
+            case "state": state = value
+            case "olderThan": olderThan = value
+            case "uncertain": uncertain = value != "0" && value != "false"
+            case "limit", "id", "after", "by", "scope": break
+            default: throw ServiceError("unknown parameter \(name)")
+            }
+        }
+    }
+
+    /// The filter as query parameters, for other nodes.
+    var query: [(name: String, value: String)] {
+        var query: [(name: String, value: String)] = []
+        let texts = [
+            ("to", to), ("from", from), ("user", user), ("client", client), ("provider", provider),
+            ("messageId", messageId),
+            ("upstream", upstream), ("state", state), ("olderThan", olderThan),
+        ]
+        for (name, value) in texts {
+            if let value { query.append((name: name, value: value)) }
+        }
+        if uncertain == true { query.append((name: "uncertain", value: "1")) }
+        return query
+    }
+
+    /// The request that lists a peer's matching messages.
+    func listing(ids: [String], after: ULID? = nil, limit: Int) -> HTTPRequest {
+        var parameters = ids.map { (name: "id", value: $0) } + query + [(name: "limit", value: "\(limit)")]
+        if let after { parameters.append(("after", after.description)) }
+        return HTTPRequest(method: "GET", path: "/api/v1/queue", query: parameters)
+    }
+
+    func queueFilter(ids: [String]) throws(ServiceError) -> QueueFilter {
+        for (name, value) in query { try RequestLimits.check(value, name, atMost: RequestLimits.filter) }
+        var result = QueueFilter()
+        result.to = to?.lowercased()
+        result.from = from?.lowercased()
+        result.user = user
+        result.client = client
+        result.provider = provider?.lowercased()
+        result.messageID = messageId?.lowercased()
+        result.upstream = upstream
+        result.uncertainOnly = uncertain ?? false
+        if let state {
+            let plain = state == "waiting" ? MessageStatus.State.waitingForUpstream.rawValue : state
+            guard let known = MessageStatus.State(rawValue: plain) else {
+                let names = MessageStatus.State.allCases.map { $0 == .waitingForUpstream ? "waiting" : $0.rawValue }
+                throw ServiceError("state: expected one of \(names.joined(separator: ", ")), got \(state)")
+            }
+            result.state = known
+        }
+        if let olderThan {
+            guard let duration = Duration(text: olderThan) else {
+                throw ServiceError("olderThan: expected a duration such as 2h, got \(olderThan)")
+            }
+            result.olderThan = duration
+        }
+        for id in ids {
+            guard let range = ULID.range(prefix: id) else {
+                throw ServiceError("\(id) is not a message id or the start of one")
+            }
+            result.ids.append(range)
+        }
+        return result
+    }
+}

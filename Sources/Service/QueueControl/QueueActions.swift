@@ -1,0 +1,296 @@
+internal import FoundationEssentials
+internal import HTTP
+internal import Node
+package import NodeServices
+internal import Primitives
+
+/// Commands on messages. Each goes to the owner of its message's journal. Without an owner, the outcome is `tryAgain`
+/// (`queue.md`, 'Commands').
+extension QueueService {
+    /// Commands in progress at once: each waits for the disk, and many share one sync.
+    private static let inFlight = 64
+    /// How long a cancelled message can be restored.
+    private static let restorable = Duration.hours(24)
+
+    package func act(_ asked: ActionRequest, for caller: Caller) async throws(ServiceError) -> ActionAnswer {
+        var asked = asked
+        asked.by = caller.name
+        guard let verb = Command.Verb(rawValue: asked.verb) else {
+            let names = Command.Verb.allCases.map(\.rawValue).joined(separator: ", ")
+            throw ServiceError("verb: expected one of \(names), got \(asked.verb)")
+        }
+        // An empty selection must never mean everything.
+        let ids = asked.ids ?? []
+        guard !ids.isEmpty || !(asked.filter ?? .init()).isEmpty || asked.all == true else {
+            throw ServiceError("expected ids, a filter, or \"all\": true")
+        }
+        guard ids.count <= RequestLimits.acted else {
+            throw ServiceError("ids: expected at most \(RequestLimits.acted) in one request", .tooLarge)
+        }
+        if let empty = asked.filter?.query.first(where: {
+            $0.value.isEmpty && ["to", "from", "messageId"].contains($0.name)
+        }) {
+            throw ServiceError("\(empty.name): an empty filter matches every message; give a value, or select all")
+        }
+        if verb == .restore {
+            asked.filter = asked.filter ?? .init()
+            asked.filter?.state = MessageStatus.State.cancelled.rawValue
+        }
+        if verb != .redirect {
+            asked.upstream = nil
+        } else {
+            let names = await services.state.status().upstreams.map(\.name)
+            guard let upstream = asked.upstream, names.contains(upstream) else {
+                throw ServiceError(
+                    "upstream: expected one of \(names.joined(separator: ", ")), got \(asked.upstream ?? "nothing")")
+            }
+        }
+        let answer: ActionAnswer
+        if reach == .local {
+            answer = try await actHere(asked, verb)
+        } else {
+            answer = ids.isEmpty ? try await actEverywhere(asked, verb) : try await actOn(ids, asked, verb)
+        }
+        if let change = AuditedChange(asked, answer) { await services.audit(change, by: caller) }
+        return answer
+    }
+
+    // MARK: Bulk actions
+
+    /// Acts on the selected messages that this node owns.
+    private func actHere(_ asked: ActionRequest, _ verb: Command.Verb) async throws(ServiceError) -> ActionAnswer {
+        var filter = try (asked.filter ?? .init()).queueFilter(ids: asked.ids ?? [])
+        // Releasing everything after an outage must not send mail early that its sender scheduled.
+        filter.withoutScheduled =
+            (verb == .retry || verb == .release) && filter.ids.isEmpty && filter.state == nil
+        filter.unfinishedOnly = filter.ids.isEmpty
+        let (messages, matched) = await find(
+            filter, isOnlyIDs: (asked.filter ?? .init()).isEmpty, limit: RequestLimits.acted)
+        let status = await services.state.status()
+        let me = await services.state.facts().name
+        let owners = Owners(status, me: me)
+        let counted = messages.filter(owners.countsHere)
+        let samples = counted.prefix(3).map { message in
+            var sample = MessageAnswer(message, at: status.time, owner: owners.owner(of: message))
+            sample.matchedRecipients = message.selected?.map { message.recipients[$0].address }
+            return sample
+        }
+        var answer = ActionAnswer(
+            verb: verb.rawValue, dryRun: asked.dryRun ?? false,
+            matched: matched - (messages.count - counted.count),
+            samples: samples,
+            outcomes: [:], messages: [], remaining: matched - messages.count, silent: [])
+        guard !answer.dryRun else { return answer }
+        for message in counted where owners.owner(of: message) == nil {
+            answer.count(.tryAgain, message.id.description)
+        }
+        let mine = counted.filter { owners.owner(of: $0) == me }
+        for (id, outcome) in await perform(verb, mine, asked) { answer.count(outcome, id.description) }
+        return answer
+    }
+
+    private func actEverywhere(_ asked: ActionRequest, _ verb: Command.Verb) async throws(ServiceError) -> ActionAnswer
+    {
+        // An invalid filter must fail before any node acts.
+        _ = try asked.filter?.queueFilter(ids: [])
+        // All nodes at once: a bulk action takes as long as the slowest.
+        async let peers = actOnPeers(asked)
+        var answer = try await actHere(asked, verb)
+        for (node, other) in await peers {
+            if let other { answer.add(other) } else { answer.silent.append(node) }
+        }
+        return answer
+    }
+
+    private func actOnPeers(_ asked: ActionRequest) async -> [(String, ActionAnswer?)] {
+        let nodes = await services.otherNodes().map(\.name)
+        return await withTaskGroup(of: (String, ActionAnswer?).self) { group in
+            for node in nodes { group.addTask { (node, await act(asked, at: node)) } }
+            var answers: [(String, ActionAnswer?)] = []
+            for await answer in group { answers.append(answer) }
+            return answers.sorted { $0.0 < $1.0 }
+        }
+    }
+
+    /// Has one node act on the messages that it owns; nil when it does not respond.
+    private func act(_ asked: ActionRequest, at node: String) async -> ActionAnswer? {
+        if await node == services.state.facts().name, let verb = Command.Verb(rawValue: asked.verb) {
+            // Only an invalid filter or id is an error, and both were checked when the messages were found.
+            return try? await actHere(asked, verb)
+        }
+        let isExact = asked.filter?.needsExactMatching == true
+        var request = HTTPRequest(method: "POST", path: isExact ? ActionRequest.exactPath : "/api/v1/queue/actions")
+        request.body = Array((try? JSONEncoder().encode(asked)) ?? Data())
+        guard let response = await services.ask(node, request, timeout: PeerTimeout.command) else { return nil }
+        if isExact, response.status == 404 { return await act(asked, atOlder: node) }
+        return response.status == 200 ? response.decode() : nil
+    }
+
+    // MARK: Single messages
+
+    private func actOn(
+        _ ids: [String], _ asked: ActionRequest, _ verb: Command.Verb
+    ) async throws(ServiceError) -> ActionAnswer {
+        let found = try await resolve(ids, asked.filter ?? .init())
+        var answer = ActionAnswer(asked, matched: found.messages.count)
+        (answer.samples, answer.silent) = (found.messages.prefix(3).map((asked.filter ?? .init()).sample), found.silent)
+        guard !answer.dryRun else { return answer }
+        var byOwner: [String: [String]] = [:]
+        for message in found.messages {
+            guard let owner = message.owner else {
+                answer.count(.tryAgain, message.id)
+                continue
+            }
+            byOwner[owner, default: []].append(message.id)
+        }
+        for (owner, ids) in byOwner.sorted(by: { $0.key < $1.key }) {
+            for part in PeerMessage.parts(ids) { await forward(owner, part, asked, into: &answer) }
+        }
+        return answer
+    }
+
+    /// Sends an action to the owner of these messages. Those that it no longer has count as `tryAgain`.
+    package func forward(_ owner: String, _ ids: [String], _ asked: ActionRequest, into answer: inout ActionAnswer)
+        async
+    {
+        var theirs = asked
+        theirs.ids = ids
+        guard let told = await act(theirs, at: owner) else {
+            for id in ids { answer.count("noAnswer", id) }
+            if !answer.silent.contains(owner) { answer.silent.append(owner) }
+            return
+        }
+        answer.addOutcomes(of: told)
+        let lost = ids.count - told.outcomes.values.reduce(0, +)
+        if lost > 0 { answer.outcomes[CommandAnswer.tryAgain.rawValue, default: 0] += lost }
+    }
+
+    /// Throws unless each id or prefix names exactly one message of the cluster.
+    private func resolve(_ ids: [String], _ filter: ActionRequest.Filter) async throws(ServiceError) -> QueueListAnswer
+    {
+        var all = QueueListAnswer(matched: 0, messages: [], silent: [])
+        var seen: Set<String> = []
+        for part in PeerMessage.parts(Set(ids).sorted()) {
+            var found = try await listAll(.init(), ids: part)
+            try Self.checkOneMessageEach(part, in: found)
+            // A filter narrows the selection further.
+            if !filter.isEmpty { found = try await listAll(filter, ids: found.messages.map(\.id)) }
+            all.messages += found.messages.filter { seen.insert($0.id).inserted }
+            all.silent = Set(all.silent + found.silent).sorted()
+        }
+        all.matched = all.messages.count
+        return all
+    }
+
+    private static func checkOneMessageEach(_ ids: [String], in found: QueueListAnswer) throws(ServiceError) {
+        let known = found.messages.compactMap { ULID(text: $0.id) }
+        let whole = Set(known)
+        var unknown: String?
+        for id in ids {
+            let range = try Parse.idRange(id)
+            // Look up complete ids in a set, because requests often have thousands of them.
+            let isWhole = range.lowerBound == range.upperBound
+            let named = isWhole ? whole.contains(range.lowerBound) ? 1 : 0 : known.count(where: range.contains)
+            if named > 1 { throw ServiceError("\(id) matches \(named) message ids; give more characters", .conflict) }
+            if named == 0 { unknown = unknown ?? id }
+        }
+        // Checked last, because an ambiguous prefix ends the listing early.
+        guard let unknown else { return }
+        throw ServiceError(
+            "no queued message has the id \(unknown)\(PeerAnswers.note(silent: found.silent))", .notFound)
+    }
+
+    /// Runs `inFlight` commands at a time. The results are in the order of the messages.
+    private func perform(
+        _ verb: Command.Verb, _ messages: [MessageStatus], _ asked: ActionRequest
+    ) async -> [(MessageID, CommandAnswer)] {
+        let commands = messages.map { message in
+            var command = Command(
+                verb, message.id, by: asked.by ?? "admin", reason: asked.reason ?? "", upstream: asked.upstream ?? "")
+            if verb == .cancel, asked.now != true { command.keptFor = Self.restorable }
+            command.recipients = message.selected.map { Set($0) }
+            return command
+        }
+        return await withTaskGroup(of: (Int, CommandAnswer).self) { group in
+            var answers = [CommandAnswer](repeating: .tryAgain, count: commands.count)
+            var next = 0
+            func begin() {
+                guard next < commands.count else { return }
+                let index = next
+                next += 1
+                group.addTask { (index, await services.queue.perform(commands[index])) }
+            }
+            for _ in 0..<Self.inFlight { begin() }
+            for await (index, answer) in group {
+                answers[index] = answer
+                begin()
+            }
+            return zip(commands, answers).map { ($0.message, $1) }
+        }
+    }
+}
+
+extension ActionAnswer {
+    /// The most messages whose outcome is listed individually.
+    fileprivate static let maximumListedOutcomes = 1000
+    package static let doneOutcomes = ["done", "unanswered"]
+    static let unknownOutcomes = ["undecided", "noAnswer"]
+    private static let affectingOutcomes = doneOutcomes + unknownOutcomes
+
+    package init(_ asked: ActionRequest, matched: Int) {
+        self.init(
+            verb: asked.verb, dryRun: asked.dryRun ?? false, matched: matched, samples: [], outcomes: [:], messages: [],
+            remaining: 0, silent: [])
+    }
+
+    /// The ids of the affected messages. Released nodes omit `affected`, so only their first thousand ids are known.
+    var affectedIDs: [String] {
+        affected ?? messages.filter { ActionAnswer.affectingOutcomes.contains($0.outcome) }.map(\.id)
+    }
+
+    fileprivate mutating func count(_ outcome: CommandAnswer, _ id: String) { count(outcome.rawValue, id) }
+
+    mutating func count(_ outcome: String, _ id: String) {
+        outcomes[outcome, default: 0] += 1
+        if affected == nil { affected = [] }
+        if ActionAnswer.affectingOutcomes.contains(outcome) { affected?.append(id) }
+        if messages.count < ActionAnswer.maximumListedOutcomes { messages.append(.init(id: id, outcome: outcome)) }
+    }
+
+    /// Adds what another node did.
+    fileprivate mutating func add(_ other: ActionAnswer) {
+        matched += other.matched
+        remaining += other.remaining
+        silent += other.silent
+        samples = Array((samples + other.samples).sorted { $0.id < $1.id }.prefix(3))
+        addOutcomes(of: other)
+    }
+
+    fileprivate mutating func addOutcomes(of other: ActionAnswer) {
+        affected = affectedIDs + other.affectedIDs
+        for (outcome, count) in other.outcomes { outcomes[outcome, default: 0] += count }
+        messages += other.messages.prefix(max(0, ActionAnswer.maximumListedOutcomes - messages.count))
+    }
+}
+
+extension AuditedChange {
+    /// The audit entry for a queue action; nil if the action certainly changed nothing.
+    fileprivate init?(_ asked: ActionRequest, _ answer: ActionAnswer) {
+        let (done, unknown) = (ActionAnswer.doneOutcomes, ActionAnswer.unknownOutcomes)
+        func sum(_ names: [String]) -> Int { names.reduce(0) { $0 + answer.outcomes[$1, default: 0] } }
+        let isBulk = (asked.ids ?? []).isEmpty
+        // A node that did not respond may have acted.
+        let silent = isBulk ? answer.silent : []
+        guard !answer.dryRun, sum(done + unknown) > 0 || !silent.isEmpty else { return nil }
+        var parts = (asked.filter?.query ?? []).map { "\($0.name) \($0.value)" }.sorted()
+        let ids = answer.affectedIDs
+        if !isBulk { parts.insert(AuditedChange.list(ids, of: sum(done + unknown)), at: 0) }
+        var subject = parts.isEmpty ? "every message" : parts.joined(separator: ", ")
+        if answer.verb == "redirect" { subject += " to \(asked.upstream ?? "")" }
+        if answer.verb == "cancel", asked.now == true { subject += ", permanently" }
+        if sum(unknown) > 0 { subject += ", \(sum(unknown)) unconfirmed" }
+        if !silent.isEmpty { subject += ", no response from \(AuditedChange.list(silent))" }
+        self.init(subject, count: sum(done), verb: answer.verb)
+        if isBulk || ids.count > AuditedChange.shownNames { messages = ids }
+    }
+}

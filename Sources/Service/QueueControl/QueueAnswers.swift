@@ -1,0 +1,234 @@
+package import Node
+package import Primitives
+internal import Relay
+
+/// One unfinished message, as JSON. The keys are stable.
+package struct MessageAnswer: Codable, Hashable, Sendable {
+    package struct Recipient: Codable, Hashable, Sendable {
+        package var address: String
+        package var state: String
+        package var tries: Int
+        package var due: String?
+        package var lastReply: String
+        package var upstream: String
+    }
+
+    package var id: String
+    package var journal: String
+    package var state: String
+    package var accepted: String
+    package var ageSeconds: Double
+    /// Empty for the null reverse-path.
+    package var sender: String
+    /// Nil if the client did not authenticate.
+    package var user: String?
+    package var recipients: [Recipient]
+    package var bytes: UInt64
+    package var messageId: String
+    package var attempts: Int
+    package var uncertain: Bool
+    package var due: String?
+    package var dueInSeconds: Double?
+    /// The node that owns its journal; nil when none does now.
+    package var owner: String?
+    /// In the samples of an action: the recipients that it applies to.
+    package var matchedRecipients: [String]?
+
+    package init(_ message: MessageStatus, at now: WallTime, owner: String?) {
+        self.owner = owner
+        id = message.id.description
+        journal = message.journal.description
+        state = message.state.rawValue
+        accepted = message.accepted.rfc3339
+        ageSeconds = (now - message.accepted).inSeconds
+        sender = message.sender == "<>" ? "" : message.sender
+        user = message.user.isEmpty ? nil : message.user
+        recipients = message.recipients.map {
+            Recipient(
+                address: $0.address, state: $0.state, tries: $0.tries, due: $0.due?.rfc3339, lastReply: $0.lastReply,
+                upstream: $0.upstream)
+        }
+        bytes = message.size.bytes
+        messageId = message.messageIDField
+        attempts = message.attempts
+        uncertain = message.isUncertain
+        due = message.due?.rfc3339
+        dueInSeconds = message.due.map { ($0 - now).inSeconds }
+    }
+}
+
+/// `GET /api/v1/queue`.
+package struct QueueListAnswer: Codable, Hashable, Sendable {
+    /// How many messages match; `messages` is cut at the limit.
+    package var matched: Int
+    package var messages: [MessageAnswer]
+    /// The nodes that did not respond. Messages that only they hold are missing.
+    package var silent: [String]
+    /// The `after` parameter for the next page; nil on the last page, and from older nodes.
+    package var next: String?
+}
+
+/// `GET /api/v1/queue/summary?by=…`.
+package struct QueueSummaryAnswer: Codable, Hashable, Sendable {
+    package struct Row: Codable, Hashable, Sendable {
+        package var key: String
+        package var messages: Int
+        package var recipients: Int
+        package var bytes: UInt64
+        package var oldestSeconds: Double
+        /// The back-off state of a destination that defers mail.
+        package var state: String?
+    }
+
+    package var by: String
+    package var matched: Int
+    /// The number of messages that the rows cover: fewer than `matched` if the queue is very long.
+    package var counted: Int
+    package var rows: [Row]
+    package var silent: [String]
+}
+
+/// The body of `POST /api/v1/queue/actions`.
+package struct ActionRequest: Codable, Hashable, Sendable {
+    package struct Filter: Codable, Hashable, Sendable {
+        package var to: String?
+        package var from: String?
+        package var user: String?
+        package var client: String?
+        package var provider: String?
+        package var messageId: String?
+        package var upstream: String?
+        package var state: String?
+        package var olderThan: String?
+        package var uncertain: Bool?
+
+        package init() {}
+
+        package var isEmpty: Bool { self == Filter() }
+
+        /// Version 0.1.0 would apply an action with this filter to mail that the filter does not select.
+        package var needsExactMatching: Bool { [to, from, client, provider, upstream, state].contains { $0 != nil } }
+    }
+
+    /// An alias of `queue/actions` that version 0.1.0 lacks, so that it responds 404 instead of acting on too many messages.
+    package static let exactPath = "/api/v1/queue/exact-actions"
+
+    package var verb: String
+    /// Complete ids or unambiguous prefixes.
+    package var ids: [String]?
+    package var filter: Filter?
+    package var all: Bool?
+    package var reason: String?
+    package var by: String?
+    package var dryRun: Bool?
+    /// The target of `redirect`.
+    package var upstream: String?
+    /// Makes `cancel` permanent.
+    package var now: Bool?
+
+    package init(verb: String) { self.verb = verb }
+}
+
+/// The response to `POST /api/v1/queue/actions`.
+package struct ActionAnswer: Codable, Hashable, Sendable {
+    package struct Outcome: Codable, Hashable, Sendable {
+        package var id: String
+        package var outcome: String
+    }
+
+    package var verb: String
+    package var dryRun: Bool
+    package var matched: Int
+    package var samples: [MessageAnswer]
+    /// The number of messages by outcome: `done`, `sent`, `unanswered`, `notFound`, `nothingToDo`, `tryAgain`, `undecided`
+    /// (it may still be carried out), `scheduled`, `olderOwner`, and `noAnswer` if the owner did not respond.
+    package var outcomes: [String: Int]
+    /// The outcomes of the first thousand messages.
+    package var messages: [Outcome]
+    /// The matching messages beyond the limit of one request, which has to be repeated for them.
+    package var remaining: Int
+    package var silent: [String]
+    /// Between nodes, for the audit log: all messages that were changed, or may have been.
+    package var affected: [String]?
+}
+
+/// The SMTP dialogues with upstreams about one message, as far as nodes still have them.
+package struct DialogueAnswer: Codable, Hashable, Sendable {
+    package struct Transaction: Codable, Hashable, Sendable {
+        package struct Line: Codable, Hashable, Sendable {
+            package var time: String
+            /// `baton`, `upstream`, or `note` in place of content, logins and TLS handshakes.
+            package var from: String
+            package var text: String
+        }
+
+        package var node: String
+        package var upstream: String
+        package var remote: String
+        package var attempt: UInt32
+        /// The opening lines of the connection, followed by the lines of this transaction.
+        package var lines: [Line]
+    }
+
+    package var id: String
+    package var transactions: [Transaction]
+    /// Nodes that did not answer.
+    package var silent: [String]
+}
+
+extension DialogueAnswer.Transaction {
+    init(_ dialogue: Dialogue, node: String) {
+        self.init(
+            node: node, upstream: dialogue.upstream, remote: dialogue.remote, attempt: dialogue.attempt,
+            lines: dialogue.lines.map { Line(time: $0.time.rfc3339, from: "\($0.speaker)", text: $0.text) })
+    }
+}
+
+/// `GET /api/v1/trace/ID`.
+package struct TraceAnswer: Codable, Hashable, Sendable {
+    package struct Event: Codable, Hashable, Sendable {
+        package var time: String
+        package var node: String
+        package var text: String
+        /// Marks a milestone: `durable`, `delivered`, `failed`, `uncertain`, or from feedback `confirmed` and `complained`.
+        package var mark: String?
+        /// For feedback after the 250: the recipient that it is about.
+        package var recipient: String?
+
+        package init(time: String, node: String, text: String, mark: String?, recipient: String? = nil) {
+            (self.time, self.node, self.text, self.mark, self.recipient) = (time, node, text, mark, recipient)
+        }
+    }
+
+    package struct Feedback: Codable, Hashable, Sendable {
+        package var delivered = 0
+        package var deferred = 0
+        package var bounced = 0
+        package var complained = 0
+    }
+
+    package var id: String
+    package var accepted: String
+    /// Empty for the null reverse-path.
+    package var sender: String
+    package var recipients: [String]
+    package var bytes: UInt64
+    package var messageId: String
+    /// The number of recipients that an upstream accepted.
+    package var delivered: Int
+    package var finished: Bool
+    package var takeovers: Int
+    /// Whether a recipient may have received it twice.
+    package var uncertain: Bool
+    /// The number of recipients with each kind of feedback; nil without feedback.
+    package var feedback: Feedback?
+    /// The application's labels, as `name=value`; nil if it has none.
+    package var labels: [String]?
+    /// Nil once the message is finished.
+    package var message: MessageAnswer?
+    package var events: [Event]
+    /// The nodes that have a trace of it.
+    package var knownBy: [String]
+    /// Nodes that did not answer.
+    package var silent: [String]
+}

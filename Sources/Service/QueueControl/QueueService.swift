@@ -1,0 +1,177 @@
+internal import HTTP
+internal import Node
+package import NodeServices
+package import Primitives
+
+/// Which node owns each journal, as this node sees it.
+struct Owners {
+    private let me: String
+    /// Nil for a journal that nobody owns now.
+    private var owners: [JournalID: String?] = [:]
+    private var firstHolder: [JournalID: String] = [:]
+
+    init(_ status: NodeStatus, me: String) {
+        self.me = me
+        let members = Membership(status, me: me)
+        let alive = Set(members.others.filter(\.status.isAlive).map(\.name))
+        for journal in status.journals {
+            switch journal.role {
+            case .owner, .takingOver: owners[journal.id] = me
+            case .claiming, .replica, .blind:
+                owners[journal.id] = .some(journal.owner.flatMap { alive.contains($0.node) ? $0.node : nil })
+            }
+            firstHolder[journal.id] = journal.copies.filter { $0.isAlive && alive.contains($0.replica.node) }
+                .map(\.replica.node).min()
+        }
+    }
+
+    /// This node is responsible for a message whose journal has been retired meanwhile.
+    func owner(of message: MessageStatus) -> String? { owners[message.journal] ?? me }
+
+    /// Several nodes list the messages of a journal without an owner; where counts are summed, only one of them may count them.
+    func countsHere(_ message: MessageStatus) -> Bool {
+        guard let owner = owner(of: message) else { return me <= firstHolder[message.journal] ?? me }
+        return owner == me
+    }
+}
+
+/// Lists, traces and changes queued messages, and merges the results of all nodes.
+package struct QueueService: Sendable {
+    let services: NodeServices
+    let reach: Reach
+
+    package init(_ services: NodeServices, reach: Reach = .cluster) { (self.services, self.reach) = (services, reach) }
+
+    private func listHere(
+        _ given: ActionRequest.Filter, ids: [String], after: ULID?, limit: Int
+    ) async throws(ServiceError) -> QueueListAnswer {
+        var filter = try given.queueFilter(ids: ids)
+        filter.after = after
+        let status = await services.state.status()
+        let owners = Owners(status, me: await services.state.facts().name)
+        let (messages, matched) = await find(filter, isOnlyIDs: given.isEmpty, limit: limit)
+        var room = RequestLimits.listedRecipients
+        let page = messages.prefix(limit).prefix { message in
+            defer { room -= message.recipients.count }
+            return room > 0
+        }
+        let isCut = matched > limit || page.count < messages.count
+        return QueueListAnswer(
+            matched: matched, messages: page.map { MessageAnswer($0, at: status.time, owner: owners.owner(of: $0)) },
+            silent: [], next: isCut ? page.last?.id.description : nil)
+    }
+
+    /// Searches this node's queue. Complete ids are looked up directly, without scanning the queue on the event loop.
+    func find(
+        _ filter: QueueFilter, isOnlyIDs: Bool, limit: Int
+    ) async -> (messages: [MessageStatus], matched: Int) {
+        guard isOnlyIDs, !filter.ids.isEmpty, filter.ids.allSatisfy({ $0.lowerBound == $0.upperBound }) else {
+            return await services.queue.list(filter, limit: limit)
+        }
+        var messages: [MessageStatus] = []
+        for id in Set(filter.ids.map(\.lowerBound)).sorted() where filter.after.map({ $0 < id }) ?? true {
+            if let message = await services.queue.message(MessageID(id)) { messages.append(message) }
+        }
+        return (messages, messages.count)
+    }
+
+    /// A page of unfinished messages, oldest first. Each appears once, as its owner reports it.
+    package func list(
+        _ filter: ActionRequest.Filter, ids: [String], after: ULID? = nil, limit: Int
+    ) async throws(ServiceError) -> QueueListAnswer {
+        let own = try await listHere(filter, ids: ids, after: after, limit: limit)
+        guard reach == .cluster else { return own }
+        let request = filter.listing(ids: ids, after: after, limit: limit)
+        let me = await services.state.facts().name
+        var peers = await services.askPeers(request, timeout: PeerTimeout.listing)
+        let others = peers.decoded(as: QueueListAnswer.self).map { node, listed in
+            let exact = listed.messages.filter(filter.matchesAddresses)
+            let matched = listed.matched - (listed.messages.count - exact.count)
+            return (
+                node: node, answer: QueueListAnswer(matched: matched, messages: exact, silent: [], next: listed.next)
+            )
+        }
+        var merged: [String: MessageAnswer] = [:]
+        for (node, answer) in [(node: me, answer: own)] + others {
+            for message in answer.messages where merged[message.id] == nil || message.owner == node {
+                merged[message.id] = message
+            }
+        }
+        let all = [own] + others.map(\.answer)
+        let doubles = all.reduce(0) { $0 + $1.messages.count } - merged.count
+        // End the merged page where the first node's page ends, because that node's later messages are not known yet.
+        let end = all.compactMap(\.next).min()
+        let messages = merged.values.filter { $0.id <= end ?? $0.id }.sorted { $0.id < $1.id }
+        return QueueListAnswer(
+            matched: all.reduce(0) { $0 + $1.matched } - doubles, messages: Array(messages.prefix(limit)),
+            silent: peers.silent, next: messages.count > limit ? messages[limit - 1].id : end)
+    }
+
+    /// All pages for these ids. Stops early if there are more messages than ids, which means that a prefix is ambiguous.
+    package func listAll(_ filter: ActionRequest.Filter, ids: [String]) async throws(ServiceError) -> QueueListAnswer {
+        var all = try await list(filter, ids: ids, limit: RequestLimits.listed)
+        while all.messages.count <= ids.count, let after = all.next.flatMap({ ULID(text: $0) }) {
+            let page = try await list(filter, ids: ids, after: after, limit: RequestLimits.listed)
+            all.messages += page.messages
+            (all.silent, all.next) = (Set(all.silent + page.silent).sorted(), page.next)
+        }
+        return all
+    }
+
+    /// The one unfinished message whose id has this prefix.
+    package func message(_ prefix: String) async throws(ServiceError) -> MessageAnswer {
+        guard ULID.range(prefix: prefix) != nil else {
+            throw ServiceError("\(prefix) is not the beginning of a message id")
+        }
+        let answer = try await list(.init(), ids: [prefix], limit: 2)
+        let missing = PeerAnswers.note(silent: answer.silent)
+        guard let message = answer.messages.first else {
+            throw ServiceError("no queued message has the id \(prefix)\(missing)", .notFound)
+        }
+        guard answer.messages.count == 1, answer.next == nil else {
+            throw ServiceError("\(prefix) matches \(answer.matched) message ids; give more characters", .conflict)
+        }
+        return message
+    }
+
+    package func summary(_ given: ActionRequest.Filter, by: String) async throws(ServiceError) -> QueueSummaryAnswer {
+        guard let key = QueueSummaryAnswer.Key(rawValue: by) else {
+            let names = QueueSummaryAnswer.Key.allCases.map(\.rawValue).joined(separator: ", ")
+            throw ServiceError("by: expected one of \(names), got \(by)")
+        }
+        let filter = try given.queueFilter(ids: [])
+        let (messages, matched) = await services.queue.list(filter, limit: RequestLimits.acted)
+        let status = await services.state.status()
+        let owners = Owners(status, me: await services.state.facts().name)
+        let counted = messages.filter(owners.countsHere)
+        var answer = QueueSummaryAnswer(
+            counted, by: key, matched: matched - (messages.count - counted.count), deferring: status.destinations,
+            at: status.time)
+        guard reach == .cluster else { return answer }
+        let request = HTTPRequest(method: "GET", path: "/api/v1/queue/summary", query: given.query + [("by", by)])
+        var peers = await services.askPeers(request, timeout: PeerTimeout.listing)
+        for (_, other) in peers.decoded(as: QueueSummaryAnswer.self) { answer.add(other) }
+        answer.silent = peers.silent
+        return answer
+    }
+
+    /// The whole message in memory, which `smtp.maximumMessageSize` bounds.
+    package func content(_ prefix: String) async throws(ServiceError) -> [UInt8] {
+        let message = try await self.message(prefix)
+        let me = await services.state.facts().name
+        if message.owner == nil || message.owner == me || reach == .local, let id = ULID(text: message.id),
+            let found = await services.queue.message(MessageID(id)),
+            let content = await services.queue.content(of: found)
+        {
+            return content
+        }
+        if reach == .cluster {
+            let question = HTTPRequest(method: "GET", path: "/api/v1/queue/\(message.id)/raw")
+            var nodes = await services.otherNodes()
+            if let owner = message.owner { nodes = nodes.filter { $0.name == owner } }
+            let answers = await services.askPeers(question, nodes, PeerTimeout.command).answers
+            if let good = answers.first(where: { $0.response.status == 200 }) { return good.response.body }
+        }
+        throw ServiceError("the content of \(message.id) cannot be read now", .unavailable)
+    }
+}

@@ -1,0 +1,177 @@
+internal import Cluster
+package import Node
+package import NodeServices
+package import Primitives
+
+/// The suppression list. Every node has all of it, so no other node is asked.
+package struct SuppressionService: Service {
+    package let services: NodeServices
+    package let caller: Caller
+
+    package init(_ services: NodeServices, for caller: Caller) { (self.services, self.caller) = (services, caller) }
+
+    /// The most entries in one request, since they are written atomically.
+    package static let maximumSuppressions = 10_000
+    /// With `count=false`, a page ends after this many steps of a scan, so that it arrives in time however few entries match.
+    private static let scansPerPage = 100
+
+    package func list(_ filter: SuppressionFilter, after: String, limit: Int, isCounted: Bool)
+        async throws(ServiceError) -> SuppressionsAnswer
+    {
+        let (source, now) = (await SuppressionSource(services), filter.now)
+        // Counting the matches of a filter takes a scan of the whole list.
+        let scansAll = isCounted && !filter.isEmpty
+        var answer = SuppressionsAnswer(matched: 0, suppressions: [], next: nil)
+        var cursor: String? = scansAll ? "" : after
+        var isPast = !scansAll || after.isEmpty
+        var steps = 0
+        while let start = cursor, scansAll || answer.next == nil {
+            if !isCounted, steps == Self.scansPerPage {
+                answer.next = start
+                break
+            }
+            steps += 1
+            let found = try await source.scan(after: start, containing: filter.part, at: now)
+            cursor = found.next
+            for record in found.records where scansAll || answer.next == nil {
+                guard let entry = Suppression(record), filter.matches(entry) else { continue }
+                answer.matched += 1
+                isPast = isPast || (Suppression.prefix + after).utf8.lexicographicallyPrecedes(record.key.utf8)
+                guard isPast, answer.next == nil else { continue }
+                if answer.suppressions.count < limit {
+                    answer.suppressions.append(SuppressionAnswer(entry))
+                } else {
+                    answer.next = answer.suppressions.last?.address.lowercased()
+                }
+            }
+        }
+        if !scansAll { answer.matched = isCounted ? try await source.count(at: now) : answer.suppressions.count }
+        return answer
+    }
+
+    /// Whether mail to this address is suppressed, by itself or by its domain.
+    package func find(_ address: String) async throws(ServiceError) -> SuppressionAnswer {
+        let domain = address.split(atLast: "@").map { "@" + $0.after } ?? address
+        let found = try await SuppressionSource(services)
+            .find([Suppression.key(address), Suppression.key(domain)], at: services.state.time())
+        guard let entry = found.max(by: { $0.key.count < $1.key.count }).flatMap({ Suppression($0) }) else {
+            throw ServiceError("\(address) is not on the suppression list", .notFound)
+        }
+        return SuppressionAnswer(entry)
+    }
+
+    package func add(_ asked: SuppressionsRequest) async throws(ServiceError) -> SuppressionsChange {
+        try Self.checkCount(asked.suppressions.count)
+        let now = await services.state.time()
+        let end = try Parse.end(asked.until, from: now)
+        var change = SuppressionsChange(dryRun: asked.dryRun ?? false, added: 0, changed: 0, removed: 0, refused: [])
+        var writes: [String: RecordWrite] = [:]
+        for (index, entry) in asked.suppressions.enumerated() {
+            do throws(ServiceError) {
+                let write = try suppression(entry, asked, until: end, now).write
+                writes[write.key] = write
+            } catch {
+                change.refused.append(.init(index: index, address: entry.address, text: error.text))
+            }
+        }
+        await services.catchUp()
+        let source = await SuppressionSource(services)
+        change.changed = try await source.find(Set(writes.keys), at: now).count
+        change.added = writes.count - change.changed
+        guard !change.dryRun, !writes.isEmpty else { return change }
+        let sorted = writes.values.sorted { $0.key < $1.key }
+        try await confirm(
+            source.write(sorted, by: caller.name),
+            as: .init(listing: Self.addresses(of: sorted)))
+        return change
+    }
+
+    package func remove(_ asked: SuppressionsRequest) async throws(ServiceError) -> SuppressionsChange {
+        try Self.checkCount(asked.suppressions.count)
+        try await services.waitForStore()
+        let source = await SuppressionSource(services)
+        let wanted = Set(asked.suppressions.map { Suppression.key($0.address) })
+        let known = Set(try await source.find(wanted, at: services.state.time()).map(\.key))
+        var change = SuppressionsChange(dryRun: asked.dryRun ?? false, added: 0, changed: 0, removed: 0, refused: [])
+        var keys: Set<String> = []
+        for (index, entry) in asked.suppressions.enumerated() {
+            let key = Suppression.key(entry.address)
+            if known.contains(key) {
+                keys.insert(key)
+            } else {
+                change.refused.append(.init(index: index, address: entry.address, text: "not on the suppression list"))
+            }
+        }
+        change.removed = keys.count
+        guard !change.dryRun, !keys.isEmpty else { return change }
+        let writes = keys.sorted().map { RecordWrite(key: $0, value: nil) }
+        try await confirm(
+            source.write(writes, by: caller.name),
+            as: .init(listing: Self.addresses(of: writes)))
+        return change
+    }
+
+    private static func addresses(of writes: [RecordWrite]) -> [String] {
+        writes.map { String(decoding: $0.key.utf8.dropFirst(Suppression.prefix.utf8.count), as: UTF8.self) }
+    }
+
+    private static func checkCount(_ count: Int) throws(ServiceError) {
+        guard count > maximumSuppressions else { return }
+        throw ServiceError("at most \(maximumSuppressions) addresses in one request", .tooLarge)
+    }
+
+    private func suppression(
+        _ entry: SuppressionsRequest.Entry, _ asked: SuppressionsRequest, until: WallTime?, _ now: WallTime
+    ) throws(ServiceError) -> Suppression {
+        let text = entry.address
+        guard text.contains(bytes: "@") else {
+            throw ServiceError("address: \(text) is not a valid address; write a whole domain as @example.net")
+        }
+        let address =
+            text.hasPrefix(bytes: "@")
+            ? "@" + (try Parse.domain(String(text.unicodeScalars.dropFirst()), "address"))
+            : try Parse.mailbox(text, "address")
+        guard address.utf8.count <= Suppression.maximumAddress else {
+            throw ServiceError("address: longer than \(Suppression.maximumAddress) bytes")
+        }
+        let own = try Parse.end(entry.until.flatMap { $0.isEmpty ? nil : $0 }, from: now)
+        return Suppression(
+            address: address, cause: try Self.cause(entry.cause ?? "hand"),
+            reason: (entry.reason ?? asked.reason ?? "").truncated(toBytes: RequestLimits.reason),
+            by: caller.name, upstream: (entry.upstream ?? "").truncated(toBytes: 100),
+            at: entry.at.flatMap { WallTime(rfc3339: $0) } ?? now, until: own ?? until)
+    }
+
+    package static func cause(_ text: String) throws(ServiceError) -> Suppression.Cause {
+        guard let cause = Suppression.Cause(rawValue: text) else {
+            let names = Suppression.Cause.allCases.map(\.rawValue).joined(separator: ", ")
+            throw ServiceError("cause: expected one of \(names), got \(text)")
+        }
+        return cause
+    }
+}
+
+/// The conditions of a listing. All must hold.
+package struct SuppressionFilter {
+    let now: WallTime
+    package var causes: [Suppression.Cause] = []
+    package var ages: [Duration] = []
+    private var patterns: [SearchPattern] = []
+    /// A lower-case substring that every matching address contains, for a lookup in the store's index.
+    private(set) var part = ""
+
+    package init(now: WallTime) { self.now = now }
+
+    var isEmpty: Bool { causes.isEmpty && ages.isEmpty && patterns.isEmpty }
+
+    package mutating func match(_ text: String) {
+        patterns.append(SearchPattern(address: text))
+        // Use the index only for ASCII text: an international domain must also match its Punycode form.
+        if text.utf8.allSatisfy({ $0 < 0x80 }) { part = text.lowercased() }
+    }
+
+    func matches(_ entry: Suppression) -> Bool {
+        causes.allSatisfy { $0 == entry.cause } && ages.allSatisfy { now - entry.at >= $0 }
+            && patterns.allSatisfy { $0.matches(entry.address) }
+    }
+}

@@ -1,0 +1,85 @@
+internal import HTTP
+internal import NodeServices
+package import Primitives
+internal import Relay
+
+extension QueueService {
+    /// A message's events from each node's disk, merged. `trace` is nil if no node knows the message.
+    package func trace(_ id: MessageID) async -> (trace: TraceAnswer?, silent: [String]) {
+        var traces: [TraceAnswer] = []
+        let (me, outcomes) = await (services.state.facts().name, services.queue.feedback(on: id))
+        if var own = await services.queue.trace(id).map(TraceAnswer.init) ?? TraceAnswer(of: id, outcomes: outcomes) {
+            own.add(outcomes, heardBy: me)
+            own.knownBy = [me]
+            traces.append(own)
+        }
+        guard reach == .cluster else { return (TraceAnswer.merged(traces), []) }
+        let request = HTTPRequest(method: "GET", path: "/api/v1/trace/\(id)")
+        var peers = await services.askPeers(request, timeout: PeerTimeout.listing)
+        traces += peers.decoded(as: TraceAnswer.self).map(\.answer)
+        return (TraceAnswer.merged(traces), peers.silent)
+    }
+
+    /// The SMTP dialogues about a message, verbatim, from the nodes that had them.
+    package func dialogue(_ id: ULID) async -> DialogueAnswer {
+        let me = await services.state.facts().name
+        let own = await services.queue.dialogues(of: MessageID(id)).map { DialogueAnswer.Transaction($0, node: me) }
+        var answer = DialogueAnswer(id: id.description, transactions: own, silent: [])
+        if reach == .cluster {
+            let question = HTTPRequest(method: "GET", path: "/api/v1/trace/\(id)/dialogue")
+            var peers = await services.askPeers(question, timeout: PeerTimeout.listing)
+            answer.transactions += peers.decoded(as: DialogueAnswer.self).flatMap(\.answer.transactions)
+            answer.silent = peers.silent
+        }
+        answer.transactions.sort { ($0.lines.last?.time ?? "") < ($1.lines.last?.time ?? "") }
+        return answer
+    }
+}
+
+extension TraceAnswer {
+    fileprivate init(_ trace: Trace) {
+        self.init(
+            id: trace.id.description, accepted: trace.accepted.rfc3339, sender: trace.sender,
+            recipients: trace.recipients, bytes: trace.size.bytes, messageId: trace.messageIDField,
+            delivered: trace.delivered, finished: trace.isFinished, takeovers: trace.takeovers,
+            uncertain: trace.isUncertain, labels: trace.labels.isEmpty ? nil : trace.labels, message: nil,
+            events: trace.events.map {
+                TraceAnswer.Event(time: $0.time.rfc3339, node: $0.node, text: $0.what, mark: $0.mark?.rawValue)
+            }, knownBy: [], silent: [])
+    }
+
+    /// Copies of a journal hold the same frames, so equal events are merged. A copy that lags has fewer events.
+    static func merged(_ traces: [TraceAnswer]) -> TraceAnswer? {
+        // A trace without recipients consists of feedback only, so it cannot be the base.
+        guard
+            var all = traces.max(by: {
+                ($0.recipients.isEmpty ? 0 : 1, $0.events.count) < ($1.recipients.isEmpty ? 0 : 1, $1.events.count)
+            })
+        else { return nil }
+        // Only one node records each feedback event, so the counts add up.
+        let feedback = traces.compactMap(\.feedback)
+        all.feedback = feedback.isEmpty ? nil : feedback.reduce(into: TraceAnswer.Feedback()) { $0.add($1) }
+        var seen = Set(all.events)
+        for trace in traces {
+            all.delivered = max(all.delivered, trace.delivered)
+            all.finished = all.finished || trace.finished
+            all.takeovers = max(all.takeovers, trace.takeovers)
+            all.uncertain = all.uncertain || trace.uncertain
+            all.events += trace.events.filter { seen.insert($0).inserted }
+        }
+        // A stable sort keeps the order of simultaneous events of one journal.
+        all.events = all.events.enumerated().sorted { ($0.element.time, $0.offset) < ($1.element.time, $1.offset) }
+            .map(\.element)
+        all.knownBy = Set(traces.flatMap(\.knownBy)).sorted()
+        return all
+    }
+}
+
+extension TraceAnswer.Feedback {
+    mutating func add(_ other: TraceAnswer.Feedback) {
+        delivered += other.delivered
+        deferred += other.deferred
+        bounced += other.bounced
+        complained += other.complained
+    }
+}

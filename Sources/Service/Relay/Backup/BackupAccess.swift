@@ -1,0 +1,124 @@
+package import Cluster
+internal import EventLoop
+package import Node
+package import Primitives
+package import SQLiteDatabase
+internal import Store
+
+/// What `baton backup` and `baton restore` read and write on one node, apart from the history.
+package struct BackupAccess: Sendable {
+    private let relay: RelayHandle
+
+    package init(_ relay: RelayHandle) { self.relay = relay }
+
+    /// Nil before cluster version 2.
+    package func store() async -> BackupStore? {
+        await relay.onLoop { [relay] in relay.host.store.map { BackupStore(store: $0.store) } }
+    }
+
+    /// The cluster records of one kind, including tombstones, in no particular order.
+    package func records(ofKind kind: String) async -> [ClusterRecord] {
+        await relay.read { node, _ in node.allRecords(ofKind: kind) }
+    }
+
+    /// Allocates ids that are higher than those of all messages that this node has accepted.
+    package func allotMessageIDs(_ count: Int) async -> [MessageID] {
+        await relay.read { node, now in (0..<count).map { _ in node.allotMessageID(at: now) } }
+    }
+
+    /// Reads a message's list, tags and labels from its journal. Returns nil if the read fails.
+    package func storedFields(of message: MessageStatus) async -> [String]? {
+        guard let offset = message.acceptFrame else { return [] }
+        return await relay.onLoopAsync { await $0.storedFields(at: offset, of: message.content) }
+    }
+
+    /// Returns the status and options of each message, or nil for one that is not queued.
+    package func queued(_ ids: [MessageID]) async -> [(status: MessageStatus, options: EnvelopeOptions)?] {
+        await relay.read { node, now in
+            ids.map { id in
+                guard let status = node.message(id, at: now), let options = node.envelopeOptions(of: id) else {
+                    return nil
+                }
+                return (status, options)
+            }
+        }
+    }
+}
+
+/// Exports and imports the whole store. It also records a restore's progress as notes, so that the restore can be rerun.
+package struct BackupStore: Sendable {
+    package struct State: Codable, Sendable {
+        /// The last position in the change log of this node's store.
+        package var head: Int64
+        /// By peer name, the last position in its change log. Only peers whose announced changes are all applied here are listed.
+        package var caughtUp: [String: Int64]
+        package var suppressions: Int
+        /// The file was damaged, and its readable entries are still being recovered.
+        package var isSalvaging: Bool
+    }
+
+    private static let pageBytes = 1 << 20
+    private static let notes = "restores"
+
+    fileprivate let store: Store
+
+    package func state() async -> Result<State, DatabaseError> {
+        await store.read { [store] file throws(DatabaseError) in
+            let status = store.status
+            return State(
+                head: file.head,
+                caughtUp: Dictionary(uniqueKeysWithValues: status.caughtUp.map { ($0, file.applied[$0] ?? 0) }),
+                suppressions: try file.counts(at: Clock.wall())[SuppressionStore.collection] ?? 0,
+                isSalvaging: status.damaged.contains { $0.hasSuffix(".salvage") })
+        }
+    }
+
+    /// - Parameter cursor: Empty for the first page, and then `next` of the previous one.
+    package func page(after cursor: String) async -> Result<(entries: [UInt8], next: String?), DatabaseError> {
+        let numbers = cursor.isEmpty ? [0, 0] : cursor.split(separator: "_").compactMap { Int64($0) }
+        guard numbers.count == 2 else { return .failure(.invalid("\(cursor) is not a position in the store")) }
+        return await store.read { file throws(DatabaseError) in
+            let page = try file.export(
+                after: StoreExport.Cursor(session: numbers[0], position: numbers[1]), bytes: BackupStore.pageBytes)
+            return (page.entries, page.next.map { "\($0.session)_\($0.position)" })
+        }
+    }
+
+    /// Merges an exported page into the store. Entries keep their timestamps, so they replace only older ones.
+    package func merge(page: [UInt8]) async throws(MalformedBytes) -> Result<Void, DatabaseError> {
+        await merge(try StoreExport.decode(page))
+    }
+
+    /// Imports suppressions from the backup of a cluster that still kept them in cluster records.
+    package func merge(suppressions records: [ClusterRecord]) async -> Result<Void, DatabaseError> {
+        await merge(
+            records.map {
+                StoreEntry(
+                    collection: SuppressionStore.collection, key: $0.key.removing(prefix: Suppression.prefix) ?? $0.key,
+                    value: $0.value, expiry: $0.expiry, time: $0.version.wall)
+            })
+    }
+
+    private func merge(_ entries: [StoreEntry]) async -> Result<Void, DatabaseError> {
+        do { return .success(try await store.merge(entries)) } catch { return .failure(error) }
+    }
+
+    package func notes(_ keys: [String]) async -> Result<[String: String], DatabaseError> {
+        await store.read { file throws(DatabaseError) in
+            var notes: [String: String] = [:]
+            for key in keys {
+                notes[key] = try file.entry(key, in: BackupStore.notes).map {
+                    String(decoding: $0.value, as: UTF8.self)
+                }
+            }
+            return notes
+        }
+    }
+
+    /// Returns whether a majority of the nodes has stored the notes, and with them all earlier changes of this node.
+    package func write(notes: [String: String]) async -> Result<Bool, DatabaseError> {
+        await store.write(
+            notes.map { StoreEntry(collection: BackupStore.notes, key: $0.key, value: Array($0.value.utf8)) },
+            within: RelayHandle.timeout)
+    }
+}

@@ -1,0 +1,152 @@
+internal import Configuration
+internal import DNS
+internal import EventLoop
+internal import Node
+internal import Platform
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// Owns the connections to upstreams, and carries out the node's delivery effects. Confined to the loop.
+final class Deliveries {
+    let host: NodeHost
+    let pool: LoopPool
+    let reader: WorkThread
+    let files: JournalFiles
+    private var hostname: String
+    private var routes: [String: UpstreamRoute] = [:]
+    private let resolver: Resolver
+    /// Nil until an upstream of type `mx` is configured.
+    private(set) var exchangers: MailExchangers?
+    private var connections: [ConnectionID: UpstreamConnection] = [:]
+    var dialogues = Dialogues()
+
+    init(
+        host: NodeHost, upstreams: [Upstream], hostname: String, resolver: Resolver, pool: LoopPool, reader: WorkThread,
+        files: JournalFiles
+    ) throws(TLSConfigurationError) {
+        self.host = host
+        self.hostname = hostname
+        self.pool = pool
+        self.reader = reader
+        self.files = files
+        self.resolver = resolver
+        reload(upstreams, try Deliveries.readTLS(upstreams), hostname: hostname)
+    }
+
+    var count: Int { connections.count }
+
+    /// Reads each upstream's certificate, key and CA files for `reload`. May be called from any thread.
+    static func readTLS(_ upstreams: [Upstream]) throws(TLSConfigurationError) -> [String: UpstreamTLS] {
+        var result: [String: UpstreamTLS] = [:]
+        for upstream in upstreams { result[upstream.name] = try UpstreamTLS(upstream) }
+        return result
+    }
+
+    /// Applies a new configuration to future connections. `tls` is keyed by upstream name.
+    func reload(_ upstreams: [Upstream], _ tls: [String: UpstreamTLS], hostname: String) {
+        self.hostname = hostname
+        let before = routes
+        routes = [:]
+        for upstream in upstreams {
+            guard let tls = tls[upstream.name] else { continue }
+            if let same = before[upstream.name], same.upstream == upstream {
+                same.tls = tls
+                routes[upstream.name] = same
+            } else {
+                routes[upstream.name] = UpstreamRoute(upstream, resolver, tls, host)
+            }
+        }
+        for (name, old) in before where routes[name] !== old { old.tokens?.stop() }
+    }
+
+    /// Starts renewing the OAuth tokens of new upstreams. Call it on the loop.
+    func startTokenRenewal() {
+        for route in routes.values { route.tokens?.start() }
+    }
+
+    var problems: [Problem] {
+        routes.sorted { $0.key < $1.key }.compactMap { $0.value.tokens?.problem }
+    }
+
+    /// Validates the DNS settings for direct delivery and creates their resolver, without applying them yet.
+    func prepareNames(
+        _ configuration: Configuration, _ directory: DataDirectory
+    ) throws(DNSSettingsError) -> PreparedNames? {
+        let isDirect = configuration.upstreams.contains { $0.kind == .mx }
+        guard isDirect || exchangers != nil else { return nil }
+        let settings = MailExchangers.Settings(configuration)
+        let isSame = exchangers?.settings.dns == settings.dns
+        return PreparedNames(
+            settings: settings, resolver: isSame ? nil : try DNSResolver(settings.dns.settings, on: host.loop),
+            directory: directory.path)
+    }
+
+    func take(_ names: PreparedNames?) {
+        guard let names else { return }
+        if let exchangers {
+            exchangers.reload(names.settings, names.resolver)
+        } else if let resolver = names.resolver {
+            exchangers = MailExchangers(names.settings, resolver, host: host, directory: names.directory)
+        }
+    }
+
+    struct PreparedNames {
+        let settings: MailExchangers.Settings
+        /// Nil keeps the current resolver.
+        let resolver: DNSResolver?
+        let directory: String
+    }
+
+    /// The client certificates that are presented to upstreams.
+    var certificates: [ShownCertificate] {
+        routes.values.sorted { $0.upstream.name < $1.upstream.name }.compactMap { route in
+            route.tls.client?.certificate.map {
+                ShownCertificate(file: $0.files.certificate, certificate: $0.certificate, upstream: route.upstream.name)
+            }
+        }
+    }
+
+    func connect(_ id: ConnectionID, _ name: String, for domain: DirectDomain?, from source: String?) {
+        guard let route = routes[name] else {
+            host.feed(.connectionFailed(id, .init(stage: .connect, text: "no upstream is named \(name)")))
+            return
+        }
+        let connection = UpstreamConnection(id, route, self, helo: route.upstream.helo ?? hostname, for: domain)
+        connection.requestedSource = source
+        connections[id] = connection
+        host.loop.spawnLocal {
+            await connection.run()
+            self.connections[id] = nil
+        }
+    }
+
+    /// Tests whether the named upstream accepts a connection and the login; nil if there is no such upstream.
+    func examine(_ name: String) async -> Result<UpstreamConnection.Opened, UpstreamFailure>? {
+        guard let route = routes[name] else { return nil }
+        let helo = route.upstream.helo ?? hostname
+        let connection = UpstreamConnection(ConnectionID(0), route, self, helo: helo, for: nil)
+        return await connection.examine()
+    }
+
+    func transact(_ id: ConnectionID, _ transaction: Transaction) {
+        guard let connection = connections[id] else { return }
+        let sender = host.feedback?.sender(for: transaction, at: connection.upstream)
+        connection.begin(sender.map { transaction.sent(by: $0) } ?? transaction)
+    }
+
+    /// Describes the hosts to which an upstream of type `mx` would send a domain's mail; empty for other upstreams.
+    func mailHosts(of domain: String, by name: String) async -> [String] {
+        guard let exchangers, let upstream = routes[name]?.upstream, upstream.kind == .mx else { return [] }
+        return await exchangers.describe(domain, upstream)
+    }
+
+    func attemptCommitted(_ id: ConnectionID, _ transaction: UInt64) { connections[id]?.attemptCommitted(transaction) }
+    func interrupt(_ id: ConnectionID, _ transaction: UInt64) { connections[id]?.interrupt(transaction) }
+    func close(_ id: ConnectionID) { connections[id]?.quit() }
+
+    func breakOffAll() {
+        for connection in connections.values { connection.breakOff() }
+        for route in routes.values { route.tokens?.stop() }
+    }
+}

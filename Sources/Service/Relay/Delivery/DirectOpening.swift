@@ -1,0 +1,102 @@
+internal import EventLoop
+internal import Node
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// Collects the failures of a recipient domain's MX hosts, and picks the one to report.
+struct DirectFailure {
+    /// The error of the last connection attempt.
+    var connecting: ConnectionError?
+    /// A local system error prevented a connection, so the domain is not at fault.
+    private(set) var isLocal = false
+    private var domain: DomainFailure?
+    private var anyHostResponded = false
+
+    /// The failure to attribute to the domain; nil if there is none, or the cause was local.
+    var found: DomainFailure? {
+        guard !isLocal, var domain else { return nil }
+        domain.isSilent = !anyHostResponded
+        return domain
+    }
+
+    /// A permanent failure never replaces a transient one: the mail waits as long as one host may recover.
+    mutating func add(_ failure: DomainFailure) {
+        if !failure.isSilent { anyHostResponded = true }
+        if let domain, domain.reply.isTransient, failure.reply.isPermanent { return }
+        domain = failure
+    }
+
+    mutating func add(_ failure: UpstreamFailure, at target: UpstreamAddresses.Target, from source: String?) {
+        if case .system? = connecting { isLocal = true }
+        if failure.stage == .connect, let reply = failure.reply {
+            // No server has replied yet at this stage: Baton generated this reply, because the connection leads back to itself.
+            return add(DomainFailure(reply, remote: target.remote))
+        }
+        var found = DomainFailure(failure, remote: target.remote)
+        found.source = source
+        if failure.stage == .startTLS, let reason = target.tls?.reason, !reason.isEmpty {
+            found.reply = Reply(451, 4, 7, 5, "\(reason) requires authenticated TLS: \(failure.text)")
+        }
+        switch connecting {
+        case .timedOut?, .unreachable?: break
+        default: found.isSilent = false
+        }
+        add(found)
+    }
+}
+
+extension UpstreamConnection {
+    /// Tries a domain's MX hosts by preference (RFC 5321 §5.1). Addresses that were recently unreachable come last.
+    func open(for domain: DirectDomain, _ exchangers: MailExchangers) async {
+        let hosts: [MailHost]
+        switch await exchangers.hosts(of: domain.name) {
+        case .success(let found): hosts = found
+        case .failure(let failure): return directFailure.add(failure)
+        }
+        let policy = domain.isTLSOptional ? nil : await exchangers.policy(of: domain.name, route.upstream)
+        var later: [UpstreamAddresses.Target] = []
+        var left = MailExchangers.maximumAddresses
+        for host in hosts where left > 0 {
+            switch await exchangers.targets(at: host, of: domain, policy, route.upstream) {
+            case .failure(let failure): directFailure.add(failure)
+            case .success(let targets):
+                for target in route.addresses.ordered(targets, for: requestedSource)
+                where left > 0 && route.addresses.mayConnect(to: target.address) {
+                    if exchangers.isSilent(target.address) {
+                        later.append(target)
+                        continue
+                    }
+                    left -= 1
+                    if await tryAddress(target, exchangers) { return }
+                }
+            }
+        }
+        for target in later.prefix(left) {
+            if await tryAddress(target, exchangers) { return }
+        }
+        if directFailure.found == nil, !directFailure.isLocal {
+            let reason = "No address of \(domain) can be reached from the configured source addresses"
+            directFailure.add(DomainFailure(Reply(451, 4, 4, 1, reason)))
+        }
+    }
+
+    /// Tries one address. Returns true if no other is needed: the connection is ready, or no longer wanted.
+    private func tryAddress(_ target: UpstreamAddresses.Target, _ exchangers: MailExchangers) async -> Bool {
+        if isQuitting { return true }
+        directFailure.connecting = nil
+        let mode = target.tls?.mode ?? route.upstream.tls
+        var opening = await open(target, tls: mode)
+        // Opportunistic TLS falls back to plaintext (RFC 7435).
+        if opening == .tlsFailed, mode == .opportunistic, !isQuitting { opening = await open(target, tls: .off) }
+        switch directFailure.connecting {
+        case .timedOut?, .unreachable?: exchangers.markSilent(target.address)
+        default: exchangers.markResponsive(target.address)
+        }
+        if opening == .ready || isQuitting { return true }
+        directFailure.add(
+            failure ?? UpstreamFailure(stage: .connect, text: "\(target.remote): no response"), at: target,
+            from: usedSource)
+        return false
+    }
+}

@@ -1,0 +1,321 @@
+internal import Configuration
+internal import DNS
+internal import EventLoop
+internal import Node
+internal import Platform
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// Finds the MX hosts of recipient domains and their TLS requirements, for upstreams of type `mx`. Confined to the loop.
+///
+/// TLSA records (DANE, RFC 7672) take precedence, then MTA-STS (RFC 8461), then the upstream's `tls` setting.
+final class MailExchangers {
+    struct Settings: Sendable {
+        var dns: Configuration.DNS
+        /// This relay's host names, for detecting mail loops.
+        var own: Set<String>
+        /// This relay's SMTP ports, for detecting connections to itself.
+        var ports: Set<UInt16>
+    }
+
+    /// Limits the addresses tried for one connection, because each may take the whole connect timeout.
+    static let maximumAddresses = 8
+    /// For this long after an address was unreachable, it is tried last.
+    private static let silence = Duration.minutes(5)
+    private static let maximumSilent = 10_000
+    private static let fetchersAtOnce = 16
+
+    private(set) var settings: Settings
+    private let host: NodeHost
+    private var resolver: DNSResolver
+    private var check: Task<Void, Never>?
+    private let policies: STSPolicies
+    /// Threads for the blocking HTTPS requests that fetch MTA-STS policies.
+    private let fetchers = (0..<MailExchangers.fetchersAtOnce).map { _ in WorkThread("policies") }
+    private var silent: [SocketAddress: Instant] = [:]
+
+    init(_ settings: Settings, _ resolver: DNSResolver, host: NodeHost, directory: String) {
+        self.settings = settings
+        self.resolver = resolver
+        self.host = host
+        policies = STSPolicies(loop: host.loop, threads: fetchers, directory: directory)
+        beginCheck()
+    }
+
+    /// - Parameter new: The resolver for changed DNS settings; nil if they are unchanged.
+    func reload(_ settings: Settings, _ new: DNSResolver?) {
+        self.settings = settings
+        guard let new else { return }
+        resolver = new
+        beginCheck()
+    }
+
+    /// Call it after the loop has ended.
+    func stop() {
+        for fetcher in fetchers { fetcher.abandon() }
+    }
+
+    private func beginCheck() {
+        check = nil
+        if settings.dns.settings.trustAnchorFile != nil, !settings.dns.isValidationDemanded {
+            check = host.loop.spawnLocal { await self.checkSignatures() }
+        }
+    }
+
+    /// Falls back to a resolver without DNSSEC validation, and logs it, if the name servers strip signatures. Otherwise
+    /// every signed domain would look forged.
+    private func checkSignatures() async {
+        let validating = resolver
+        do throws(DNSError) {
+            if try await validating.lookUp(".", .mx).isSecure { return }
+        } catch {
+            // Keep validating if a plain query fails too: an outage says nothing about DNSSEC support.
+            guard let plain = try? DNSResolver(DNSSettings(servers: settings.dns.settings.servers), on: host.loop),
+                (try? await plain.lookUp(".", .mx)) != nil,
+                // A reload may have replaced the resolver meanwhile.
+                resolver === validating
+            else { return }
+            resolver = plain
+            host.log("dnssec-unavailable", .warning, [.init("reason", error.description), .init("effect", "no DANE")])
+        }
+    }
+
+    func lookUp(_ name: String, _ type: DNSRecordType) async throws(DNSError) -> DNSAnswer {
+        if let check { await check.value }
+        return try await resolver.lookUp(name, type)
+    }
+
+    /// Tests name resolution for `baton doctor`. The result is true if DNSSEC validation works too.
+    func examine() async -> Result<Bool, DNSError> {
+        do throws(DNSError) {
+            return .success(try await lookUp(".", .mx).isSecure)
+        } catch {
+            return .failure(error)
+        }
+    }
+
+    // MARK: Hosts
+
+    func hosts(of domain: String) async -> Result<[MailHost], DomainFailure> {
+        if domain.hasPrefix("["), domain.hasSuffix("]") {
+            let text = domain.dropFirst().dropLast()
+            guard let address = IPAddress(String(text.hasPrefix("ipv6:") ? text.dropFirst(5) : text)) else {
+                return .failure(DomainFailure(Reply(550, 5, 1, 2, "The domain \(domain) is not a valid IP address")))
+            }
+            return .success([MailHost(name: domain, literal: address)])
+        }
+        guard let name = asciiDomain(domain) else {
+            return .failure(DomainFailure(Reply(550, 5, 1, 2, "\(domain) is not a valid domain name")))
+        }
+        do throws(DNSError) {
+            var random = SystemRandomNumberGenerator()
+            return MailHost.hosts(of: name, try await lookUp(name, .mx), own: settings.own, random: &random)
+        } catch {
+            return .failure(DomainFailure(error))
+        }
+    }
+
+    func policy(of domain: String, _ upstream: Upstream) async -> STSPolicy? {
+        guard upstream.tls != .off, let name = asciiDomain(domain) else { return nil }
+        return await policies.policy(of: name, caFile: upstream.caFile) { [self] (name, type) async throws(DNSError) in
+            try await lookUp(name, type)
+        }
+    }
+
+    // MARK: Addresses
+
+    /// Resolves one MX host's addresses and determines its TLS requirements.
+    func targets(
+        at host: MailHost, of direct: DirectDomain, _ policy: STSPolicy?, _ upstream: Upstream
+    ) async -> Result<[UpstreamAddresses.Target], DomainFailure> {
+        let domain = direct.name
+        var addresses: [IPAddress] = host.literal.map { [$0] } ?? []
+        var isSecure = host.isSecure
+        var canonical: String?
+        var failure: DNSError?
+        for type in [DNSRecordType.a, .aaaa] where host.literal == nil {
+            do throws(DNSError) {
+                let answer = try await lookUp(host.name, type)
+                addresses += answer.addresses.shuffled()
+                isSecure = isSecure && answer.isSecure
+                canonical = answer.canonicalName ?? canonical
+            } catch {
+                failure = error
+            }
+        }
+        if addresses.isEmpty {
+            if let failure { return .failure(DomainFailure(failure)) }
+            let text =
+                host.name == domain ? "has no MX or address record" : "has no MX host with an address: \(host.name)"
+            return .failure(
+                DomainFailure(
+                    Reply(550, 5, host.name == domain ? 1 : 4, host.name == domain ? 2 : 4, "\(domain) \(text)")))
+        }
+        // A local address means a mail loop. Ports other than 25 are exempt, because only tests use them.
+        if upstream.port == 25, let own = addresses.first(where: \.isLocal) {
+            var loop = MailHost.loop(domain)
+            loop.remote = "\(host.name)[\(own)]:25"
+            return .failure(loop)
+        }
+        let tls: TLSPolicy
+        switch await self.tlsPolicy(of: host, canonical, isSecure: isSecure, direct, policy, upstream) {
+        case .success(let found): tls = found
+        case .failure(let failure): return .failure(failure)
+        }
+        return .success(
+            addresses.map {
+                let address = SocketAddress.ip($0, port: upstream.port)
+                return UpstreamAddresses.Target(
+                    address: address, host: host.name, remote: "\(host.name)[\($0)]:\(upstream.port)", tls: tls)
+            })
+    }
+
+    private func tlsPolicy(
+        of host: MailHost, _ canonical: String?, isSecure: Bool, _ domain: DirectDomain, _ policy: STSPolicy?,
+        _ upstream: Upstream
+    ) async -> Result<TLSPolicy, DomainFailure> {
+        guard upstream.tls != .off, host.literal == nil else { return .success(TLSPolicy(mode: upstream.tls)) }
+        if isSecure, !domain.isTLSOptional {
+            // RFC 7672 §2.2.2: look for TLSA records at the CNAME target first, then at the original name.
+            for base in [canonical, host.name].compactMap(\.self) {
+                do throws(DNSError) {
+                    let answer = try await lookUp("_\(upstream.port)._tcp.\(base)", .tlsa)
+                    guard answer.outcome == .found, answer.isSecure else { continue }
+                    return .success(TLSPolicy(answer.tlsaRecords, base: base, domain: domain.name))
+                } catch {
+                    // RFC 7672 §2.1.2: defer, so that an attacker who blocks the lookup cannot force plaintext.
+                    var failure = DomainFailure(error)
+                    failure.reply.enhanced = EnhancedCode(4, 7, 5)
+                    return .failure(failure)
+                }
+            }
+        }
+        if let policy, policy.mode == .enforce {
+            guard policy.names(host.name) else {
+                return .failure(
+                    DomainFailure(Reply(451, 4, 7, 5, "\(host.name) is not in the MTA-STS policy of \(domain)")))
+            }
+            return .success(TLSPolicy(mode: .required, verification: .full, serverName: host.name, reason: "MTA-STS"))
+        }
+        return .success(
+            TLSPolicy(
+                mode: upstream.tls, verification: upstream.tls == .verify ? .full : .none, serverName: host.name,
+                isSecure: host.isSecure))
+    }
+
+    /// Whether a connection leads to one of this relay's own listeners.
+    func isRelay(_ local: SocketAddress, _ target: SocketAddress) -> Bool {
+        local.address == target.address && target.port.map(settings.ports.contains) == true
+    }
+
+    // MARK: Unreachable addresses
+
+    func isSilent(_ address: SocketAddress) -> Bool {
+        silent[address].map { Clock.instant() - $0 < MailExchangers.silence } ?? false
+    }
+
+    func markSilent(_ address: SocketAddress) {
+        if silent.count >= MailExchangers.maximumSilent {
+            let now = Clock.instant()
+            silent = silent.filter { now - $0.value < MailExchangers.silence }
+            if silent.count >= MailExchangers.maximumSilent { silent = [:] }
+        }
+        silent[address] = Clock.instant()
+    }
+
+    func markResponsive(_ address: SocketAddress) { if !silent.isEmpty { silent[address] = nil } }
+
+    // MARK: Diagnostics
+
+    /// One line per MX host of the domain, in the order in which they are tried, or the reason why there is none.
+    func describe(_ domain: String, _ upstream: Upstream) async -> [String] {
+        let hosts: [MailHost]
+        switch await self.hosts(of: domain) {
+        case .success(let found): hosts = found
+        case .failure(let failure): return [failure.reply.description]
+        }
+        let policy = await policy(of: domain, upstream)
+        var lines: [String] = []
+        for host in hosts.prefix(MailExchangers.maximumAddresses) {
+            switch await targets(at: host, of: DirectDomain(domain), policy, upstream) {
+            case .success(let targets):
+                let addresses = targets.map { $0.address.host }.sorted().joined(separator: " ")
+                let tls = targets.first?.tls?.words ?? ""
+                lines.append("\(host.preference) \(host.name) [\(addresses)] TLS \(tls)")
+            case .failure(let failure): lines.append("\(host.preference) \(host.name): \(failure.reply)")
+            }
+        }
+        return lines
+    }
+}
+
+/// The TLS requirements for one MX host.
+struct TLSPolicy: Hashable, Sendable {
+    var mode: Upstream.TLSMode
+    var verification = TLSVerification.none
+    var serverName: String?
+    /// The source of the requirement, `DANE` or `MTA-STS`; empty for the configuration.
+    var reason = ""
+    /// DNSSEC or MTA-STS confirms that the host serves the domain, which REQUIRETLS needs (RFC 8689 §4.2.1).
+    var isSecure: Bool
+
+    init(
+        mode: Upstream.TLSMode, verification: TLSVerification = .none, serverName: String? = nil, reason: String = "",
+        isSecure: Bool = true
+    ) {
+        self.isSecure = isSecure
+        self.mode = mode
+        self.verification = verification
+        self.serverName = serverName
+        self.reason = reason
+    }
+
+    /// DANE always requires encryption, and verification if any TLSA record is usable (RFC 7672 §2.2, §3.2.2).
+    init(_ records: [TLSARecord], base: String, domain: String) {
+        let isUsable = records.contains(where: \.isUsable)
+        self.init(
+            mode: .required,
+            verification: isUsable
+                ? TLSVerification(trust: .records(records), names: [asciiDomain(domain) ?? domain]) : .none,
+            serverName: base, reason: "DANE")
+    }
+
+    var words: String { reason.isEmpty ? mode.rawValue : "\(mode.rawValue) (\(reason))" }
+}
+
+extension DNSAnswer {
+    var tlsaRecords: [TLSARecord] {
+        records.compactMap {
+            guard case .tlsa(let usage, let selector, let matching, let data) = $0 else { return nil }
+            return TLSARecord(usage: usage, selector: selector, matchingType: matching, data: data)
+        }
+    }
+}
+
+extension IPAddress {
+    /// Whether this is a loopback or the unspecified address, both of which reach the local machine.
+    fileprivate var isLocal: Bool {
+        switch self {
+        case .v4(0), .v6(high: 0, low: 0, scope: _): true
+        default: isLoopback
+        }
+    }
+}
+
+extension DomainFailure {
+    /// A DNS error is a transient failure.
+    init(_ error: DNSError) {
+        let isSilent = if case .bogus = error { false } else { true }
+        self.init(Reply(451, 4, 4, 3, error.description), isSilent: isSilent)
+    }
+}
+
+extension MailExchangers.Settings {
+    init(_ configuration: Configuration) {
+        let names = [configuration.smtp.hostname] + configuration.upstreams.compactMap(\.helo)
+        self.init(
+            dns: configuration.dns, own: Set(names.map { $0.lowercased() }),
+            ports: Set(configuration.smtp.listeners.map(\.address.port)))
+    }
+}

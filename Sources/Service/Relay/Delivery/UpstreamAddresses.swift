@@ -1,0 +1,124 @@
+internal import EventLoop
+internal import Primitives
+internal import Routing
+
+/// Resolves an upstream's host names and caches the answers for a minute. The last good answer stays in use while DNS
+/// fails (architecture.md, 'Threads'). Confined to the loop.
+final class UpstreamAddresses {
+    private static let lifetime = Duration.seconds(60)
+
+    struct Target {
+        let address: SocketAddress
+        let host: String
+        /// `host[address]:port`
+        let remote: String
+        /// The TLS requirements of an MX host; nil uses the upstream's settings.
+        var tls: TLSPolicy?
+    }
+
+    struct Source {
+        /// The entry of the `sourceAddresses` setting, as the operator wrote it.
+        let entry: String
+        let address: SocketAddress
+    }
+
+    private struct Answer {
+        var addresses: [SocketAddress]
+        var at: Instant
+    }
+
+    private let upstream: Upstream
+    private let resolver: Resolver
+    private var answers: [String: Answer] = [:]
+    private var turn = 0
+    private let sources: [Source]
+    private var nextSource = 0
+
+    init(_ upstream: Upstream, _ resolver: Resolver) {
+        self.upstream = upstream
+        self.resolver = resolver
+        sources = upstream.sourceAddresses.compactMap { entry in
+            IPAddress(entry).map { Source(entry: entry, address: .ip($0, port: 0)) }
+        }
+    }
+
+    /// The configured addresses in order. The addresses of one host name rotate from call to call.
+    func targets() async -> Result<[Target], ResolveError> {
+        var targets: [Target] = []
+        var failure: ResolveError?
+        turn += 1
+        for text in upstream.addresses {
+            if let address = SocketAddress(text), address.port != nil {
+                targets.append(UpstreamAddresses.target(address, host: address.host))
+                continue
+            }
+            guard let (host, port) = SocketAddress.splitHostPort(text) else { continue }
+            do throws(ResolveError) {
+                let found = try await addresses(of: host, port: port)
+                for index in found.indices {
+                    targets.append(UpstreamAddresses.target(found[(index + turn) % found.count], host: host))
+                }
+            } catch {
+                failure = error
+            }
+        }
+        if targets.isEmpty {
+            return .failure(failure ?? .failed(host: upstream.name, reason: "no usable address"))
+        }
+        return .success(targets)
+    }
+
+    private func addresses(of host: String, port: UInt16) async throws(ResolveError) -> [SocketAddress] {
+        let key = "\(host):\(port)"
+        if let answer = answers[key], Clock.instant() - answer.at < UpstreamAddresses.lifetime {
+            return answer.addresses
+        }
+        do throws(ResolveError) {
+            let found = try await resolver.resolve(host: host, port: port)
+            answers[key] = Answer(addresses: found, at: Clock.instant())
+            return found
+        } catch {
+            guard let old = answers[key] else { throw error }
+            answers[key]?.at = Clock.instant()
+            return old.addresses
+        }
+    }
+
+    /// False if source addresses are configured and none has the target's IP version.
+    func mayConnect(to target: SocketAddress) -> Bool {
+        sources.isEmpty || sources.contains { $0.address.isSameFamily(as: target) }
+    }
+
+    /// Moves the targets that this source address can reach to the front.
+    func ordered(_ targets: [Target], for entry: String?) -> [Target] {
+        guard let source = sources.first(where: { $0.entry == entry })?.address else { return targets }
+        return targets.filter { $0.address.isSameFamily(as: source) }
+            + targets.filter { !$0.address.isSameFamily(as: source) }
+    }
+
+    /// The local address to bind: the preferred one, or else the next in rotation. Nil lets the system choose.
+    func source(for target: SocketAddress, preferring entry: String?) -> Source? {
+        if let preferred = sources.first(where: { $0.entry == entry }), preferred.address.isSameFamily(as: target) {
+            return preferred
+        }
+        for _ in sources.indices {
+            nextSource = (nextSource + 1) % sources.count
+            if sources[nextSource].address.isSameFamily(as: target) { return sources[nextSource] }
+        }
+        return nil
+    }
+
+    private static func target(_ address: SocketAddress, host: String) -> Target {
+        let port = address.port.map { ":\($0)" } ?? ""
+        return Target(address: address, host: host, remote: "\(host)[\(address.host)]\(port)")
+    }
+}
+
+extension SocketAddress {
+    fileprivate func isSameFamily(as other: SocketAddress) -> Bool {
+        switch (address, other.address) {
+        case (.v4, .v4), (.v6, .v6): true
+        default: false
+        }
+    }
+}

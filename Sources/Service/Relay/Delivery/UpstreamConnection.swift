@@ -1,0 +1,434 @@
+internal import Crashes
+internal import Authentication
+internal import EventLoop
+internal import Journal
+internal import Node
+internal import Platform
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// One connection to an upstream. It carries out the actions of its `ClientSession`. Confined to the loop.
+///
+/// Its task connects and logs in, and then only watches deadlines: replies and the node's effects are handled as they
+/// arrive. A second task streams content that must be read from disk.
+final class UpstreamConnection {
+    /// How often the task checks `deadline`, which can change while the task waits.
+    private static let pollInterval = Duration.seconds(1)
+    /// With more recipients than this, each reply counts as progress, so that a long envelope is not mistaken for a stall.
+    private static let fewRecipients = 5
+
+    let id: ConnectionID
+    let route: UpstreamRoute
+    let deliveries: Deliveries
+    private let helo: String
+    /// The recipient domain, if the upstream delivers directly to MX hosts.
+    private let domain: DirectDomain?
+    var directFailure = DirectFailure()
+    /// Entries of `sourceAddresses`: the one that the node asked for, and the one that the last attempt used.
+    var requestedSource: String?
+    private(set) var usedSource: String?
+
+    private(set) var session: ClientSession
+    private(set) var connection: Connection?
+    private var actions: [ClientSession.Action] = []
+    private var performing: [ClientSession.Action] = []
+    private var isPerforming = false
+    var deadline = Instant.distantFuture
+    private var wantsTLS = false
+    var failure: UpstreamFailure?
+    private var login: ClientExchange?
+    private var secret: UpstreamRoute.Secret?
+    /// Set once the connection is ready for mail.
+    private var opened: Opened?
+    /// Edits headers for this upstream. Each message gets its own copy of the editor.
+    private(set) var headerEditor: HeaderEditor?
+    private(set) var isReady = false
+    private var isOver = false
+    private var isDotWithheld = false
+    /// The node already knows that this connection accepts no more transactions.
+    private var isEndReported = false
+    private(set) var isQuitting = false
+    var assigned: [Assigned] = []
+    var dialogue = DialogueRecorder()
+
+    struct Opened {
+        var remote: String
+        /// A description of the TLS session; empty for plaintext.
+        var tls: String
+        var facts: ConnectionFacts
+    }
+
+    /// A transaction that the node has assigned to this connection, and that has no result yet.
+    struct Assigned {
+        let transaction: Transaction
+        /// The journal's `attempt` frame is committed.
+        var isCommitted = false
+        /// The upstream is ready for the content, which is held back until the attempt is committed.
+        var isContentDue = false
+        var isContentSent = false
+    }
+
+    init(_ id: ConnectionID, _ route: UpstreamRoute, _ deliveries: Deliveries, helo: String, for domain: DirectDomain?)
+    {
+        self.id = id
+        self.route = route
+        self.deliveries = deliveries
+        self.helo = helo
+        self.domain = domain
+        session = ClientSession(ClientSession.Configuration(helo: helo))
+    }
+
+    var upstream: String { route.upstream.name }
+
+    // MARK: Effects from the node
+
+    func begin(_ transaction: Transaction) {
+        let mark = Activity.begin("delivery", of: transaction.message)
+        defer { mark.end() }
+        injectTrap(at: "delivery", ifNamedIn: transaction.request.recipients.map(\.bytes))
+        assigned.append(Assigned(transaction: transaction))
+        var request = transaction.request
+        request.downgrade(for: session.capabilities)
+        request.size? += UInt64(head(of: transaction).count + (headerEditor?.growth ?? 0))
+        dialogue.begin(request.id)
+        handle(.begin(request))
+    }
+
+    func attemptCommitted(_ transaction: UInt64) {
+        guard let index = index(transaction) else { return }
+        assigned[index].isCommitted = true
+        if assigned[index].isContentDue { sendContent(transaction) } else { finishIfPermitted(transaction) }
+    }
+
+    func interrupt(_ transaction: UInt64) { handle(.refuseFinalDot(transaction)) }
+
+    func quit() {
+        isQuitting = true
+        isEndReported = true
+        // If the connection is still opening, its task sees the flag and gives up.
+        if isReady { handle(.quit) } else { connection?.close() }
+    }
+
+    func breakOff() {
+        isQuitting = true
+        connection?.close()
+    }
+
+    // MARK: The task
+
+    func run() async {
+        await open()
+        guard isReady, let connection, let opened, !isOver else {
+            connection?.close()
+            guard !isEndReported else { return }
+            if domain != nil, let failure = directFailure.found {
+                return deliveries.host.feed(.domainFailed(id, failure))
+            }
+            let failure = failure ?? UpstreamFailure(stage: .connect, text: "no address could be reached")
+            return deliveries.host.feed(.connectionFailed(id, failure))
+        }
+        headerEditor = route.headerEditor(greeting: session.greeting)
+        // Always report 8BITMIME: content is converted to 7 bits here if the upstream lacks it.
+        var capabilities = session.capabilities
+        capabilities.eightBitMIME = true
+        deliveries.host.feed(.connected(id, capabilities, remote: opened.remote, tls: opened.tls, opened.facts))
+        await converse(on: connection)
+        connection.close()
+        reportEnd()
+    }
+
+    private func reportEnd() {
+        guard !isEndReported else { return }
+        isEndReported = true
+        deliveries.host.feed(.connectionClosed(id))
+    }
+
+    /// Opens a connection, logs in and quits, as a test for `baton doctor`.
+    func examine() async -> Result<Opened, UpstreamFailure> {
+        await open()
+        defer { connection?.close() }
+        guard isReady, let opened else {
+            return .failure(failure ?? UpstreamFailure(stage: .connect, text: "no address could be reached"))
+        }
+        handle(.quit)
+        return .success(opened)
+    }
+
+    /// Tries the upstream's addresses until a connection is ready for mail.
+    private func open() async {
+        if let domain, let exchangers = deliveries.exchangers { return await open(for: domain, exchangers) }
+        let targets: [UpstreamAddresses.Target]
+        switch await route.addresses.targets() {
+        case .success(let found): targets = found
+        case .failure(let error):
+            failure = UpstreamFailure(stage: .connect, text: error.description)
+            return
+        }
+        do throws(UpstreamFailure) {
+            secret = try await route.secret()
+            await open(targets)
+            guard !isReady, !isQuitting, let rejected = secret, failure?.stage == .login, failure?.reply != nil else {
+                return
+            }
+            // A rejected token may have been revoked, or its file replaced.
+            secret = try await route.secret(replacing: rejected)
+            if secret?.text != rejected.text { await open(targets) }
+        } catch {
+            failure = error
+        }
+    }
+
+    private func open(_ targets: [UpstreamAddresses.Target]) async {
+        let mode = route.tls.mode
+        for target in route.addresses.ordered(targets, for: requestedSource) where !isQuitting {
+            login = nil
+            switch await open(target, tls: mode) {
+            case .tlsFailed where mode == .opportunistic:
+                // Opportunistic TLS falls back to plaintext (RFC 7435).
+                _ = await open(target, tls: .off)
+            default: break
+            }
+            if isReady || isQuitting { return }
+        }
+    }
+
+    enum Opening { case ready, failed, tlsFailed }
+
+    func open(_ target: UpstreamAddresses.Target, tls: Upstream.TLSMode) async -> Opening {
+        let upstream = route.upstream
+        let opened: Connection
+        let began = Clock.instant()
+        let source = route.addresses.source(for: target.address, preferring: requestedSource)
+        usedSource = source?.entry
+        do throws(ConnectionError) {
+            opened = try await Connection.connect(
+                to: target.address, from: source?.address, on: deliveries.host.loop,
+                deadline: Clock.instant() + upstream.timeouts.connect)
+            opened.heedsCancellation = false
+            opened.pool = deliveries.pool
+            connection = opened
+            if upstream.implicitTLS { try await encrypt(opened, target) }
+        } catch {
+            connection?.close()
+            failure = UpstreamFailure(stage: .connect, text: "\(target.remote): \(error)")
+            directFailure.connecting = error
+            return .failed
+        }
+        if domain != nil, deliveries.exchangers?.isRelay(opened.local, target.address) == true {
+            opened.close()
+            failure = UpstreamFailure(
+                stage: .connect, reply: MailHost.loop(domain?.name ?? "").reply, text: target.remote)
+            return .failed
+        }
+        let stood = Clock.instant()
+        let mode: ClientSession.TLS =
+            upstream.implicitTLS || tls == .off ? .off : tls == .opportunistic ? .opportunistic : .required
+        session = ClientSession(
+            ClientSession.Configuration(
+                helo: helo, tls: mode, pipelining: upstream.pipelining, chunking: upstream.chunking,
+                mechanisms: route.mechanisms))
+        isOver = false
+        failure = nil
+        dialogue = DialogueRecorder()
+        if upstream.implicitTLS { dialogue.note(UpstreamTLS.words(opened.tls)) }
+        session.start(&actions)
+        perform()
+        while !isReady, !isOver {
+            if wantsTLS {
+                wantsTLS = false
+                do throws(ConnectionError) {
+                    try await encrypt(opened, target)
+                    dialogue.note(UpstreamTLS.words(opened.tls))
+                    handle(.tlsStarted)
+                } catch {
+                    opened.close()
+                    failure = UpstreamFailure(stage: .startTLS, text: "\(target.remote): \(error)")
+                    return .tlsFailed
+                }
+            }
+            await readOnce(opened)
+        }
+        guard isReady else {
+            opened.close()
+            let text = failure?.text ?? ""
+            failure?.text = "\(target.remote): \(text)"
+            return .failed
+        }
+        let facts = ConnectionFacts(
+            connect: stood - began, greeting: Clock.instant() - stood,
+            certificateExpiry: opened.tls?.peerCertificate?.expiry,
+            isVerified: opened.tls?.verified ?? false && target.tls?.isSecure ?? true, source: usedSource)
+        self.opened = Opened(remote: target.remote, tls: UpstreamTLS.words(opened.tls), facts: facts)
+        return .ready
+    }
+
+    private func encrypt(_ connection: Connection, _ target: UpstreamAddresses.Target) async throws(ConnectionError) {
+        guard let client = route.tls.client else { throw .tls("TLS is disabled for this upstream") }
+        try await connection.startTLS(
+            client: client, serverName: target.tls?.serverName ?? route.tls.serverName ?? target.host,
+            verify: target.tls?.verification ?? route.tls.verification,
+            deadline: Clock.instant() + route.upstream.timeouts.command)
+    }
+
+    /// Watches deadlines until the session ends. Replies are handled in the `whenReadable` callback.
+    private func converse(on connection: Connection) async {
+        connection.whenReadable = { [unowned self] in receive(connection) }
+        defer { connection.whenReadable = nil }
+        receive(connection)
+        // Report an unresponsive peer only for a fixed upstream: with direct delivery, it is just one domain's MX host.
+        var watchesSilence = domain == nil
+        if watchesSilence { connection.probeWhileIdle() }
+        while !isOver {
+            let expiry = secret?.expiry ?? .distantFuture
+            await connection.untilClosed(orAt: min(deadline, expiry, Clock.instant() + UpstreamConnection.pollInterval))
+            if !connection.isOpen { receive(connection) }
+            if !isOver, Clock.instant() >= deadline { handleDeadline() }
+            if !isOver, Clock.instant() >= expiry {
+                // An upstream may reject the commands of a session whose access token has expired.
+                secret = nil
+                deliveries.host.feed(.connectionExpired(id))
+            }
+            if watchesSilence, !assigned.isEmpty, connection.isSilent(for: route.upstream.timeouts.connect) {
+                watchesSilence = false
+                deliveries.host.feed(.connectionSilent(id))
+            }
+        }
+    }
+
+    /// Handles an expired deadline: sends the content if it was held back for a commit, and otherwise times out.
+    private func handleDeadline() {
+        guard let due = assigned.first(where: \.isContentDue) else { return handle(.timedOut) }
+        sendContent(due.transaction.request.id, waitsForDisk: false)
+    }
+
+    private func receive(_ connection: Connection) {
+        while !isOver {
+            switch connection.receivePresent() {
+            case .moved: take(connection)
+            case .wouldBlock: return
+            case _ where isDotWithheld: handle(.connectionEnded("the lease ended before the final dot was sent"))
+            case .end: handle(.connectionEnded("closed by the upstream"))
+            case .failed(let error): handle(.connectionEnded(error.description))
+            }
+        }
+        // Report the end now, or the node might assign another message before the task resumes.
+        reportEnd()
+    }
+
+    /// Waits for input or the deadline, and passes the result to the session.
+    private func readOnce(_ connection: Connection) async {
+        do throws(ConnectionError) {
+            let wait = min(deadline, Clock.instant() + UpstreamConnection.pollInterval)
+            guard try await connection.readMore(deadline: wait) else {
+                return handle(.connectionEnded("closed by the upstream"))
+            }
+        } catch .timedOut {
+            if Clock.instant() >= deadline { handle(.timedOut) }
+            return
+        } catch {
+            return handle(.connectionEnded(error.description))
+        }
+        take(connection)
+    }
+
+    /// Passes the received bytes to the session, and carries out the resulting actions.
+    private func take(_ connection: Connection) {
+        let mark = assigned.first.map { Activity.begin("delivery", of: $0.transaction.message) }
+        defer { mark?.end() }
+        connection.input.withUnreadBytes { bytes in
+            dialogue.add(.upstream, bytes)
+            session.receive(bytes, &actions)
+        }
+        connection.input.consumeAll()
+        perform()
+        if let current = assigned.first, !current.isContentSent,
+            current.transaction.request.recipients.count > UpstreamConnection.fewRecipients
+        {
+            deliveries.host.feed(.transactionProgressed(id))
+        }
+    }
+
+    // MARK: Actions
+
+    func handle(_ event: ClientSession.Event) {
+        session.handle(event, &actions)
+        perform()
+    }
+
+    /// Carries out the session's actions in order. Actions that they cause are queued behind them.
+    private func perform() {
+        guard !isPerforming else { return }
+        isPerforming = true
+        while !actions.isEmpty {
+            swap(&actions, &performing)
+            for index in performing.indices {
+                // Swap the action out for a small placeholder, because reading it in place would copy it.
+                var action = ClientSession.Action.close
+                swap(&action, &performing[index])
+                perform(action)
+            }
+            performing.removeAll(keepingCapacity: true)
+        }
+        isPerforming = false
+    }
+
+    private func perform(_ action: consuming ClientSession.Action) {
+        switch action {
+        case .write(let bytes):
+            dialogue.add(bytes, isLogin: session.stage == .login)
+            connection?.write(bytes)
+        case .sendContent(let transaction): sendContent(transaction)
+        case .writeDot(let transaction):
+            dialogue.add(session.endOfContent, isLogin: false)
+            dialogue.dotWritten()
+            // Check the journal's lease when the dot reaches the socket: at the end of the loop's turn, or after slow content.
+            connection?.sendCondition = { [unowned self] instant in
+                isDotWithheld = !deliveries.host.permitsFinalDot(transaction, at: instant)
+                return !isDotWithheld
+            }
+            connection?.write(session.endOfContent)
+            deliveries.host.feed(.dotSent(id))
+        case .startTLS: wantsTLS = true
+        case .authenticate(let mechanism, let challenge): answer(challenge, by: mechanism)
+        case .ready: isReady = true
+        case .wait(let kind):
+            deadline = route.upstream.timeouts.limit(kind).map { Clock.instant() + $0 } ?? .distantFuture
+        case .finished(let result):
+            if let index = index(result.id) { keepDialogue(of: assigned.remove(at: index).transaction, result) }
+            if !result.connectionUsable { isEndReported = true }
+            deliveries.host.feed(.transactionEnded(id, result))
+        case .failed(let failure): self.failure = failure
+        case .close:
+            isOver = true
+            // Closing the connection wakes the task, which then ends.
+            connection?.close()
+        }
+    }
+
+    private func keepDialogue(of transaction: Transaction, _ result: TransactionResult) {
+        guard let words = dialogue.end(result.id) else { return }
+        deliveries.dialogues.keep(
+            words, of: transaction.message, attempt: transaction.attempt, at: upstream, opened?.remote ?? "",
+            isSmooth: result.recipients.allSatisfy { if case .delivered = $0.outcome { true } else { false } })
+    }
+
+    /// Computes the SASL response off the loop, because with SCRAM the upstream chooses the iteration count.
+    private func answer(_ challenge: String?, by mechanism: String) {
+        let exchange = login ?? route.exchange(mechanism, secret)
+        login = exchange
+        deliveries.host.loop.spawnLocal {
+            let (answer, isComplete) = await self.deliveries.host.loginWorker.run {
+                guard let exchange, challenge != nil || exchange.hasInitialResponse else {
+                    return (nil as String?, false)
+                }
+                return (exchange.answer(challenge), exchange.isComplete)
+            }
+            self.handle(.authenticate(answer, isComplete: isComplete))
+        }
+    }
+
+    func index(_ transaction: UInt64) -> Int? {
+        assigned.firstIndex { $0.transaction.request.id == transaction }
+    }
+}

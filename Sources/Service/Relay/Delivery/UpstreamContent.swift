@@ -1,0 +1,112 @@
+internal import Crashes
+internal import EventLoop
+internal import Node
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// Sends a message's content, from memory or piece by piece from disk, and the final dot once the node permits it.
+extension UpstreamConnection {
+    private static let piece = 256 << 10
+    private static let shortContent = 16 << 10
+
+    /// The header field that lets the upstream's feedback events identify the message; empty if none is needed.
+    func head(of transaction: Transaction) -> [UInt8] {
+        guard let feedback = route.upstream.feedback else { return [] }
+        return Array((feedback.form.field(naming: transaction.message) ?? "").utf8)
+    }
+
+    func sendContent(_ transaction: UInt64, waitsForDisk: Bool = true) {
+        guard let index = index(transaction), let connection else { return }
+        let mark = Activity.begin("delivery", of: assigned[index].transaction.message)
+        defer { mark.end() }
+        let content = assigned[index].transaction.content
+        // The final dot must wait for the attempt's commit. Short content waits too, so both go out in one write.
+        assigned[index].isContentDue =
+            waitsForDisk && !assigned[index].isCommitted && content.count <= UpstreamConnection.shortContent
+            && content.isInMemory
+        if assigned[index].isContentDue { return }
+        let outgoing = OutgoingContent(
+            isSevenBit: assigned[index].transaction.request.needsSevenBit(for: session.capabilities),
+            isChunked: session.sendsChunks,
+            under: head(of: assigned[index].transaction), editor: headerEditor)
+        guard content.isInMemory else {
+            let scope = ActivityScope(Activity.current)
+            deliveries.host.loop.spawnLocal {
+                await scope.run { await self.streamContent(transaction, content, outgoing, connection) }
+            }
+            return
+        }
+        for run in content.runs {
+            if let slice = content.inMemory(run) { outgoing.write(slice, to: connection) }
+        }
+        contentSent(transaction, outgoing, connection)
+    }
+
+    private func contentSent(_ transaction: UInt64, _ outgoing: OutgoingContent, _ connection: Connection) {
+        guard let index = index(transaction) else { return }
+        outgoing.finish(on: connection)
+        assigned[index].isContentSent = true
+        dialogue.note("the message")
+        handle(.contentSent(transaction, chunks: outgoing.chunkCount))
+        finishIfPermitted(transaction)
+    }
+
+    /// Once the attempt is committed and the content is sent, asks the node for permission to write the final dot.
+    func finishIfPermitted(_ transaction: UInt64) {
+        guard let index = index(transaction), assigned[index].isCommitted, assigned[index].isContentSent else { return }
+        handle(
+            deliveries.host.permitsFinalDot(transaction) ? .permitFinalDot(transaction) : .refuseFinalDot(transaction))
+    }
+
+    /// Streams content from disk, with at most one piece in memory besides the connection's output queue.
+    private func streamContent(
+        _ transaction: UInt64, _ content: ContentReference, _ outgoing: OutgoingContent, _ connection: Connection
+    ) async {
+        await deliveries.host.written(content)
+        guard index(transaction) != nil else { return }
+        for run in content.runs {
+            if let slice = content.inMemory(run) {
+                outgoing.write(slice, to: connection)
+                continue
+            }
+            var done = 0
+            while done < Int(run.count), index(transaction) != nil {
+                let count = min(UpstreamConnection.piece, Int(run.count) - done)
+                let offset = run.offset + UInt64(done)
+                let files = deliveries.files
+                let piece = await deliveries.reader.run { files.read(content.journal, at: offset, count: count) }
+                guard index(transaction) != nil else { return }
+                guard case .success(let piece) = piece else {
+                    if case .failure(let error) = piece, let index = index(transaction) {
+                        let message = assigned[index].transaction.message
+                        deliveries.host.feed(.unreadable(content.journal, message, reason: error.description))
+                    }
+                    // Closing the connection is the only way to abort a partly sent message.
+                    return handle(.refuseFinalDot(transaction))
+                }
+                outgoing.write(piece[...], to: connection)
+                done += count
+                guard await flushed(connection) else { return }
+            }
+        }
+        contentSent(transaction, outgoing, connection)
+    }
+
+    /// Waits for the output to drain. Returns false after a timeout or a connection error.
+    private func flushed(_ connection: Connection) async -> Bool {
+        do throws(ConnectionError) {
+            try await connection.flush(deadline: Clock.instant() + route.upstream.timeouts.data)
+            // The timeout restarts with each piece that the upstream accepts.
+            deadline = Clock.instant() + route.upstream.timeouts.data
+            deliveries.host.feed(.transactionProgressed(id))
+            return true
+        } catch .timedOut {
+            handle(.timedOut)
+        } catch {
+            // If the connection is still open, the reader handles the end, after any last reply of the upstream.
+            if !connection.isOpen { handle(.connectionEnded(error.description)) }
+        }
+        return false
+    }
+}

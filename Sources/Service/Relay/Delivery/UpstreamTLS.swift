@@ -1,0 +1,35 @@
+internal import EventLoop
+internal import Routing
+
+/// An upstream's TLS settings. A reload rebuilds them, so new connections use changed certificates, CAs and pins.
+struct UpstreamTLS: Sendable {
+    let mode: Upstream.TLSMode
+    let serverName: String?
+    let verification: TLSVerification
+    /// Nil if TLS is off.
+    let client: TLSClientContext?
+
+    init(_ upstream: Upstream) throws(TLSConfigurationError) {
+        mode = upstream.tls
+        serverName = upstream.serverName
+        let trust: TLSVerification.Trust = upstream.tls == .verify ? .authorities : .anyone
+        verification = TLSVerification(trust: trust, publicKeys: upstream.publicKeyPins)
+        if upstream.tls == .off, !upstream.implicitTLS {
+            client = nil
+        } else {
+            client = try TLSClientContext(
+                authorityFile: upstream.tls == .verify || upstream.kind == .mx ? upstream.caFile : nil,
+                certificate: upstream.ownCertificate)
+        }
+    }
+
+    /// Describes a TLS session for the operator: `TLSv1.3, TLS_AES_256_GCM_SHA384, verified`.
+    static func words(_ info: TLSInfo?) -> String {
+        guard let info else { return "" }
+        let words = [
+            info.protocolVersion, info.cipher, info.verified ? "verified" : "not verified",
+            info.resumed ? "resumed" : nil,
+        ]
+        return words.compactMap { $0 }.joined(separator: ", ")
+    }
+}

@@ -1,0 +1,113 @@
+internal import EventLoop
+internal import EventStore
+internal import Logging
+internal import MailEvents
+internal import MailHistory
+internal import Node
+internal import Platform
+internal import Primitives
+internal import SQLiteDatabase
+internal import Synchronization
+
+/// Reads the committed frames of the journals that this node owns, and stores their events (`events.md`, 'Collection').
+// Sendable: `readers` is confined to `thread`.
+final class EventCollector: @unchecked Sendable {
+    private static let interval = 0.5
+    /// How long a failing event store is retried before events are dropped. Uncollected journals would otherwise fill the disk.
+    private static let patience = Duration.seconds(30)
+
+    private unowned let host: NodeHost
+    private let log: EventLog
+    private let erasures: Erasures
+    private let thread = WorkThread("events")
+    private let sleeper = Sleeper("event-timer")
+    private let isCurrent = Atomic(false)
+    private var readers: [JournalID: JournalEventReader] = [:]
+
+    init(_ host: NodeHost, _ log: EventLog, erasures: Erasures) {
+        (self.host, self.log, self.erasures) = (host, log, erasures)
+    }
+
+    /// Sets whether this node has caught up with its peers' event logs, which record how far each journal's previous owner
+    /// collected. Until then, collection pauses for at most `patience`, to avoid storing those events twice.
+    func setCurrent(_ value: Bool) { isCurrent.store(value, ordering: .relaxed) }
+
+    func stop() { thread.stop() }
+
+    /// Returns when its task is cancelled.
+    func run() async {
+        let host = host
+        var failingSince: Instant?
+        var lastCurrent = Clock.instant()
+        while !Task.isCancelled {
+            if isCurrent.load(ordering: .relaxed) { lastCurrent = Clock.instant() }
+            var hasMore = false
+            if isCurrent.load(ordering: .relaxed) || Clock.instant() - lastCurrent > EventCollector.patience {
+                let journals = await host.loop.perform { () -> [(id: JournalID, epoch: UInt64, range: Range<UInt64>)] in
+                    host.eventHost?.followWebhooks()
+                    return host.isStopped ? [] : host.borrow { $0.journalsToCollect() }
+                }
+                await thread.run {
+                    [self, epochs = Dictionary(uniqueKeysWithValues: journals.map { ($0.id, $0.epoch) })] in
+                    readers = readers.filter { epochs[$0.key] == $0.value.epoch }
+                }
+                for (id, epoch, range) in journals where !range.isEmpty && !Task.isCancelled {
+                    let end = await collect(id, epoch, range, host, &failingSince)
+                    host.loop.post { _ in host.feed(.eventsCollected(id, upTo: end)) }
+                    hasMore = hasMore || end < range.upperBound
+                }
+            }
+            if !hasMore { await sleeper.sleep(seconds: EventCollector.interval) }
+        }
+    }
+
+    /// Stores the next batch of a journal's events, and returns the offset reached.
+    private func collect(
+        _ id: JournalID, _ epoch: UInt64, _ range: Range<UInt64>, _ host: NodeHost, _ failingSince: inout Instant?
+    ) async -> UInt64 {
+        var cursor: UInt64 = 0
+        // The cursor is the journal offset up to which events are stored. If it is unreadable, some are merely stored twice.
+        if await thread.run({ [self] in readers[id] == nil }), case .success(let stored) = await log.cursor(of: id) {
+            cursor = stored
+        }
+        let policy = JournalEventReader.Policy(
+            webhooks: log.webhooks, reportingUpstreams: host.eventSettings.withLock { $0.reportingUpstreams },
+            quarantine: host.quarantine)
+        let read = await thread.run { [self, cursor, files = host.disk.files] () -> JournalEventReader.Step in
+            var reader = readers.removeValue(forKey: id) ?? JournalEventReader(id, epoch: epoch, stored: cursor)
+            defer { readers[id] = reader }
+            guard let file = files[id] else { return .init(end: range.upperBound) }
+            do throws(DatabaseError) { try erasures.load() } catch {
+                return .init(end: reader.position, failure: error.description)
+            }
+            return reader.read(file, upTo: range.upperBound, policy)
+        }
+        if let failure = read.failure {
+            host.log.log("events-failed", .warning, [.init("reason", failure)])
+            await sleeper.sleep(seconds: 5)
+        }
+        if read.lostBytes > 0 {
+            log.noteLoss(of: max(1, Int(read.lostBytes / 4096)), "journal \(id) is damaged (the number is an estimate)")
+        }
+        guard !read.events.isEmpty else { return read.end }
+        var isStoredHere = false
+        while !Task.isCancelled {
+            let isOverdue = failingSince.map { Clock.instant() - $0 > EventCollector.patience } ?? false
+            let result = await log.append(
+                isStoredHere ? [] : read.events, cursor: (id, read.end),
+                within: isOverdue ? .milliseconds(100) : .seconds(2))
+            switch result {
+            case .success(true):
+                failingSince = nil
+                return read.end
+            case .success(false): isStoredHere = true
+            case .failure(let error) where isOverdue && !isStoredHere:
+                log.noteLoss(of: read.events.count, error.description)
+            case .failure: if !isOverdue { await sleeper.sleep(seconds: 1) }
+            }
+            if isOverdue { return read.end }
+            failingSince = failingSince ?? Clock.instant()
+        }
+        return range.lowerBound
+    }
+}

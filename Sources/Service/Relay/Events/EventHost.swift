@@ -1,0 +1,234 @@
+internal import Cluster
+internal import Configuration
+internal import EventLoop
+package import EventStore
+internal import FoundationEssentials
+internal import Logging
+package import MailEvents
+internal import MailHistory
+internal import Node
+internal import Platform
+internal import Primitives
+internal import Routing
+internal import SQLiteDatabase
+internal import Store
+internal import Submission
+internal import Synchronization
+
+/// Runs the event log on a node, once cluster version 2 is active: its replication, the collector, the webhooks' senders and
+/// the upkeep (`events.md`).
+// Sendable: the properties without a lock are confined to the loop.
+package final class EventHost: @unchecked Sendable {
+    /// Nodes announce by gossip whether they can send to webhooks.
+    private static let gossipKey = "webhooks"
+
+    package let log: EventLog
+    private unowned let host: NodeHost
+    private let directory: String
+    private let collector: EventCollector
+    private let sleeper = Sleeper("event-upkeep")
+    private let senders = Mutex<[String: (webhook: Webhook, sender: WebhookSender, task: Task<Void, Never>)]>([:])
+    private let senderNames = Mutex<[String]>([])
+    private let webhookProblems = Mutex<[Problem]>([])
+    private var tasks: [Task<Void, Never>] = []
+    private var recordChanges: UInt64?
+    /// The peers whose event logs this process has caught up with at least once.
+    private var fetched: Set<String> = []
+    private var isAnnounced = false
+
+    init(_ host: NodeHost, directory: String, erasures: Erasures) {
+        (self.host, self.directory) = (host, directory)
+        let (loop, writer) = (host.loop, host.log)
+        let environment = Store.Environment(
+            now: { Clock.now() },
+            send: { [weak host] bytes, name in loop.post { [weak host] _ in host?.send(bytes, on: .events, to: name) }
+            },
+            changed: { [weak host] entries in
+                let collections = Set(entries.lazy.filter { !$0.value.isEmpty }.map(\.collection))
+                loop.post { [weak host] _ in host?.eventHost?.wakeSenders(of: collections) }
+            },
+            failed: { writer.log("store-failed", .error, [.init("reason", $0)]) })
+        let store = Store(directory: directory, peers: host.peerNames, overwrites: true, environment)
+        log = EventLog(store, directory: directory, erasures: erasures, quarantine: host.quarantine)
+        collector = EventCollector(host, log, erasures: erasures)
+    }
+
+    func start() {
+        let (host, store) = (host, log.store)
+        followWebhooks()
+        host.loop.spawnLocal {
+            repeat {
+                await store.tick(peers: host.peerNames)
+                self.followWebhooks()
+                self.review()
+            } while await host.pause(StoreHost.tickInterval)
+        }
+        tasks = [
+            Task(executorPreference: TaskPool.shared) { [collector] in await collector.run() },
+            Task(executorPreference: TaskPool.shared) { [self, host] in await keepUp(host) },
+        ]
+    }
+
+    /// Call it after the loop has stopped.
+    func stop() {
+        for task in tasks + senders.withLock({ $0.values.map(\.task) }) { task.cancel() }
+        collector.stop()
+        log.index.stop()
+        log.store.stop()
+    }
+
+    // MARK: Webhooks
+
+    /// Starts and ends senders to match the cluster's records.
+    func followWebhooks() {
+        let changes = host.borrow { $0.recordChanges(ofKind: Node.webhookKind) }
+        guard changes != recordChanges else { return }
+        recordChanges = changes
+        let webhooks = host.borrow { $0.records(prefix: Webhook.recordPrefix, at: Clock.now()) }.compactMap {
+            Webhook($0)
+        }
+        log.webhooks = webhooks
+        let writer = host.log
+        let environment = WebhookSender.Environment(
+            node: host.borrow { $0.replica.node }, senders: { [self] in senderNames.withLock { $0 } },
+            failed: { writer.log("webhook-failed", .warning, [.init("webhook", $0), .init("reason", $1)]) },
+            dropped: { writer.log("webhook-dropped", .error, [.init("webhook", $0), .init("events", String($1))]) })
+        senders.withLock { [log] senders in
+            for (backlog, old) in senders where !webhooks.contains(old.webhook) {
+                old.task.cancel()
+                senders[backlog] = nil
+            }
+            for webhook in webhooks where senders[webhook.backlog] == nil {
+                let sender = WebhookSender(webhook, log, environment)
+                senders[webhook.backlog] = (
+                    webhook, sender, Task(executorPreference: TaskPool.shared) { await sender.run() }
+                )
+            }
+        }
+    }
+
+    private func wakeSenders(of collections: Set<String>) {
+        senders.withLock { senders in for name in collections { senders[name]?.sender.wake() } }
+    }
+
+    private var livePeers: Set<String> { Set(host.livePeers.map(\.node)) }
+
+    /// Enables event collection and webhooks once this node has caught up with its peers' event logs, so as not to redo their work.
+    private func review() {
+        let (status, live) = (log.store.status, livePeers)
+        fetched.formUnion(status.caughtUp)
+        let isCurrent = live.isSubset(of: fetched) && 2 * (live.count + 1) > host.peerNames.count + 1
+        collector.setCurrent(isCurrent)
+        log.flush()
+        let canSend = isCurrent && status.writeFailure == nil && status.readFailure == nil
+        if canSend != isAnnounced { host.feed(.describe(EventHost.gossipKey, canSend ? [1] : [])) }
+        isAnnounced = canSend
+        guard !log.webhooks.isEmpty else { return }
+        let others = host.borrow { node in
+            node.live(at: Clock.now()).filter {
+                live.contains($0.node) && node.says(EventHost.gossipKey, of: $0) == [1]
+            }
+        }
+        let names = canSend ? Set(others.map(\.node) + [host.borrow { $0.replica.node }]).sorted() : []
+        senderNames.withLock { $0 = names }
+    }
+
+    // MARK: Upkeep
+
+    private func keepUp(_ host: NodeHost) async {
+        while !Task.isCancelled {
+            var isBusy = false
+            let settings = host.eventSettings.withLock { $0.limits }
+            // Use at most a tenth of the disk, because the queue has priority.
+            let room = min(settings.maximumSize.bytes, DiskSpace(at: directory).map { $0.total.bytes / 10 } ?? .max)
+            do throws(DatabaseError) {
+                try await reviewWebhooks()
+                isBusy = try await log.trim(retention: settings.retention, maximumSize: room)
+                try await log.index.catchUp()
+            } catch {
+                // The store and the index keep their last failure, which `status` shows.
+                host.log.log("events-failed", .warning, [.init("reason", error.description)])
+                await sleeper.sleep(seconds: 30)
+            }
+            if !isBusy { await sleeper.sleep(seconds: 1) }
+        }
+    }
+
+    private func reviewWebhooks() async throws(DatabaseError) {
+        var found: [Problem] = []
+        for webhook in log.webhooks {
+            let (state, due) = try await log.state(of: webhook)
+            if let problem = Problem(webhook, state, due: due, at: Clock.wall()) { found.append(problem) }
+        }
+        webhookProblems.withLock { [found] in $0 = found }
+    }
+
+    func describe(in status: inout NodeStatus) {
+        let (stored, live) = (log.store.status, livePeers)
+        if !live.isSubset(of: fetched) || !live.isDisjoint(with: stored.backlog.keys) { status.isStoreCurrent = false }
+        status.problems += webhookProblems.withLock { $0 } + stored.damaged.map(Problem.storeDamaged)
+        if let failure = stored.readFailure ?? stored.writeFailure ?? log.index.health.failure {
+            status.problems.append(
+                Problem(
+                    .databaseFailed, severity: .warning, summary: failure.description,
+                    effect: "this node may not record events, or report opens and clicks",
+                    baton: "accepts and delivers mail as usual, and keeps trying",
+                    you: "check the file's permissions and the free space: df -h"))
+        }
+        if case (let count, let last?) = log.losses, Clock.instant() - last.at < .days(1) {
+            status.problems.append(
+                Problem(
+                    .eventsLost, severity: .warning, summary: "\(count) events could not be stored: \(last.reason)",
+                    effect: "webhooks, feeds and reports lack them", baton: "accepts and delivers mail as usual",
+                    you: "check the disk: df -h"))
+        }
+    }
+}
+
+extension Webhook {
+    package static let recordPrefix = Node.webhookKind + "/"
+
+    /// Nil for a record that this version does not understand.
+    init?(_ record: ClusterRecord) {
+        guard let webhook = try? JSONDecoder().decode(Webhook.self, from: Data(record.value)) else { return nil }
+        self = webhook
+    }
+}
+
+extension Problem {
+    fileprivate init?(_ webhook: Webhook, _ state: WebhookState, due: WallTime?, at now: WallTime) {
+        func age(_ milliseconds: Int64?) -> Duration? { milliseconds.map { now - WallTime(milliseconds: $0) } }
+        let summary: String
+        if let due, let failing = age(state.failingSince), failing > .seconds(5) || now - due > .seconds(5) {
+            summary = "the webhook \(webhook.name) is failing: \(state.lastError ?? "")"
+        } else if let due, now - due > .minutes(1) {
+            summary = "the webhook \(webhook.name) is more than a minute behind"
+        } else if age(state.lastDrop) ?? .days(1) < .days(1) {
+            summary = "\(state.dropped) events for the webhook \(webhook.name) were dropped"
+        } else {
+            return nil
+        }
+        self.init(
+            .webhookFailing, severity: .warning, subject: webhook.name, summary: summary,
+            effect: "the application gets its events late, or not at all; mail is not affected",
+            baton: "retries each event for 3 days",
+            you: "baton webhook list · baton webhook test \(webhook.name.shellQuoted)")
+    }
+}
+
+struct EventSettings: Sendable {
+    var limits = Configuration.Events()
+    /// The upstreams whose reports decide whether mail was delivered.
+    var reportingUpstreams: Set<String> = []
+    var isTrackingOn = false
+    var recipients = RecipientPolicy()
+
+    init() {}
+
+    init(_ configuration: Configuration) {
+        limits = configuration.events
+        reportingUpstreams = Set(configuration.upstreams.filter { $0.feedback != nil }.map(\.name))
+        isTrackingOn = configuration.tracking.url != nil
+        recipients = configuration.recipients
+    }
+}

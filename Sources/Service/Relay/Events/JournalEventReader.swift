@@ -1,0 +1,153 @@
+internal import Crashes
+internal import Journal
+internal import MailEvents
+internal import Node
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// Turns the frames of one journal into events, a step at a time. It blocks.
+struct JournalEventReader {
+    struct Policy: Sendable {
+        var webhooks: [Webhook]
+        var reportingUpstreams: Set<String>
+        var quarantine: QuarantinedItems
+    }
+
+    struct Step: Sendable {
+        var events: [MailEvent] = []
+        var end: UInt64
+        /// The error of a failed read, which the next step retries.
+        var failure: String?
+        /// Damaged bytes that were skipped.
+        var lostBytes: UInt64 = 0
+    }
+
+    private struct Enough: Error {}
+
+    private static let eventsPerStep = 10_000
+    /// After this many failed reads at one offset, the rest of the step's frames are skipped.
+    private static let attempts = 6
+
+    let epoch: UInt64
+    private(set) var position: UInt64 = 0
+    private let journal: JournalID
+    /// The journal's previous owner stored the events up to this offset. Earlier frames are read only to fill `accepts`.
+    private let stored: UInt64
+    /// The journal range of the accept frame of each message that may still have outcomes.
+    private var accepts: [MessageID: Range<UInt64>] = [:]
+    /// A cache of the messages from this step and the previous one, since most outcomes follow soon after acceptance.
+    private var recent: [MessageID: AcceptedMessage] = [:]
+    private var older: [MessageID: AcceptedMessage] = [:]
+    private var failures = 0
+
+    init(_ journal: JournalID, epoch: UInt64, stored: UInt64) {
+        (self.journal, self.epoch, self.stored) = (journal, epoch, stored)
+    }
+
+    mutating func read(_ file: OpenJournal, upTo end: UInt64, _ policy: Policy) -> Step {
+        (older, recent) = (recent, [:])
+        var step = Step(end: end)
+        // Skip the compacted range, which had no events left to collect.
+        if position < file.layout.tail {
+            position = file.layout.stored(position..<file.layout.tail + 1)[0].range.lowerBound
+        }
+        do {
+            let scan = try scanJournal(
+                journal, from: min(position, end), length: end, afterDamage: .stop, window: 1 << 20,
+                read: { try file.read(at: $0, count: $1) },
+                frame: { frame in
+                    // Track quarantined messages too, because they produce events again after their release.
+                    if case .accept(let accept) = frame.record, accept.concerns == nil {
+                        accepts[accept.id] = frame.offset..<frame.end
+                    }
+                    try policy.quarantine.read(frame.record.message, stage: "events") {
+                        injectTrap(at: "events", ifNamedIn: frame.acceptedRecipients)
+                        step.events += try events(of: frame, in: file, policy)
+                    }
+                    position = frame.end
+                    if step.events.count >= JournalEventReader.eventsPerStep { throw Enough() }
+                })
+            if scan.end < end {
+                step.failure = "journal \(journal): \(scan.damage?.description ?? "its frames end early")"
+            }
+        } catch {
+            if !(error is Enough) { step.failure = "\(error)" }
+        }
+        failures = step.failure == nil ? 0 : failures + 1
+        if failures >= JournalEventReader.attempts {
+            (step.lostBytes, position, failures) = (end - min(end, position), end, 0)
+        }
+        step.end = min(position, end)
+        return step
+    }
+
+    private mutating func events(of frame: ScannedFrame, in file: OpenJournal, _ policy: Policy) throws -> [MailEvent] {
+        func events(of command: CommandRecord, isCancellation: Bool) throws -> [MailEvent] {
+            guard frame.offset >= stored, let message = try message(command.message, in: file, policy) else {
+                return []
+            }
+            return message.events(of: command, isCancellation: isCancellation)
+        }
+        switch frame.record {
+        case .cancel(let command): return try events(of: command, isCancellation: true)
+        case .hold(let command): return try events(of: command, isCancellation: command.removal != nil)
+        case .release(let command): return try events(of: command, isCancellation: false)
+        case .accept(let accept) where accept.concerns == nil:
+            guard frame.offset >= stored, let message = try message(of: frame, in: file, policy) else { return [] }
+            recent[accept.id] = message
+            return message.acceptedEvents
+        case .outcome(let outcome) where frame.offset >= stored:
+            guard let message = try message(outcome.message, in: file, policy) else { return [] }
+            let isFinal = outcome.results.allSatisfy { [.delivered, .failed, .expired].contains($0.status) }
+            let own = outcome.results.count { $0.recipient < message.recipients.count }
+            if isFinal, own == message.recipients.count { accepts[outcome.message] = nil }
+            return message.events(
+                of: outcome, isReported: policy.reportingUpstreams.contains(outcome.upstream),
+                cause: MailEvent.Cause.init)
+        case .checkpoint(let retained):
+            let retained = Set(retained)
+            accepts = accepts.filter { retained.contains($0.key) }
+            return []
+        default: return []
+        }
+    }
+
+    private func message(_ id: MessageID, in file: OpenJournal, _ policy: Policy) throws -> AcceptedMessage? {
+        if let known = recent[id] ?? older[id] { return known }
+        guard let place = accepts[id] else { return nil }
+        var found: AcceptedMessage?
+        _ = try scanJournal(
+            journal, from: place.lowerBound, length: place.upperBound, afterDamage: .stop,
+            read: { try file.read(at: $0, count: $1) }, frame: { found = try message(of: $0, in: file, policy) })
+        return found
+    }
+
+    /// Nil if no webhook covers the message and it did not request events.
+    private func message(of frame: ScannedFrame, in file: OpenJournal, _ policy: Policy) throws -> AcceptedMessage? {
+        guard case .accept(let accept) = frame.record else { return nil }
+        let webhooks = policy.webhooks.lazy.filter { [user = accept.user] in $0.covers(user: user) }
+        guard !webhooks.isEmpty || !StoredField.events.values(in: accept.headerFields).isEmpty else { return nil }
+        return AcceptedMessage(
+            accept, start: webhooks.contains(where: \.format.echoesHeaders) ? try file.start(of: frame) : [])
+    }
+}
+
+extension MailEvent.Cause {
+    fileprivate init(_ result: Journal.RecipientResult) {
+        let text = String(decoding: result.reply, as: UTF8.self)
+        if !result.isSuppressed {
+            self.init(bounce: text, code: Int(result.code), enhanced: result.enhanced)
+        } else if result.reply == Unsubscription.refusal.text {
+            self = .unsubscribe
+        } else {
+            self = text.contains(bytes: "(\(Suppression.Cause.complaint.words))") ? .complaint : .suppression
+        }
+    }
+
+    init(bounce text: String, code: Int?, enhanced: String) {
+        let found = ReplyClassifier.standard.classify(
+            code: code, enhanced: enhanced, text: text, provider: nil, stage: nil)
+        self = found.replyClass == .badRecipient || found.replyClass == .badDomain ? .hard : .soft
+    }
+}

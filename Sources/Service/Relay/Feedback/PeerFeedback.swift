@@ -1,0 +1,108 @@
+internal import Feedback
+internal import FoundationEssentials
+internal import Primitives
+internal import SMTP
+
+/// The feedback protocol between nodes. `match` asks whether a node knows the message or the event; `record` asks it to store
+/// events.
+enum PeerFeedback {
+    enum Verb: String, Codable { case match, record }
+
+    struct Question: Codable {
+        var verb: Verb
+        var upstream: String
+        var source: String
+        var events: [WireEvent]
+        /// The original message's header as the report returned it, for the bounce to the sender.
+        var header: String
+        /// The text of a plain bounce, which the bounce to the sender quotes. Version 0.1.0 neither sends nor reads it.
+        var quote: String?
+    }
+
+    enum Knowledge: String, Codable {
+        /// The responding node sent the message.
+        case own
+        /// The responding node has a replica of the message's journal.
+        case copy
+        case none
+    }
+
+    struct Match: Codable {
+        var knowledge: Knowledge
+        var isHeard: Bool
+    }
+
+    struct Answer: Codable {
+        /// The response to `match`, with one entry per event.
+        var matches: [Match]?
+        var taken: Taken?
+    }
+
+    static let batch = 50
+    /// The maximum size of an encoded question, leaving room for the request's header.
+    static let maximumBytes = PeerQuestions.part - 1024
+
+    static func encode(_ value: some Encodable) -> [UInt8] {
+        (try? JSONEncoder().encode(value)).map { Array($0) } ?? []
+    }
+
+    static func decode<Value: Decodable>(_ bytes: [UInt8], as: Value.Type = Value.self) -> Value? {
+        try? JSONDecoder().decode(Value.self, from: Data(bytes))
+    }
+}
+
+struct WireEvent: Codable {
+    var kind: String
+    var recipient: String
+    var remoteID: String
+    var messageID: String
+    /// Older nodes omit this field.
+    var sentID: String?
+    var tagMessage: String?
+    var tagRecipient: Int?
+    var eventID: String
+    var at: Int64?
+    var code: Int?
+    var enhanced: String?
+    var text: String
+    var remoteHost: String
+    /// Older nodes omit this field.
+    var isOnlyRecorded: Bool?
+
+    init(_ event: ReportedEvent) {
+        kind = event.kind.rawValue
+        recipient = event.recipient
+        remoteID = event.remoteID
+        messageID = event.messageID
+        sentID = event.sentID?.description
+        tagMessage = event.tag?.message.description
+        tagRecipient = event.tag?.recipient
+        eventID = event.eventID
+        at = event.at?.milliseconds
+        code = event.code
+        enhanced = event.enhanced?.description
+        text = event.text
+        remoteHost = event.remoteHost
+        isOnlyRecorded = event.isOnlyRecorded ? true : nil
+    }
+
+    /// Nil for a kind that this version does not know.
+    func event(upstream: String) -> ReportedEvent? {
+        guard let kind = FeedbackKind(rawValue: kind) else { return nil }
+        var event = ReportedEvent(kind, recipient: recipient)
+        event.remoteID = remoteID
+        event.messageID = messageID
+        event.sentID = sentID.flatMap { ULID(text: $0) }.map(MessageID.init)
+        if let id = tagMessage.flatMap({ ULID(text: $0) }) {
+            event.tag = EnvelopeTags.Tag(message: MessageID(id), recipient: tagRecipient, upstream: upstream)
+        }
+        event.eventID = eventID
+        event.at = at.map { WallTime(milliseconds: $0) }
+        event.code = code
+        event.enhanced = enhanced.flatMap { EnhancedCode(leading: $0.utf8) }
+        event.text = text
+        event.remoteHost = remoteHost
+        event.isOnlyRecorded = isOnlyRecorded ?? false
+        return event
+    }
+}

@@ -1,0 +1,72 @@
+internal import EventLoop
+internal import Feedback
+internal import Primitives
+package import SMTP
+
+extension NodeHost {
+    package var reportDomain: String? { feedback?.settings.withLock { $0.domain } }
+
+    package func receive(report content: [UInt8], _ envelope: Envelope) async -> Reply {
+        guard let address = envelope.recipients.first, let desk = feedback else { return .onlyReports }
+        guard case .valid(let tag)? = desk.tags?.read(address, at: Clock.wall()) else { return .noSuchReportAddress }
+        // Parsed off the loop, because the client controls how long that takes.
+        let report = await reader.run {
+            ReceivedReport(message: DotStuffing.unstuffed(content), hasNullSender: envelope.reversePath == nil)
+        }
+        guard let report else { return .onlyReports }
+        if report.kind == .informational {
+            log.log(
+                "feedback-ignored", .info,
+                [.init("id", "\(tag.message)"), .init("upstream", tag.upstream), .init("type", report.feedbackType)])
+        } else if let reason = await desk.record(report, about: tag).tryAgain {
+            return Reply(451, 4, 3, 0, "The report cannot be recorded now: \(reason)")
+        }
+        return Reply(250, 2, 0, 0, "Ok: report recorded")
+    }
+
+    package func reportAddressReply(for address: Address) -> Reply? {
+        if case .valid? = feedback?.tags?.read(address, at: Clock.wall()) { return nil }
+        return .noSuchReportAddress
+    }
+}
+
+extension FeedbackDesk {
+    fileprivate func record(_ report: ReceivedReport, about tag: EnvelopeTags.Tag) async -> Taken {
+        func record(_ recipients: [ReceivedReport.Recipient]) async -> Taken {
+            await self.record(
+                recipients.compactMap { report.event(for: $0, tag) }, upstream: tag.upstream, source: "report",
+                header: report.originalHeader, quote: report.plain?.quote)
+        }
+        guard tag.recipient == nil else { return await record(report.soleRecipient.map { [$0] } ?? []) }
+        let taken = await record((report.plain?.mentioned ?? report.recipients).filter { !$0.address.isEmpty })
+        guard let plain = report.plain, taken.new + taken.known == 0, taken.tryAgain == nil else { return taken }
+        // The report names none of the recipients, but the sender must still be notified of the failure.
+        return await record([plain.summary])
+    }
+}
+
+extension ReceivedReport {
+    /// The outcome of a transaction with one recipient, whom the report may name by a forwarding address or not at all.
+    fileprivate var soleRecipient: Recipient? {
+        if let plain { return plain.summary }
+        guard kind == .complaint, recipients.isEmpty else { return recipients.first { $0.kind != nil } }
+        var anonymous = Recipient()
+        anonymous.kind = .complained
+        return anonymous
+    }
+
+    fileprivate func event(for recipient: Recipient, _ tag: EnvelopeTags.Tag) -> ReportedEvent? {
+        guard let kind = recipient.kind else { return nil }
+        var event = ReportedEvent(kind, recipient: String(decoding: recipient.address, as: UTF8.self))
+        event.tag = tag
+        // An id without the address lets every node recognize a repeated report, even one that names another address.
+        if let index = tag.recipient { event.eventID = "\(tag.message)/\(index)/\(kind.rawValue)" }
+        event.code = recipient.code
+        event.enhanced = recipient.status
+        event.text = kind == .complained ? feedbackType : String(decoding: recipient.text, as: UTF8.self)
+        event.remoteHost = recipient.remoteHost
+        // Free text is too uncertain to suppress an address or to lower an upstream's reputation.
+        event.isOnlyRecorded = plain != nil && recipient.code == nil
+        return event
+    }
+}

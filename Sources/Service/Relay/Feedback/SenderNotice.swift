@@ -1,0 +1,94 @@
+internal import EventLoop
+internal import Feedback
+internal import Logging
+internal import Node
+internal import Primitives
+internal import SMTP
+internal import Submission
+
+/// A bounce for a failure reported after the 250. The envelope sender was replaced, so only Baton can notify the original sender.
+struct SenderNotice: Sendable {
+    var record: FeedbackRecord
+    var envelope: SentHistory.Envelope
+    var sender: Address
+    /// The original message's header as the report returned it; empty if it was not returned.
+    var header: [UInt8]
+    /// The text of a plain bounce.
+    var quote: String?
+
+    func report(_ id: MessageID, _ settings: FeedbackSettings, _ signer: Signer) -> IncomingMessage {
+        let hasReply = record.code != nil || quote == nil
+        let reply = hasReply ? Reply(record.code ?? 550, record.enhanced, text: record.text) : nil
+        var recipient = DeliveryReport.Recipient(
+            Address(parsed: record.recipient), .refused, reply: reply,
+            remote: record.remoteHost.isEmpty ? record.upstream : record.remoteHost, lastAttempt: record.at)
+        var header = header
+        if header.isEmpty, !envelope.messageIDField.isEmpty {
+            header = Array("Message-ID: ".utf8) + envelope.messageIDField + Array("\r\n".utf8)
+        }
+        let asked = envelope.options(of: record.recipient)
+        recipient.original = asked.originalRecipient
+        let from = settings.bounces.from ?? "postmaster@\(settings.hostname)"
+        var notice = DeliveryReport(
+            id: id, date: record.heard, from: Address(parsed: Array(from.utf8)), to: sender,
+            reportingHost: settings.hostname, originalID: record.message, arrival: envelope.accepted,
+            recipients: [recipient], original: .header(header))
+        notice.envelopeID = envelope.options.envelopeID
+        notice.quote = quote ?? ""
+        notice.hold = envelope.options.hold
+        let content = notice.content()
+        var report = Envelope(
+            reversePath: nil, recipients: [sender], body: content.body, smtputf8: content.smtputf8)
+        report.options.priority = envelope.options.priority
+        if envelope.options.tls == .required { report.options.tls = .required }
+        var summary = ContentSummary()
+        summary.size = UInt64(content.bytes.count)
+        summary.hasEightBit = content.body == .eightBit
+        var digest = signer.digest
+        digest?.append(content.bytes)
+        return IncomingMessage(
+            id: id, envelope: report, content: .inline(content.bytes), summary: summary, digest: digest,
+            client: "baton",
+            origin: .report)
+    }
+}
+
+extension FeedbackDesk {
+    func start(with host: NodeHost, _ pipeline: Pipeline) {
+        let loop = host.loop
+        start(
+            Outlets(
+                learn: { event in loop.post { _ in host.feed(.feedback(event)) } },
+                tellSender: { [self] notice in
+                    let settings = settings.withLock { $0 }
+                    return await withUnsafeContinuation { continuation in
+                        loop.spawn { _ in
+                            let report = notice.report(host.allotMessageID(), settings, pipeline.signer)
+                            if case .queued = await report.submit(to: pipeline, at: Clock.wall()) {
+                                continuation.resume(returning: true)
+                            } else {
+                                continuation.resume(returning: false)
+                            }
+                        }
+                    }
+                },
+                log: { record in host.log.log("feedback", .info, record.fields) },
+                publish: { await host.recordEvents($0) },
+                complained: { [mail = host.mail] in mail?.complained($0, by: $1) }))
+    }
+}
+
+extension FeedbackRecord {
+    /// The log fields, whose keys are stable and match those of other log lines.
+    fileprivate var fields: [LogWriter.Field] {
+        var fields: [LogWriter.Field] = [
+            .init("id", message.description), .init("to", String(decoding: recipient, as: UTF8.self)),
+            .init("upstream", upstream), .init("event", kind.rawValue), .init("by", source),
+        ]
+        if let code { fields.append(.init("code", "\(code)")) }
+        if let enhanced { fields.append(.init("enhanced", enhanced.description)) }
+        if !text.isEmpty { fields.append(.init("reply", String(decoding: text, as: UTF8.self))) }
+        if !remoteHost.isEmpty { fields.append(.init("remote", remoteHost)) }
+        return fields
+    }
+}

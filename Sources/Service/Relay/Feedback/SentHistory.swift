@@ -1,0 +1,133 @@
+internal import Crashes
+internal import Feedback
+internal import Journal
+internal import Logging
+internal import MailHistory
+internal import Platform
+internal import Primitives
+internal import Routing
+internal import SMTP
+internal import Synchronization
+
+/// Blocking reads of journals and trace files, to rebuild the feedback index after a restart and to find senders.
+struct SentHistory: Sendable {
+    struct Envelope: Sendable {
+        var accepted: WallTime
+        var reversePath: Address?
+        var recipients: [[UInt8]]
+        var messageIDField: [UInt8]
+        var options: EnvelopeOptions
+        var user = ""
+        fileprivate let indices: [String: Int]
+    }
+
+    let directory: DataDirectory
+    let quarantine: QuarantinedItems
+    let log: LogWriter
+
+    /// Finds a message's envelope in its journal, or in all journals if that is unknown. A scan is acceptable because a journal has
+    /// at most 64 MiB, and only failures at upstreams with a tagged sender need it.
+    func envelope(of message: MessageID, in journal: JournalID?) -> Envelope? {
+        for (id, path) in files() where journal == nil || id == journal {
+            // Ids are ordered by time, and a journal that was opened after the message was accepted cannot contain it.
+            if journal == nil, id.ulid > message.ulid { continue }
+            var found: Envelope?
+            scan(id, path) { frame in
+                switch frame.record {
+                case .accept(let record) where record.id == message: found = Envelope(record)
+                case .outcome(let record):
+                    if let notice = record.notice, notice.id == message { found = Envelope(notice) }
+                default: break
+                }
+                return found == nil
+            }
+            if let found { return found }
+        }
+        return nil
+    }
+
+    /// Visits each delivery to these upstreams after `since`, in journal order.
+    func deliveries(
+        at upstreams: Set<String>, since: WallTime, isOver: () -> Bool,
+        _ visit: (SentIndex.Sent, _ recipient: [UInt8], OutcomeRecord, Journal.RecipientResult, _ messageID: [UInt8]) ->
+            Void
+    ) {
+        for (id, path) in files() {
+            guard !isOver() else { return }
+            var writer = ""
+            var messages: [MessageID: (recipients: [[UInt8]], messageID: [UInt8], user: String)] = [:]
+            scan(id, path) { frame in
+                switch frame.record {
+                case .open(let record): writer = record.origin.node
+                case .takeover(let record): writer = record.owner.node
+                case .accept(let record): messages[record.id] = (record.recipients, record.messageIDField, record.user)
+                case .outcome(let record):
+                    if let notice = record.notice { messages[notice.id] = (notice.recipients, [], "") }
+                    guard record.time > since, upstreams.contains(record.upstream),
+                        let message = messages[record.message]
+                    else { return true }
+                    for result in record.results where result.status == .delivered {
+                        guard Int(result.recipient) < message.recipients.count else { continue }
+                        let sent = SentIndex.Sent(
+                            message: record.message, journal: id, recipient: Int(result.recipient), at: record.time,
+                            isOwn: writer == directory.replica.node, user: message.user)
+                        visit(sent, message.recipients[sent.recipient], record, result, message.messageID)
+                    }
+                default: break
+                }
+                return true
+            }
+        }
+    }
+
+    private func files() -> [(JournalID, String)] {
+        do {
+            return try History.files(in: directory).flatMap { journal, paths in paths.map { (journal, $0) } }
+        } catch {
+            log.historyFailed(error)
+            return []
+        }
+    }
+
+    private struct Enough: Error {}
+
+    private func scan(_ journal: JournalID, _ path: String, _ visit: (ScannedFrame) -> Bool) {
+        // A journal that was retired after it was listed has a trace file by now.
+        let kept = "\(directory.historyPath)/\(journal).journal"
+        do {
+            guard let file = try History.open(path) ?? History.open(kept) else { return }
+            try scanHistory(of: journal, in: file) { frame in
+                if quarantine.read(frame.record.message, stage: "history", { visit(frame) }) == false { throw Enough() }
+            }
+        } catch {
+            if !(error is Enough) { log.historyFailed(error) }
+        }
+    }
+}
+
+extension SentHistory.Envelope {
+    init(_ record: AcceptRecord) {
+        accepted = record.time
+        reversePath = record.reversePath.flatMap { Erasures.isMarked($0) ? nil : Address(parsed: $0) }
+        recipients = record.recipients
+        messageIDField = record.messageIDField
+        options = record.options
+        user = record.user
+        indices = Dictionary(recipients.enumerated().map { (String(lowercasing: $1[...]), $0) }, uniquingKeysWith: min)
+    }
+
+    /// Whether the message has this recipient, ignoring case.
+    func has(_ recipient: [UInt8]) -> Bool { index(of: recipient) != nil }
+
+    /// Whether the sender wants a failure notice for this recipient, or for any recipient if this one is unknown.
+    func wantsFailureNotice(for recipient: [UInt8]) -> Bool {
+        (index(of: recipient).map { [$0] } ?? Array(recipients.indices))
+            .contains { options.recipient($0).wants(.failure) }
+    }
+
+    func options(of recipient: [UInt8]) -> RecipientOptions {
+        index(of: recipient).map { options.recipient($0) } ?? RecipientOptions()
+    }
+
+    private func index(of recipient: [UInt8]) -> Int? { indices[String(lowercasing: recipient[...])] }
+}

@@ -1,0 +1,186 @@
+internal import EventLoop
+internal import MailHistory
+package import Primitives
+
+/// The SMTP transcript of one attempt, without content and secrets: the connection's start, then MAIL to the last reply.
+package struct Dialogue: Hashable, Sendable {
+    package enum Speaker: UInt8, Hashable, Sendable { case baton, upstream, note }
+
+    package struct Line: Hashable, Sendable {
+        package var time: WallTime
+        package var speaker: Speaker
+        /// The line without its CRLF.
+        package var text: String
+    }
+
+    package var upstream: String
+    /// `host[address]:port`.
+    package var remote: String
+    package var attempt: UInt32
+    package var lines: [Line]
+
+    /// Replaces the lines that quote an erased address with a marker. `time` is when the message was accepted.
+    func redacted(_ erasures: Erasures, at time: WallTime) -> Dialogue {
+        var dialogue = self
+        for index in lines.indices where erasures.isQuoted(in: lines[index].text, at: time) {
+            dialogue.lines[index].text = Erasures.marker
+        }
+        return dialogue
+    }
+}
+
+/// Records a connection's SMTP transcript. It runs for every message, so it stores raw bytes and leaves parsing to the reader.
+struct DialogueRecorder {
+    private var opening: [UInt8] = []
+    private var words: [UInt8] = []
+    /// The offset in `words` of each unfinished transaction, oldest first.
+    private var begun: [(transaction: UInt64, place: Int)] = []
+    private var hasBegun = false
+    /// Whether the oldest transaction's final dot was sent. Everything recorded before that belongs to the oldest transaction.
+    private var isDotWritten = false
+
+    /// Caps the transcript's size, in case a server sends endless replies.
+    private static let limit = 32 << 10
+
+    mutating func add(_ speaker: Dialogue.Speaker, _ bytes: UnsafeRawBufferPointer) {
+        let room = DialogueRecorder.limit - (hasBegun ? words.count : opening.count)
+        guard bytes.count > 0, room > 0 else { return }
+        let kept = UnsafeRawBufferPointer(rebasing: bytes[..<min(room, bytes.count)])
+        if hasBegun {
+            DialogueRecorder.write(speaker, kept, to: &words)
+        } else {
+            DialogueRecorder.write(speaker, kept, to: &opening)
+        }
+    }
+
+    mutating func note(_ text: String) {
+        var text = text
+        text.withUTF8 { add(.note, UnsafeRawBufferPointer($0)) }
+    }
+
+    /// Records bytes sent to the upstream. For a login, only the mechanism's name is recorded.
+    mutating func add(_ bytes: [UInt8], isLogin: Bool) {
+        guard isLogin else { return bytes.withUnsafeBytes { add(.baton, $0) } }
+        let words = bytes.split(separator: 0x20)
+        let isCommand = words.first?.elementsEqual("AUTH".utf8) == true && words.count > 1
+        note(
+            isCommand
+                ? "AUTH \(String(decoding: words[1].prefix { $0 > 0x20 }, as: UTF8.self))" : "AUTH continuation")
+    }
+
+    mutating func begin(_ transaction: UInt64) {
+        hasBegun = true
+        begun.append((transaction, words.count))
+    }
+
+    /// Marks the final dot, where the transcript of a pipelined next transaction begins.
+    mutating func dotWritten() {
+        skipOldest()
+        isDotWritten = true
+    }
+
+    private mutating func skipOldest() { if !isDotWritten, begun.count > 1 { begun[1].place = words.count } }
+
+    /// Removes and returns a transaction's transcript; nil if the transaction never began.
+    mutating func end(_ transaction: UInt64) -> Dialogues.Words? {
+        guard let index = begun.firstIndex(where: { $0.transaction == transaction }) else { return nil }
+        skipOldest()
+        if index == 0 { isDotWritten = false }
+        let place = begun.remove(at: index).place
+        let ended = words.withUnsafeBytes { Array(copying: $0[place...]) }
+        // Keep the next transaction's commands, which may have been sent already.
+        let next = begun.first?.place ?? words.count
+        words.removeFirst(next)
+        for index in begun.indices { begun[index].place -= next }
+        return Dialogues.Words(opening: opening, transaction: ended)
+    }
+
+    private static func write(_ speaker: Dialogue.Speaker, _ bytes: UnsafeRawBufferPointer, to words: inout [UInt8]) {
+        let time = Clock.wall().milliseconds.littleEndian
+        words.makeRoom(for: 13 + bytes.count)
+        words.append(addingCapacity: 13 + bytes.count) { output in
+            output.withUnsafeMutableBufferPointer { buffer, initialized in
+                let room = UnsafeMutableRawBufferPointer(
+                    rebasing: UnsafeMutableRawBufferPointer(buffer)[initialized...])
+                room.storeBytes(of: time, as: Int64.self)
+                room.storeBytes(of: UInt32(bytes.count).littleEndian, toByteOffset: 8, as: UInt32.self)
+                room[12] = speaker.rawValue
+                UnsafeMutableRawBufferPointer(rebasing: room[13...]).copyMemory(from: bytes)
+                initialized += 13 + bytes.count
+            }
+        }
+    }
+}
+
+/// Recent transcripts, in memory. Failed attempts have their own buffer, so that they last longer. Confined to the loop.
+struct Dialogues {
+    struct Words {
+        var opening: [UInt8]
+        var transaction: [UInt8]
+    }
+
+    private struct Kept {
+        var message: MessageID
+        var attempt: UInt32
+        var upstream: String
+        var remote: String
+        var words: Words
+    }
+
+    private struct Memory {
+        var kept = Deque<Kept>()
+        var size = 0
+    }
+
+    /// The size of each buffer in bytes, enough for about ten thousand transcripts.
+    static let limit = 4 << 20
+
+    private var smooth = Memory()
+    private var refused = Memory()
+
+    mutating func keep(
+        _ words: Words, of message: MessageID, attempt: UInt32, at upstream: String, _ remote: String, isSmooth: Bool
+    ) {
+        let kept = Kept(message: message, attempt: attempt, upstream: upstream, remote: remote, words: words)
+        if isSmooth { Dialogues.add(kept, to: &smooth) } else { Dialogues.add(kept, to: &refused) }
+    }
+
+    private static func add(_ one: Kept, to memory: inout Memory) {
+        memory.kept.append(one)
+        memory.size += one.words.transaction.count
+        while memory.size > limit, let oldest = memory.kept.popFirst() {
+            memory.size -= oldest.words.transaction.count
+        }
+    }
+
+    func of(_ message: MessageID) -> [Dialogue] {
+        var found: [Dialogue] = []
+        for memory in [smooth, refused] {
+            for index in 0..<memory.kept.count where memory.kept[index].message == message {
+                let one = memory.kept[index]
+                found.append(
+                    Dialogue(
+                        upstream: one.upstream, remote: one.remote, attempt: one.attempt,
+                        lines: Dialogues.lines(one.words.opening) + Dialogues.lines(one.words.transaction)))
+            }
+        }
+        return found.sorted { $0.attempt < $1.attempt }
+    }
+
+    private static func lines(_ words: [UInt8]) -> [Dialogue.Line] {
+        var lines: [Dialogue.Line] = []
+        var reader = ByteReader(words)
+        while let milliseconds: Int64 = try? reader.read(), let count: UInt32 = try? reader.read(),
+            let number: UInt8 = try? reader.read(), let speaker = Dialogue.Speaker(rawValue: number),
+            let bytes = try? reader.readBytes(count: Int(count))
+        {
+            for line in String(decoding: bytes, as: UTF8.self).unicodeScalars.split(whereSeparator: {
+                $0 == "\r" || $0 == "\n"
+            }) {
+                lines.append(
+                    Dialogue.Line(time: WallTime(milliseconds: milliseconds), speaker: speaker, text: String(line)))
+            }
+        }
+        return lines
+    }
+}

@@ -1,0 +1,214 @@
+internal import Crashes
+internal import EventLoop
+internal import Glibc
+internal import Journal
+internal import Logging
+internal import MailHistory
+internal import Platform
+package import Primitives
+
+/// Manages trace files, which preserve the history of finished messages when their journal is compacted or deleted. They have the
+/// journal's frames and format without content (`TraceFilter`), so one scanner reads both. Their age and size are limited.
+package final class History: Sendable {
+    package struct Limits: Hashable, Sendable {
+        package var age = Duration.days(7)
+        package var size = ByteCount.gibibytes(1)
+        package init() {}
+    }
+
+    private let drafts: TraceDrafts
+    private let directory: DataDirectory
+    private let limits: Limits
+    private let erasures: Erasures
+    private let quarantine: QuarantinedItems
+    private let keepsSubjects: @Sendable () -> Bool
+    private let log: LogWriter
+
+    init(
+        directory: DataDirectory, limits: Limits, erasures: Erasures, drafts: TraceDrafts, quarantine: QuarantinedItems,
+        log: LogWriter,
+        keepsSubjects: @escaping @Sendable () -> Bool
+    ) {
+        self.directory = directory
+        self.limits = limits
+        self.erasures = erasures
+        self.drafts = drafts
+        self.quarantine = quarantine
+        self.keepsSubjects = keepsSubjects
+        self.log = log
+    }
+
+    // MARK: Writing, on the background thread
+
+    func filter(for source: OpenJournal) -> TraceFilter {
+        log.catchingHistoryFailure { try erasures.load() }
+        return TraceFilter(erasures: erasures, subjectsFrom: keepsSubjects() ? source : nil, quarantine: quarantine)
+    }
+
+    /// Writes the trace file of a journal that is about to be deleted.
+    func keep(_ journal: JournalID, _ file: OpenJournal) {
+        let draft = drafts.take(journal)
+        log.catchingHistoryFailure {
+            let hasParts = try file.layout.tail > 0 || files().contains { $0.hasPrefix("\(journal).0") }
+            if try hasParts || !keepExtract(journal, file, continuing: draft) { try keepLastPart(journal, file) }
+        }
+        bound()
+    }
+
+    /// Writes the whole trace as one file. Returns false if the journal has a checkpoint: only a `HistoryPart` keeps frame offsets.
+    private func keepExtract(_ journal: JournalID, _ file: OpenJournal, continuing draft: TraceDraft?) throws -> Bool {
+        var (extract, filter, hasCheckpoint) = (Extract(journal: journal), filter(for: file), false)
+        var start: (offset: UInt64, epoch: UInt64) = (0, 0)
+        // Drafts are not redacted, so use one only if no erasure can apply to it.
+        if let draft, draft.hasSubjects == keepsSubjects(), !erasures.mayCover(draft.oldestMessage) {
+            (extract, start) = (draft.extract, (draft.end, draft.epoch))
+        }
+        var unconfirmed = UnconfirmedAccepts()
+        try scanHistory(of: journal, in: file.file, from: start.offset, epoch: start.epoch) { frame in
+            unconfirmed.add(frame, traceSize: extract.bytes.count)
+            if case .checkpoint = frame.record { hasCheckpoint = true }
+            if !hasCheckpoint, let record = try filter.record(of: frame) { try extract.add(record, of: frame) }
+        }
+        guard !hasCheckpoint else { return false }
+        let bytes = unconfirmed.first.map { Array(extract.bytes[..<$0.traceSize]) } ?? extract.bytes
+        try writeFile("\(journal).journal", in: directory.historyPath, bytes)
+        return true
+    }
+
+    /// Writes the last `HistoryPart` of a compacted journal, whose trace is spread over several files.
+    private func keepLastPart(_ journal: JournalID, _ file: OpenJournal) throws {
+        var (part, filter) = (HistoryPart.Writer(journal, after: 0), filter(for: file))
+        var (end, unconfirmed) = (UInt64(0), UnconfirmedAccepts())
+        try scanHistory(of: journal, in: file.file) { frame in
+            unconfirmed.add(frame, traceSize: part.size)
+            if let record = try filter.record(of: frame) { try part.add(record, of: frame) }
+            end = frame.end
+        }
+        if let first = unconfirmed.first { part.truncate(to: first.traceSize) }
+        try part.write(end: unconfirmed.first?.offset ?? end, in: directory)
+    }
+
+    // MARK: Erasure, on the background thread
+
+    /// The names of each journal's trace files, oldest first. Deletes the files that a crash left half written.
+    func filesToRedact() throws -> [JournalID: [String]] {
+        for name in try directoryEntries(directory.historyPath) where name.hasSuffix(".journal.new") {
+            try removeFile(at: "\(directory.historyPath)/\(name)")
+        }
+        var names: [JournalID: [String]] = [:]
+        for name in try files().sorted() {
+            if let id = ULID(text: name.prefix { $0 != "." }) { names[JournalID(id), default: []].append(name) }
+        }
+        return names
+    }
+
+    /// Rewrites those of a journal's trace files that have erased data, or damage that could hide some.
+    func redact(_ journal: JournalID, _ names: [String]) throws {
+        // All parts share one filter, since an outcome can be in a later part than its accept.
+        var filter = TraceFilter(erasures: erasures)
+        for name in names {
+            guard let file = try History.open("\(directory.historyPath)/\(name)") else { continue }
+            let isExtract = name == "\(journal).journal"
+            var (extract, part) = (Extract(journal: journal), HistoryPart.Writer(journal, after: 0))
+            try scanHistory(of: journal, in: file) { frame in
+                guard let record = try filter.record(of: frame) else { return }
+                if isExtract { try extract.add(record, of: frame) } else { try part.add(record, of: frame) }
+            }
+            let bytes = isExtract ? extract.bytes : part.bytes
+            if try file.read(at: 0, count: bytes.count + 1) != bytes {
+                try rewriteFile(name, in: directory.historyPath, bytes)
+            }
+        }
+    }
+
+    // MARK: Limits
+
+    /// Deletes the oldest trace files beyond the age and size limits.
+    func bound() { log.catchingHistoryFailure(dropOldest) }
+
+    private func dropOldest() throws {
+        var left = limits.size.bytes
+        let oldest = Clock.wall() + (Duration.zero - limits.age)
+        for name in try files().sorted(by: >) {
+            let path = directory.historyPath + "/" + name
+            var status = stat()
+            guard stat(path, &status) == 0 else { continue }
+            let size = UInt64(status.st_size)
+            if size > left || WallTime(milliseconds: 0) + .seconds(status.st_mtim.tv_sec) < oldest {
+                try removeFile(at: path)
+                left = size > left ? 0 : left
+            } else {
+                left -= size
+            }
+        }
+    }
+
+    private func files() throws -> [String] {
+        try directoryEntries(directory.historyPath).filter { $0.hasSuffix(".journal") }
+    }
+
+    // MARK: Reading
+
+    /// Nil if the file was retired or has expired since it was listed.
+    static func open(_ path: String) throws(FileError) -> OpenFile? {
+        do throws(FileError) {
+            return try OpenFile(path, .read)
+        } catch {
+            guard error.code == ENOENT else { throw error }
+            return nil
+        }
+    }
+
+    /// Builds a message's trace from the local files; nil if none mentions it, or the deadline passes. It blocks.
+    func trace(_ id: MessageID, until end: Instant = .distantFuture) -> Trace? {
+        var builder = TraceBuilder(id, node: directory.replica.node)
+        var files: [(journal: JournalID, paths: [String])] = []
+        log.catchingHistoryFailure { files = try History.files(in: directory) }
+        for (journal, paths) in files {
+            // A journal opened after the message was accepted has it only if it was moved there from a damaged journal.
+            guard journal.ulid < id.ulid || !builder.isFound else { break }
+            // Search newest first: the newest file with the message's `accept` frame has all of its frames.
+            for path in paths.reversed() {
+                guard Clock.instant() < end else { return nil }
+                var (next, redaction) = (builder, FrameRedaction(erasures))
+                next.begin(journal)
+                log.catchingHistoryFailure {
+                    guard let file = try History.open(path) else { return }
+                    try scanHistory(of: journal, in: file) { original in
+                        var frame = original
+                        // Redact while reading, so that an erasure takes effect before the files are rewritten.
+                        if frame.record.messages.contains(id) { frame.record = redaction.redacted(frame.record) }
+                        next.add(frame)
+                    }
+                }
+                guard next.home == journal else { continue }
+                builder = next
+                break
+            }
+        }
+        return builder.finish()
+    }
+
+    /// The files that hold each journal's frames, oldest first: the parts that compaction left, then the journal or its extract.
+    static func files(in directory: DataDirectory) throws -> [(journal: JournalID, paths: [String])] {
+        // List the journals first, so that one deleted meanwhile appears among the trace files.
+        let journals = try directory.journals()
+        let names = try directoryEntries(directory.historyPath)
+        var paths = Dictionary(grouping: HistoryPart.all(among: names, in: directory), by: \.journal)
+            .mapValues { $0.map(\.path) }
+        for journal in journals { paths[journal, default: []].append(directory.journalPath(journal)) }
+        for name in names where name.hasSuffix(".journal") {
+            if let id = ULID(text: name.dropLast(8)) { paths[JournalID(id)] = [directory.historyPath + "/" + name] }
+        }
+        return paths.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
+    }
+}
+
+extension LogWriter {
+    func historyFailed(_ error: any Error) { log("history-failed", .warning, [.init("reason", "\(error)")]) }
+
+    /// Logs errors instead of throwing, because a history failure must not stop the queue.
+    func catchingHistoryFailure(_ work: () throws -> Void) {
+        do { try work() } catch { historyFailed(error) }
+    }
+}

@@ -1,0 +1,79 @@
+internal import EventLoop
+package import MailHistory
+internal import Platform
+internal import Primitives
+
+/// A summary of a node's history, which peers fetch before they compare the history day by day.
+package struct HistoryOverview: Codable, Sendable {
+    /// A change stamp for each day's file. Peers need not compare a day again while its stamp stays the same.
+    package var stamps: [Int: String]
+    /// See `CopyPlan.Inventory.reading`.
+    package var reading: [String: Int]
+}
+
+/// This node's side of copying history between nodes, which `HistoryReplicator.swift` directs.
+extension HistoryFollower {
+    package func overview() async -> Result<HistoryOverview, DatabaseError> {
+        await export { [self] history throws(DatabaseError) in
+            var reading: [String: Int] = [:]
+            if writerFailure == nil, !upkeep.isDiskFull { reading = try history.progress(of: journalsOnDisk()) }
+            return HistoryOverview(stamps: try history.stamps, reading: reading)
+        }
+    }
+
+    /// Reads on a thread of its own, so that searches do not queue behind a copy.
+    package func export<Value: Sendable>(
+        _ work: @escaping @Sendable (MailHistory) throws(DatabaseError) -> Value
+    ) async -> Result<Value, DatabaseError> {
+        await exports.run { [history] in Result { () throws(DatabaseError) in try work(history) } }
+    }
+
+    package func wantsRows(of day: Int) async -> Bool {
+        await exports.run { [self] in
+            day >= firstDay && !upkeep.pressure.drops(day: day, today: MailHistory.day(of: Clock.wall()))
+        }
+    }
+
+    package func store(_ rows: SegmentRows, day: Int) async -> Result<Void, DatabaseError> {
+        await change { [self] writer throws(DatabaseError) in
+            try writing(writer).store(rows, day: day, withSubjects: currentLimits.hasSubjects)
+        }
+    }
+
+    /// - Parameter quarantines: `condition.quarantines` before the rows were stored.
+    package func store(
+        _ totals: [SegmentTotals], day: Int, hasRows: Bool, quarantines: Int
+    ) async -> Result<Void, DatabaseError> {
+        await change { [self] writer throws(DatabaseError) in
+            // If a damaged file was set aside meanwhile, the rows may be gone. Skip the totals, so that they are copied again.
+            guard condition.quarantines == quarantines else { return }
+            try writing(writer).close(day: day)
+            try history.store(totals, day: day, isExpired: day < firstDay, hasRows: hasRows)
+            if !hasRows, day >= firstDay { upkeep.dropped("mail-\(MailHistory.date(of: day)).db", .disk) }
+        }
+    }
+
+    package func add(_ erasures: [Erasures.Entry]) async -> Result<Void, DatabaseError> {
+        await change { [upkeep] _ throws(DatabaseError) in try upkeep.add(erasures) }
+    }
+
+    package func markSwept(_ erasures: Set<Erasures.Entry>) async -> Result<Void, DatabaseError> {
+        await change { [history] _ throws(DatabaseError) in try history.erasures.markSwept(erasures) }
+    }
+
+    package func markReplaced(_ file: QuarantinedFile) async -> Result<Void, DatabaseError> {
+        await change { [upkeep] _ throws(DatabaseError) in try upkeep.markReplaced(file) }
+    }
+
+    private func writing(_ writer: HistoryWriter?) throws(DatabaseError) -> HistoryWriter {
+        if upkeep.isDiskFull { throw .unavailable("the disk has less free space than node.minimumFree") }
+        guard let writer else { throw writerFailure ?? .unavailable("the history is not open yet") }
+        return writer
+    }
+
+    private func journalsOnDisk() throws(DatabaseError) -> Set<JournalID> {
+        let retired = try history.fileNames().filter { $0.hasSuffix(".journal") }
+        let live = try DatabaseError.wrapping { try directory.journals() }
+        return Set(live + retired.compactMap { ULID(text: $0.dropLast(8)).map(JournalID.init) })
+    }
+}

@@ -1,0 +1,255 @@
+internal import Crashes
+internal import CLinux
+internal import Configuration
+internal import EventLoop
+internal import Glibc
+internal import Logging
+package import MailHistory
+internal import Node
+internal import Platform
+package import Primitives
+internal import Routing
+internal import Synchronization
+
+/// Runs the message history's threads: one of the lowest priority that records committed frames, and one for searches
+/// (`architecture.md`, 'History'). The queue does not depend on either.
+package final class HistoryFollower: Sendable {
+    /// Seconds between reads.
+    private static let pause = 1.0
+
+    /// A search that waits until the history is up to date.
+    private final class Waiter: Sendable {
+        private let continuation: Mutex<UnsafeContinuation<Void, Never>?>
+
+        init(_ continuation: UnsafeContinuation<Void, Never>) { self.continuation = Mutex(continuation) }
+
+        func resume() { continuation.withLock { $0.take() }?.resume() }
+    }
+
+    private enum Work: Sendable {
+        case wake(Waiter)
+        case run(@Sendable (HistoryWriter?) -> Void)
+    }
+
+    /// Each activity has its own health, so that a successful search does not hide a failing writer.
+    private let searchHealth = DatabaseHealth()
+    private let writerHealth = DatabaseHealth()
+    private let upkeepHealth = DatabaseHealth()
+    let directory: DataDirectory
+    let history: MailHistory
+    let upkeep: HistoryUpkeep
+    let drafts = TraceDrafts()
+    let exports = WorkThread("history-export")
+    private let classifier: ReplyClassifier
+    private let quarantined: QuarantinedItems
+    private let log: LogWriter
+    private let limits: Mutex<MailHistory.Limits>
+    private let inbox = Mailbox<Work>()
+    private let searches = WorkThread("searches")
+    private let thread = Mutex<SystemThread?>(nil)
+
+    init(_ configuration: Configuration, _ directory: DataDirectory, _ quarantined: QuarantinedItems, _ log: LogWriter)
+    {
+        self.directory = directory
+        self.quarantined = quarantined
+        self.log = log
+        limits = Mutex(configuration.history)
+        history = MailHistory(
+            directory: directory.historyPath, node: directory.replica.node, cluster: configuration.cluster.name)
+        upkeep = HistoryUpkeep(
+            history, path: directory.path, node: configuration.nodeConfiguration(in: directory),
+            isReplicated: configuration.cluster.replicas > 1, log: log)
+        let rules = configuration.delivery.replyRules
+        do {
+            classifier = try ReplyClassifier(extending: rules?.text ?? "", named: rules?.file ?? "")
+        } catch {
+            log.historyFailed(error)
+            classifier = .standard
+        }
+    }
+
+    /// - Parameter traces: The trace files. The new thread also enforces their limits, as an idle node has no writes to do so.
+    func start(with host: NodeHost, traces: History) {
+        let loop = host.loop
+        let journals: @Sendable () -> HistoryReader.Journals = {
+            let answer = Mailbox<HistoryReader.Journals>()
+            loop.post { _ in answer.put(host.borrow { $0.committedJournals.map { (id: $0, committed: $1) } }) }
+            var batch: [HistoryReader.Journals] = []
+            // Wait with a timeout, because the loop may have stopped.
+            _ = answer.receive(into: &batch, within: 2)
+            return batch.first ?? []
+        }
+        thread.withLock {
+            $0 = SystemThread("history") { [self] in
+                log.catchingHistoryFailure { try history.recallDeliveries(for: host) }
+                run(journals, traces)
+            }
+        }
+    }
+
+    func reload(_ new: MailHistory.Limits) { limits.withLock { $0 = new } }
+
+    func stop() {
+        inbox.close()
+        thread.withLock { $0.take() }?.join()
+        searches.stop()
+        exports.stop()
+    }
+
+    // MARK: Queries
+
+    package var isKept: Bool { limits.withLock { $0.retention != nil } }
+
+    var keepsSubjects: Bool { limits.withLock { $0.retention != nil && $0.hasSubjects } }
+
+    /// Erasures apply even while the history is off, since trace files are still written.
+    package var erasures: Erasures { history.erasures }
+
+    package var failure: DatabaseError? { writerFailure ?? upkeepHealth.failure ?? searchHealth.failure }
+    var writerFailure: DatabaseError? { writerHealth.failure }
+
+    package var condition: HistoryCondition { upkeep.condition }
+
+    var currentLimits: MailHistory.Limits { limits.withLock { $0 } }
+
+    /// The first day within the retention period.
+    var firstDay: Int { MailHistory.day(of: Clock.wall() + (Duration.zero - (currentLimits.retention ?? .zero))) }
+
+    package func find(_ query: MailQuery) async -> Result<MailFindings, DatabaseError> {
+        await search { history throws(DatabaseError) in try history.find(query) }
+    }
+
+    package func report(_ query: ReportQuery) async -> Result<ReportSums, DatabaseError> {
+        await search { history throws(DatabaseError) in try history.report(query) }
+    }
+
+    package func find(_ ids: [ULID], recipients: [ULID: [UInt32]]) async -> Result<[MailRow], DatabaseError> {
+        await search { history throws(DatabaseError) in try history.find(ids, recipients: recipients) }
+    }
+
+    package func positions(
+        since: WallTime, until: WallTime
+    ) async -> Result<[String: MailHistory.Position], DatabaseError> {
+        await search { history throws(DatabaseError) in try history.positions(since: since, until: until) }
+    }
+
+    private func search<Value: Sendable>(
+        _ work: @escaping @Sendable (MailHistory) throws(DatabaseError) -> Value
+    ) async -> Result<Value, DatabaseError> {
+        await catchUp()
+        return await searches.run { [history, searchHealth] in
+            searchHealth.observe { () throws(DatabaseError) in try work(history) }
+        }
+    }
+
+    /// The time of the oldest stored message, the history's size, and the dates whose files are damaged.
+    package func extent() async -> Result<(begin: WallTime?, size: ByteCount, damaged: [String]), DatabaseError> {
+        await searches.run { [history] in
+            Result { () throws(DatabaseError) in try (history.begin(), history.size, history.damagedDates) }
+        }
+    }
+
+    /// Removes an address, and keeps its mail up to this time from being recorded again. Returns how many rows had it.
+    package func erase(_ address: String, at time: WallTime, key: String) async -> Result<Int, DatabaseError> {
+        await catchUp()
+        return await change { [upkeep] writer throws(DatabaseError) in
+            try upkeep.erase(address, at: time, key: key, writer)
+        }
+    }
+
+    /// Runs `work` on the history's thread, between two commits.
+    func change<Value: Sendable>(
+        _ work: @escaping @Sendable (HistoryWriter?) throws(DatabaseError) -> Value
+    ) async -> Result<Value, DatabaseError> {
+        await withUnsafeContinuation { continuation in
+            inbox.put(
+                .run { [history] writer in
+                    let result = Result { () throws(DatabaseError) in try work(writer) }
+                    if case .failure(let error) = result { history.noteDamage(error) }
+                    continuation.resume(returning: result)
+                })
+        }
+    }
+
+    func complained(_ message: MessageID, by address: String) {
+        inbox.put(
+            .run { [history, log] writer in
+                do throws(DatabaseError) {
+                    try writer?.complained(message, by: address)
+                    try history.publishComplaints(of: MailHistory.day(of: message.ulid.time))
+                } catch {
+                    log.historyFailed(error)
+                    history.noteDamage(error)
+                }
+            })
+    }
+
+    /// Waits until all committed frames are read, for at most half a second.
+    private func catchUp() async {
+        await withUnsafeContinuation { continuation in
+            let waiter = Waiter(continuation)
+            inbox.put(.wake(waiter))
+            searches.begin {}
+            Task(executorPreference: TaskPool.shared) {
+                // Only cancellation throws, and nobody cancels this task.
+                try? await Task.sleep(for: .milliseconds(500))
+                waiter.resume()
+            }
+        }
+    }
+
+    // MARK: The thread
+
+    private func run(_ journals: () -> HistoryReader.Journals, _ traces: History) {
+        // Lowers the priority of this thread only.
+        _ = baton_yield_to_others()
+        var reader: HistoryReader?
+        var retryAt = Instant(nanoseconds: 0)
+        var boundAt = Clock.instant() + .minutes(1)
+        var quarantines = 0
+        var batch: [Work] = []
+        while inbox.receive(into: &batch, within: upkeep.isBusy ? 0 : HistoryFollower.pause) {
+            let now = Clock.instant()
+            let limits = currentLimits
+            do throws(DatabaseError) {
+                if now >= retryAt { try upkeep.quarantine(reader?.writer) }
+                if quarantines != condition.quarantines {
+                    (reader, quarantines) = (nil, condition.quarantines)
+                    for health in [writerHealth, upkeepHealth, searchHealth] { health.reset() }
+                }
+                if limits.retention == nil {
+                    reader = nil
+                } else if now >= retryAt, !upkeep.isDiskFull {
+                    try writerHealth.observe { () throws(DatabaseError) in
+                        if reader == nil {
+                            reader = try HistoryReader(
+                                history, classifier: classifier, directory: directory, drafts: drafts,
+                                quarantine: quarantined, log: log)
+                        }
+                        reader?.writer.firstDay = firstDay
+                        reader?.keepsSubjects = keepsSubjects
+                        try reader?.readNewFrames(of: journals())
+                    }.get()
+                }
+            } catch {
+                // Replace the reader, to reread uncommitted frames: at once if a damaged file can be set aside, else in a minute.
+                reader = nil
+                log.historyFailed(error)
+                history.noteDamage(error)
+                if !error.isDamaged || !history.hasDamage { retryAt = now + .minutes(1) }
+            }
+            upkeep.run(limits, reader?.writer, health: upkeepHealth)
+            if now >= boundAt {
+                traces.bound()
+                boundAt = now + .minutes(1)
+            }
+            for work in batch {
+                switch work {
+                case .wake(let waiter): waiter.resume()
+                case .run(let work): work(reader?.writer)
+                }
+            }
+        }
+        for case .wake(let waiter) in batch { waiter.resume() }
+    }
+}

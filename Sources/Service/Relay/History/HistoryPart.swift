@@ -1,0 +1,91 @@
+internal import Glibc
+internal import Journal
+internal import Platform
+internal import Primitives
+
+/// The trace file that one compaction of a journal writes: `history/ID.END.journal`.
+///
+/// It holds, without content, the frames since the previous compaction and all earlier frames of the messages that are dropped.
+/// So the parts together have all frames in order, and the last file with a message's `accept` frame has all of its frames.
+struct HistoryPart: Sendable {
+    let journal: JournalID
+    let end: UInt64
+    let path: String
+
+    /// The parts among these file names, by journal and then oldest first.
+    static func all(among names: [String], in directory: DataDirectory) -> [HistoryPart] {
+        names.compactMap { name in
+            let pieces = name.utf8.split(separator: UInt8(ascii: ".")).map { Substring($0) }
+            guard pieces.count == 3, pieces[2] == "journal", let id = ULID(text: pieces[0]), let end = UInt64(pieces[1])
+            else { return nil }
+            return HistoryPart(journal: JournalID(id), end: end, path: "\(directory.historyPath)/\(name)")
+        }.sorted { ($0.journal, $0.end) < ($1.journal, $1.end) }
+    }
+
+    struct Writer {
+        private let journal: JournalID
+        private let previousEnd: UInt64
+        private(set) var bytes: [UInt8] = []
+        /// The journal offset that a reader will infer for the next frame. If the real one differs, a `position` frame is added.
+        private var next: UInt64 = 0
+
+        init(_ journal: JournalID, after previousEnd: UInt64) {
+            self.journal = journal
+            self.previousEnd = previousEnd
+        }
+
+        var size: Int { bytes.count }
+
+        /// - Parameters:
+        ///   - record: What `TraceFilter` keeps of the frame.
+        ///   - isRetained: The frame concerns only messages that stay in the journal.
+        mutating func add(_ record: Record, of frame: ScannedFrame, isRetained: Bool = false) throws(EncodingTooLong) {
+            guard !isRetained || frame.offset >= previousEnd else { return }
+            if frame.offset != next { try append(.position(frame.offset), epoch: frame.header.epoch) }
+            next = try frame.offset + append(record, epoch: frame.header.epoch)
+        }
+
+        /// Truncates the part. No frame may be added afterwards.
+        mutating func truncate(to size: Int) { bytes.removeLast(bytes.count - size) }
+
+        @discardableResult
+        private mutating func append(_ record: Record, epoch: UInt64) throws(EncodingTooLong) -> UInt64 {
+            let start = bytes.count
+            try Frame.append(record, epoch: epoch, journal: journal, offset: UInt64(start), to: &bytes)
+            return UInt64(bytes.count - start)
+        }
+
+        /// Writes the part unless it exists: the local journal may since have been replaced by a copy that has fewer frames.
+        func write(end: UInt64, in directory: DataDirectory) throws(FileError) {
+            let digits = String(end)
+            // Pad the offset, so that the names sort by age.
+            let name = "\(journal).\(String(repeating: "0", count: max(0, 12 - digits.count)))\(digits).journal"
+            guard access("\(directory.historyPath)/\(name)", F_OK) != 0 else { return }
+            do throws(FileError) {
+                try writeFile(name, in: directory.historyPath, bytes)
+            } catch {
+                unlink("\(directory.historyPath)/\(name).new")
+                throw error
+            }
+        }
+    }
+}
+
+/// Visits the intact frames of a journal or of a history file. Those of a part get the offsets that they had in their journal.
+func scanHistory(
+    of journal: JournalID, in file: OpenFile, from start: UInt64 = 0, epoch: UInt64 = 0,
+    _ visit: (ScannedFrame) throws -> Void
+) throws {
+    let source = try OpenJournal(journal, file)
+    var shift: UInt64 = 0
+    // A small window, to leave the memory to the queue.
+    _ = try scanJournal(
+        journal, from: start, epoch: epoch, length: try source.size, afterDamage: .resynchronize, window: 256 << 10,
+        read: { try source.read(at: $0, count: $1) },
+        frame: { frame in
+            if case .position(let offset) = frame.record { return shift = offset &- frame.end }
+            var frame = frame
+            frame.offset &+= shift
+            try visit(frame)
+        })
+}

@@ -1,0 +1,214 @@
+internal import Crashes
+internal import EventLoop
+internal import Journal
+internal import Logging
+internal import MailHistory
+internal import Platform
+internal import Primitives
+internal import Routing
+
+/// Reads committed frames from journals, their compacted parts and trace files, and passes each to the history once. After a
+/// `DatabaseError` its positions are ahead of the database, so it has to be replaced. Confined to the history's thread.
+final class HistoryReader {
+    /// The commit offset of each live journal.
+    typealias Journals = [(id: JournalID, committed: UInt64)]
+    private typealias Position = HistoryWriter.Position
+
+    private static let window = 1 << 20
+    private static let rowsPerTransaction = 4000
+
+    let writer: HistoryWriter
+    var keepsSubjects = false
+
+    private let history: MailHistory
+    private let directory: DataDirectory
+    private let drafts: TraceDrafts
+    private let quarantine: QuarantinedItems
+    private let log: LogWriter
+    private var positions: [JournalID: Position] = [:]
+    /// The positions that the next transaction stores.
+    private var uncommitted: [JournalID: Position] = [:]
+    /// The journals whose read failure was logged.
+    private var unreadable: Set<JournalID> = []
+
+    init(
+        _ history: MailHistory, classifier: ReplyClassifier, directory: DataDirectory, drafts: TraceDrafts,
+        quarantine: QuarantinedItems, log: LogWriter
+    ) throws(DatabaseError) {
+        self.history = history
+        self.directory = directory
+        self.drafts = drafts
+        self.quarantine = quarantine
+        self.log = log
+        writer = try HistoryWriter(history, classifier: classifier)
+        try writer.begin(at: Clock.wall())
+    }
+
+    func readNewFrames(of journals: Journals) throws(DatabaseError) {
+        let live = Set(journals.map(\.id))
+        drafts.discardAll(but: live)
+        let names = try history.fileNames()
+        let parts = HistoryPart.all(among: names, in: directory)
+        let traces = names.filter { $0.hasSuffix(".journal") }
+            .compactMap { ULID(text: $0.dropLast(8)).map(JournalID.init) }.filter { !live.contains($0) }
+        for part in parts { try readPart(part) }
+        for (id, committed) in journals { try readJournal(id, upTo: committed) }
+        for id in traces { try readTrace(of: id) }
+        try commit()
+        // Forget nothing if the list is empty, because that can also mean that the event loop did not answer.
+        if !journals.isEmpty { try forgetJournals(but: live.union(traces).union(parts.map(\.journal))) }
+    }
+
+    private func readJournal(_ journal: JournalID, upTo committed: UInt64) throws(DatabaseError) {
+        var position = try position(of: journal)
+        guard committed > position.offset else { return }
+        try withFile(of: journal, at: directory.journalPath(journal)) { file in
+            if position.offset < file.layout.tail {
+                guard try !hasUnreadPart(journal, after: position.offset) else { return }
+                // The `HistoryPart` with these compacted frames has expired. Skip to the next frame that is still in the journal.
+                position.offset = file.layout.stored(position.offset..<file.layout.tail + 1)[0].range.lowerBound
+            }
+            let length = min(try file.size, committed)
+            try scan(journal, file, from: position, length: length, afterDamage: .stop) { frame, next in
+                let isCounted = next.advance(to: frame)
+                try unlessQuarantined(frame) {
+                    let subject = keepsSubjects ? try file.subject(of: frame) : nil
+                    drafts.add(frame, subject: subject, of: journal)
+                    guard isCounted else { return }
+                    try writer.read(frame, next.frames, of: journal, nodes: next.nodes) { _ in subject ?? "" }
+                }
+            }
+        }
+    }
+
+    /// Reads the rest of a deleted journal. Its trace file has the same frames without content, and so at other offsets.
+    private func readTrace(of journal: JournalID) throws(DatabaseError) {
+        let known = try position(of: journal)
+        guard !known.isDone else { return }
+        try withFile(of: journal, at: "\(directory.historyPath)/\(journal).journal") { file in
+            let size = try file.size
+            var start = known
+            (start.frames, start.offset) = try skipFrames(
+                known.frames, of: journal, length: size, window: HistoryReader.window,
+                read: { offset, count in try file.read(at: offset, count: count) })
+            start.epoch = 0
+            try scan(journal, file, from: start, length: size, afterDamage: .resynchronize) { frame, next in
+                guard next.advance(to: frame), next.frames > known.frames else { return }
+                try unlessQuarantined(frame) {
+                    try writer.read(frame, next.frames, of: journal, nodes: next.nodes, subject: keptSubject)
+                }
+            }
+        }
+        var end = try position(of: journal)
+        end.isDone = true
+        move(journal, to: end)
+    }
+
+    /// Reads the frames that were compacted before they were read here.
+    private func readPart(_ part: HistoryPart) throws(DatabaseError) {
+        var position = try position(of: part.journal)
+        guard part.end > position.offset else { return }
+        drafts.discard(part.journal)
+        do {
+            try scanHistory(of: part.journal, in: try OpenFile.waitingForDescriptor(part.path, .read)) { frame in
+                guard frame.offset >= position.offset, position.advance(to: frame) else { return }
+                try unlessQuarantined(frame) {
+                    try writer.read(
+                        frame, position.frames, of: part.journal, nodes: position.nodes, subject: keptSubject)
+                }
+                if writer.pendingRows >= HistoryReader.rowsPerTransaction { try commit() }
+            }
+        } catch let error as DatabaseError {
+            throw error
+        } catch {
+            log.historyFailed(error)
+        }
+        position.offset = part.end
+        move(part.journal, to: position)
+        try commit()
+    }
+
+    /// Skips a quarantined message's frames, except hold, release and cancel. They have no message data, and without them its
+    /// history rows would stay `waiting`.
+    private func unlessQuarantined(_ frame: ScannedFrame, _ read: () throws -> Void) throws {
+        switch frame.record {
+        case .hold, .release, .cancel: try read()
+        default:
+            try quarantine.read(frame.record.message, stage: "history") {
+                injectTrap(at: "history", ifNamedIn: frame.acceptedRecipients)
+                try read()
+            }
+        }
+    }
+
+    private func keptSubject(of frame: ScannedFrame) -> String { keepsSubjects ? frame.keptSubject : "" }
+
+    /// Whether a compaction has happened since the parts were listed.
+    private func hasUnreadPart(_ journal: JournalID, after offset: UInt64) throws(DatabaseError) -> Bool {
+        HistoryPart.all(among: try history.fileNames(), in: directory)
+            .contains { $0.journal == journal && $0.end > offset }
+    }
+
+    private func withFile(
+        of journal: JournalID, at path: String, _ read: (OpenJournal) throws -> Void
+    ) throws(DatabaseError) {
+        do {
+            // A journal that has just been deleted is among the trace files next time.
+            if let file = try History.open(path) { try read(OpenJournal(journal, file)) }
+        } catch let error as DatabaseError {
+            throw error
+        } catch {
+            // One unreadable file must not stop the history of the others. A journal is tried again each second.
+            guard unreadable.insert(journal).inserted else { return }
+            log.historyFailed(error)
+        }
+    }
+
+    /// Scans a journal, and saves the position after the last frame for which `visit` did not throw.
+    private func scan(
+        _ journal: JournalID, _ file: OpenJournal, from start: Position, length: UInt64, afterDamage: AfterDamage,
+        visit: (ScannedFrame, inout Position) throws -> Void
+    ) throws {
+        var position = start
+        defer { move(journal, to: position) }
+        _ = try scanJournal(
+            journal, from: start.offset, epoch: start.epoch, length: length, afterDamage: afterDamage,
+            window: HistoryReader.window, read: { offset, count in try file.read(at: offset, count: count) },
+            frame: { frame in
+                var next = position
+                try visit(frame, &next)
+                (next.offset, next.epoch) = (frame.end, frame.header.epoch)
+                position = next
+                guard writer.pendingRows >= HistoryReader.rowsPerTransaction else { return }
+                move(journal, to: position)
+                try commit()
+            })
+    }
+
+    // MARK: Positions
+
+    private func position(of journal: JournalID) throws(DatabaseError) -> Position {
+        if let known = positions[journal] { return known }
+        let position = try writer.position(of: journal)
+        positions[journal] = position
+        return position
+    }
+
+    private func move(_ journal: JournalID, to position: Position) {
+        positions[journal] = position
+        uncommitted[journal] = position
+    }
+
+    private func commit() throws(DatabaseError) {
+        try writer.commit(uncommitted)
+        uncommitted = [:]
+    }
+
+    private func forgetJournals(but present: Set<JournalID>) throws(DatabaseError) {
+        let gone = positions.keys.filter { !present.contains($0) }
+        guard !gone.isEmpty else { return }
+        for id in gone { positions[id] = nil }
+        unreadable.subtract(gone)
+        try writer.forget(journalsBut: present)
+    }
+}

@@ -1,0 +1,178 @@
+internal import EventLoop
+internal import Logging
+package import MailHistory
+internal import Node
+package import Primitives
+internal import Synchronization
+
+/// What `baton status` reports about this node's history files.
+package struct HistoryCondition: Sendable {
+    /// Damaged files that no other node has replaced yet.
+    package var quarantined: [QuarantinedFile] = []
+    /// How often files were quarantined since the start.
+    package var quarantines = 0
+    /// When messages were last dropped for lack of disk space, and the newest file that lost any.
+    package var trimmed: (at: WallTime, file: String)?
+}
+
+/// Maintains the history's files: limits, quarantine and erasure. Only `condition` and `pressure` may be used outside the
+/// history's thread, where the other functions run between the writer's commits.
+final class HistoryUpkeep: Sendable {
+    private static let interval = Duration.minutes(1)
+    /// How long `baton erase` waits for files to be rewritten.
+    private static let scrubbingTime = Duration.seconds(10)
+    /// A low estimate of the rewrite speed, so that `erase` starts no rewrite that would exceed `scrubbingTime`.
+    private static let scrubbedBytesPerSecond = 5e6
+
+    private struct Schedule {
+        var boundAt = Instant(nanoseconds: 0)
+        var pressure = MailHistory.Pressure.none
+        /// The days that `tidy` has yet to visit; nil before the list is made.
+        var untidy: [Int]?
+        var tidyAt = Instant(nanoseconds: 0)
+    }
+
+    private let history: MailHistory
+    private let path: String
+    private let node: NodeConfiguration
+    private let isReplicated: Bool
+    private let log: LogWriter
+    private let published = Mutex(HistoryCondition())
+    private let schedule = Mutex(Schedule())
+
+    init(_ history: MailHistory, path: String, node: NodeConfiguration, isReplicated: Bool, log: LogWriter) {
+        self.history = history
+        self.path = path
+        self.node = node
+        self.isReplicated = isReplicated
+        self.log = log
+    }
+
+    var condition: HistoryCondition { published.withLock { $0 } }
+
+    /// Tight below 1.5 times the minimum free space, critical below 1.1 times.
+    var pressure: MailHistory.Pressure { isShort(percent: 110) ? .critical : isShort(percent: 150) ? .tight : .none }
+
+    /// Whether free space is below the minimum. The node then accepts no mail, and the remaining space is left to the queue.
+    var isDiskFull: Bool { isShort(percent: 100) }
+
+    private func isShort(percent: UInt64) -> Bool {
+        guard let space = DiskSpace(at: path) else { return false }
+        return node.isBelowMark(free: ByteCount(bytes: space.free.bytes / percent * 100), total: space.total)
+    }
+
+    var isBusy: Bool { schedule.withLock { $0.untidy?.isEmpty == false && $0.tidyAt <= Clock.instant() } }
+
+    /// Runs the maintenance steps that are due. A failed step is logged, and retried after a minute.
+    func run(_ limits: MailHistory.Limits, _ writer: HistoryWriter?, health: DatabaseHealth) {
+        let (now, pressure) = (Clock.instant(), pressure)
+        let (isBoundDue, isTidyDue) = schedule.withLock { schedule in
+            let isDue = now >= schedule.boundAt || pressure > schedule.pressure
+            if isDue { (schedule.boundAt, schedule.pressure) = (now + HistoryUpkeep.interval, pressure) }
+            return (isDue, schedule.untidy != [] && now >= schedule.tidyAt)
+        }
+        func attempt(_ work: () throws(DatabaseError) -> Void) {
+            guard case .failure(let error) = health.observe(work) else { return }
+            log.historyFailed(error)
+            history.noteDamage(error)
+            schedule.withLock { $0.tidyAt = now + HistoryUpkeep.interval }
+        }
+        if isBoundDue { attempt { () throws(DatabaseError) in try bound(limits, writer) } }
+        if isTidyDue { attempt { () throws(DatabaseError) in try tidy(writer) } }
+    }
+
+    private func bound(_ limits: MailHistory.Limits, _ writer: HistoryWriter?) throws(DatabaseError) {
+        defer { publishQuarantine() }
+        try history.bound(
+            limits, now: Clock.wall(), pressure: { pressure }, close: { writer?.close(day: $0) }, dropped: dropped)
+    }
+
+    func dropped(_ name: String, _ reason: MailHistory.DropReason) {
+        log.log(
+            "history-trimmed", reason == .retention ? .info : .warning,
+            [.init("file", name), .init("reason", reason.rawValue)])
+        guard reason == .disk, name.hasPrefix("mail-") else { return }
+        published.withLock { $0.trimmed = (Clock.wall(), max(name, $0.trimmed?.file ?? "")) }
+    }
+
+    // MARK: Quarantine
+
+    /// Sets damaged files aside. That invalidates the writer's positions, which a change in `condition.quarantines` signals.
+    func quarantine(_ writer: HistoryWriter?) throws(DatabaseError) {
+        guard history.hasDamage else { return }
+        writer?.closeDays()
+        defer { publishQuarantine() }
+        try history.quarantine(now: Clock.wall(), includingRetired: !isReplicated) { name in
+            log.log("history-damaged", .warning, [.init("file", name)])
+            published.withLock { $0.quarantines += 1 }
+        }
+        if history.erasures.hasPending { try emptyQuarantine() }
+    }
+
+    func markReplaced(_ file: QuarantinedFile) throws(DatabaseError) {
+        try history.markReplaced(file)
+        log.log("history-replaced", .info, [.init("file", file.original)])
+        publishQuarantine()
+    }
+
+    private func publishQuarantine() {
+        log.catchingHistoryFailure {
+            let files = try history.quarantined.filter { !$0.isReplaced }
+            published.withLock { $0.quarantined = files }
+        }
+    }
+
+    private func emptyQuarantine() throws(DatabaseError) {
+        for name in try history.emptyQuarantine() { dropped(name, .erasure) }
+    }
+
+    // MARK: Erasure
+
+    /// Erases an address, and returns how many rows had it.
+    func erase(_ address: String, at time: WallTime, key: String, _ writer: HistoryWriter?) throws(DatabaseError) -> Int
+    {
+        let deadline = Clock.instant() + HistoryUpkeep.scrubbingTime
+        writer?.closeDays()
+        try history.erasures.load()
+        let hadPending = history.erasures.hasPending
+        // Whatever this call leaves undone, `tidy` completes.
+        defer { if history.erasures.hasPending { restartTidying() } }
+        let rows = try history.erase(address, at: time, key: key)
+        var isScrubbed = true
+        for day in try history.days where try history.needsScrub(day) {
+            let expected = Duration.seconds(Double(history.size(of: day).bytes) / HistoryUpkeep.scrubbedBytesPerSecond)
+            if Clock.instant() + expected < deadline { try history.scrub(day) } else { isScrubbed = false }
+        }
+        try quarantine(writer)
+        try emptyQuarantine()
+        if !hadPending, isScrubbed { try history.erasures.finish() }
+        return rows
+    }
+
+    func add(_ erasures: [Erasures.Entry]) throws(DatabaseError) {
+        if try history.erasures.add(erasures) { restartTidying() }
+    }
+
+    private func restartTidying() { schedule.withLock { ($0.untidy, $0.tidyAt) = (nil, Instant(nanoseconds: 0)) } }
+
+    /// Applies pending erasures to the next day's file, and publishes its complaints. All days are visited after start-up and after
+    /// new erasures, one per call, so that new mail is recorded in between.
+    private func tidy(_ writer: HistoryWriter?) throws(DatabaseError) {
+        try history.erasures.load()
+        var days: [Int]
+        if let untidy = schedule.withLock({ $0.untidy }) { days = untidy } else { days = try history.days }
+        if let day = days.first {
+            writer?.close(day: day)
+            try history.publishComplaints(of: day)
+            if history.erasures.hasPending { try history.applyErasures(to: day) }
+            if try history.needsScrub(day) { try history.scrub(day) }
+            days.removeFirst()
+        }
+        if days.isEmpty, history.erasures.hasPending {
+            try quarantine(writer)
+            try emptyQuarantine()
+            try history.erasures.finish()
+        }
+        schedule.withLock { [days] in $0.untidy = days }
+    }
+}

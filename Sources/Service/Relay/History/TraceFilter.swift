@@ -1,0 +1,98 @@
+internal import Crashes
+internal import Journal
+internal import MailHistory
+internal import SMTP
+
+/// Decides what a trace file keeps of each frame of one journal: no content, and nothing about erased people. It has to get the
+/// frames in order.
+struct TraceFilter {
+    private var redaction: FrameRedaction?
+    /// The journal to read subjects from; nil if they are not wanted.
+    private let source: OpenJournal?
+    private let quarantine: QuarantinedItems
+
+    init(erasures: Erasures? = nil, subjectsFrom source: OpenJournal? = nil, quarantine: QuarantinedItems = .init()) {
+        redaction = erasures.map(FrameRedaction.init)
+        self.source = source
+        self.quarantine = quarantine
+    }
+
+    mutating func record(of frame: ScannedFrame) throws -> Record? {
+        // Keep a quarantined message's frames, because readers track their position by frame count, but do not parse its content.
+        let subject = try quarantine.read(frame.record.message, stage: "history") {
+            try source?.subject(of: frame) ?? ""
+        }
+        guard let record = frame.traceRecord(subject: subject ?? "") else { return nil }
+        return redaction?.redacted(record) ?? record
+    }
+}
+
+extension AcceptRecord {
+    /// Begins the entry of `headerFields` in which a trace file keeps the decoded subject. No real field has an empty name.
+    fileprivate static let subjectField = Array(":subject ".utf8)
+}
+
+extension ScannedFrame {
+    /// The record without content; nil if a trace file keeps nothing of it.
+    func traceRecord(subject: String) -> Record? {
+        switch record {
+        case .accept(var accept):
+            if !subject.isEmpty, hasRoom(for: subject) {
+                accept.headerFields.append(AcceptRecord.subjectField + subject.utf8)
+            }
+            (accept.content, accept.cursor) = (.inline([]), [])
+            return .accept(accept)
+        case .outcome(var outcome) where outcome.notice != nil:
+            outcome.notice?.content = .inline([])
+            return .outcome(outcome)
+        // Keep an empty checkpoint, because its position affects frame numbering (`HistoryWriter.Position.advance`).
+        case .checkpoint: return .checkpoint(retained: [])
+        case .body, .abort, .gap, .position, .cursor, .unknown: return nil
+        default: return record
+        }
+    }
+
+    /// Whether the frame with the subject added stays within the size limit of any cluster version that can read the original.
+    private func hasRoom(for subject: String) -> Bool {
+        let limit =
+            header.bodyLength > FrameHeader.maximumBody ? FrameHeader.maximumAcceptBody : FrameHeader.maximumBody
+        // 32 bytes cover the field's tag, length and name.
+        return header.bodyLength - (content?.count ?? 0) + subject.utf8.count + 32 <= limit
+    }
+
+    var acceptedRecipients: [[UInt8]] { if case .accept(let accept) = record { accept.recipients } else { [] } }
+
+    /// The subject of an `accept` frame in a trace file; empty if it was not kept.
+    var keptSubject: String {
+        guard case .accept(let accept) = record,
+            let field = accept.headerFields.last(where: { $0.starts(with: AcceptRecord.subjectField) })
+        else { return "" }
+        return String(decoding: field.dropFirst(AcceptRecord.subjectField.count), as: UTF8.self)
+    }
+}
+
+extension OpenJournal {
+    /// How many leading bytes of a message are searched for the subject.
+    private static let headerLimit = 16 << 10
+
+    /// The decoded subject of one of this journal's frames; empty unless it is an `accept`.
+    func subject(of frame: ScannedFrame) throws -> String {
+        guard case .accept = frame.record else { return "" }
+        return DecodedText.subject(of: try start(of: frame))
+    }
+
+    /// The first bytes of the content of one of this journal's `accept` frames.
+    func start(of frame: ScannedFrame) throws -> [UInt8] {
+        var ranges = frame.content.map { [$0] } ?? []
+        if case .accept(let accept) = frame.record, case .pieces(_, let pieces) = accept.content {
+            // The first piece holds only the fields that Baton added.
+            ranges = pieces.map { $0.offset..<$0.offset + UInt64($0.count) }
+        }
+        var start: [UInt8] = []
+        for range in ranges where start.count < OpenJournal.headerLimit {
+            start += try readAround(
+                at: range.lowerBound, count: min(range.count, OpenJournal.headerLimit - start.count))
+        }
+        return start
+    }
+}

@@ -1,0 +1,138 @@
+internal import Cluster
+internal import Configuration
+internal import EventLoop
+internal import Node
+internal import Platform
+internal import Primitives
+internal import SMTP
+internal import SMTPServer
+internal import Submission
+
+/// Puts the API keys, SMTP users and DKIM keys of the cluster's records into effect, together with those of the
+/// configuration. Confined to the loop.
+package final class ClusterCredentials {
+    private static let interval = Duration.milliseconds(250)
+    /// After this time a change is in effect on every reachable node.
+    package static let delay = interval * 2
+    /// How long a node with a new disk keeps its listeners closed while it waits for its peers' records.
+    private static let catchUpTimeout = Duration.seconds(10)
+
+    private unowned let host: NodeHost
+    private let pipeline: Pipeline
+    private let worker = WorkThread("credentials")
+    private var configuration: Configuration
+    private var decoded = DecodedCredentials()
+    /// Listeners stay closed until this deadline, because the node would reject valid passwords and leave mail unsigned.
+    private var catchUpDeadline: Instant?
+    private(set) var managedKeys: [ManagedKey] = []
+
+    var isCatchingUp: Bool { catchUpDeadline != nil }
+
+    /// Blocks while it parses the keys, so create it before the node connects to its peers.
+    init(_ host: NodeHost, _ pipeline: Pipeline, _ configuration: Configuration, hasNewDisk: Bool) {
+        (self.host, self.pipeline, self.configuration) = (host, pipeline, configuration)
+        if hasNewDisk, host.peers != nil { catchUpDeadline = Clock.instant() + ClusterCredentials.catchUpTimeout }
+        decoded.update(changedRecords())
+        apply(Set(DecodedCredentials.kinds))
+    }
+
+    deinit { worker.abandon() }
+
+    func start() {
+        let host = host
+        host.loop.spawnLocal {
+            while await host.pause(self.isCatchingUp ? .milliseconds(20) : ClusterCredentials.interval) {
+                await self.refresh()
+            }
+        }
+    }
+
+    func reload(_ configuration: Configuration) {
+        self.configuration = configuration
+        apply(Set(DecodedCredentials.kinds))
+    }
+
+    private func refresh() async {
+        let hasCaughtUp = isCatchingUp && (host.borrow { $0.hasCaughtUpWithRecords } || isReadyWithoutPeers)
+        let changed = changedRecords()
+        if !changed.isEmpty {
+            decoded = await worker.run { [decoded] in
+                var decoded = decoded
+                decoded.update(changed)
+                return decoded
+            }
+            apply(Set(changed.keys))
+        }
+        if let deadline = catchUpDeadline, hasCaughtUp || Clock.instant() >= deadline { catchUpDeadline = nil }
+    }
+
+    private var isReadyWithoutPeers: Bool { host.admission() == nil && host.peerNames.isEmpty }
+
+    private func changedRecords() -> [String: DecodedCredentials.Snapshot] {
+        var changed: [String: DecodedCredentials.Snapshot] = [:]
+        for kind in DecodedCredentials.kinds {
+            let changes = host.borrow { $0.recordChanges(ofKind: kind) }
+            guard changes != decoded.changes[kind] else { continue }
+            changed[kind] = (changes, host.borrow { $0.records(prefix: kind + "/", at: Clock.now()) })
+        }
+        return changed
+    }
+
+    /// A stored user or key overrides a configured one of the same name.
+    private func apply(_ kinds: Set<String>) {
+        if kinds.contains(SendingKey.kind) { host.keys.replace(with: decoded.keys.values) }
+        if kinds.contains(StoredUser.kind) {
+            let stored = decoded.users.values.lazy.map { ($0.name, $0) }
+            host.server?.replaceUsers(with: configuration.smtp.users.merging(stored) { _, stored in stored })
+        }
+        guard !kinds.isDisjoint(with: [StoredDomainKey.kind, StoredDomainKey.Activation.kind]) else { return }
+        managedKeys = ManagedKey.ranked(decoded.domainKeys.values, by: decoded.activations.values)
+        let replacedFields = configuration.fieldsReplacedByUpstreams
+        let signing = managedKeys.filter { $0.state == .signing }.map { managed in
+            var key = managed.key
+            key.unsignedFields = replacedFields
+            return key
+        }
+        let names = Set(signing.map(\.recordName))
+        let keys = DomainKeys(configuration.domainKeys.all.filter { !names.contains($0.recordName) } + signing)
+        pipeline.signer.keys = keys
+        host.borrow { $0.sign(with: keys) }
+    }
+}
+
+private struct DecodedCredentials: Sendable {
+    typealias Snapshot = (changes: UInt64, records: [ClusterRecord])
+
+    /// Decodes each version of a record once.
+    struct Cache<Value: Sendable>: Sendable {
+        private var entries: [String: (version: RecordVersion, value: Value?)] = [:]
+
+        var values: [Value] { entries.values.compactMap(\.value) }
+
+        mutating func update(_ snapshot: Snapshot?, decode: (ClusterRecord) -> Value?) {
+            guard let snapshot else { return }
+            let known = exchange(&entries, with: [:])
+            for record in snapshot.records {
+                entries[record.key] =
+                    known[record.key].flatMap { $0.version == record.version ? $0 : nil }
+                    ?? (record.version, decode(record))
+            }
+        }
+    }
+
+    static let kinds = [SendingKey.kind, StoredUser.kind, StoredDomainKey.kind, StoredDomainKey.Activation.kind]
+
+    private(set) var changes: [String: UInt64] = [:]
+    private(set) var keys = Cache<SendingKey>()
+    private(set) var users = Cache<User>()
+    private(set) var domainKeys = Cache<ManagedKey>()
+    private(set) var activations = Cache<StoredDomainKey.Activation>()
+
+    mutating func update(_ snapshots: [String: Snapshot]) {
+        keys.update(snapshots[SendingKey.kind]) { SendingKey($0) }
+        users.update(snapshots[StoredUser.kind]) { StoredUser($0)?.user }
+        domainKeys.update(snapshots[StoredDomainKey.kind]) { StoredDomainKey($0).flatMap(ManagedKey.init) }
+        activations.update(snapshots[StoredDomainKey.Activation.kind]) { StoredDomainKey.Activation($0) }
+        changes.merge(snapshots.mapValues(\.changes)) { _, new in new }
+    }
+}

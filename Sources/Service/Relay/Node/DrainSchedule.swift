@@ -1,0 +1,46 @@
+internal import EventLoop
+internal import Primitives
+internal import SMTPServer
+
+/// The timetable of one drain (`protocol.md`, 'Drain and stop'). With the default timeout of 25 s, busy clients are undisturbed for
+/// the first 10 s and must finish by 20 s. The last 5 s are for handing over the journals.
+struct DrainSchedule {
+    /// How long a node without clients waits for a slow balancer.
+    private static let idleWait = Duration.seconds(3)
+
+    let began: Instant
+    var end: Instant
+    /// When the load balancers noticed the drain. The drain waits only for connections that were open by then.
+    private(set) var noticed: Instant?
+
+    init(at now: Instant, timeout: Duration) {
+        began = now
+        end = now + timeout
+    }
+
+    /// When the handover begins at the latest.
+    var clientsEnd: Instant { began + (end - began - min((end - began) / 5, .seconds(30))) }
+
+    /// Returns a new schedule that ends `timeout` from now, unless this one ends sooner.
+    func shortened(to timeout: Duration, at now: Instant) -> DrainSchedule {
+        guard now + timeout < end else { return self }
+        var schedule = DrainSchedule(at: now, timeout: timeout)
+        schedule.noticed = noticed
+        return schedule
+    }
+
+    /// - Parameters:
+    ///   - isInRotation: Whether a balancer may still send clients here.
+    ///   - lastUse: When a client last sent a message or a request.
+    mutating func stage(at now: Instant, isInRotation: Bool, lastUse: Instant?) -> DrainStage {
+        guard now < clientsEnd else { return .closed }
+        if noticed == nil {
+            let isIdle = lastUse.map { now - $0 >= ClientPauses.maximum } ?? true
+            if isInRotation, !isIdle || now - began < DrainSchedule.idleWait { return .announced }
+            noticed = now
+        }
+        let (time, left) = (clientsEnd - began, clientsEnd - now)
+        if left <= min(time / 10, .seconds(2)) { return .endingAfterMessages }
+        return left <= time / 2 ? .endingAtChecks : .noticed
+    }
+}

@@ -1,0 +1,134 @@
+internal import Authentication
+internal import Cluster
+internal import EventLoop
+internal import Node
+internal import Primitives
+internal import Submission
+
+/// Enforces the hourly limits of users and keys across the cluster, by sharing `HourlyUse` with peers. Confined to the loop.
+final class HourlyLimits {
+    /// How often this node gossips its usage.
+    private static let telling = Duration.milliseconds(500)
+    /// How long to wait for the node that counts a user's usage, before counting locally.
+    private static let timeout = Duration.seconds(1)
+
+    private unowned let host: NodeHost
+    private let me: ReplicaID
+    private var use = HourlyUse()
+
+    init(_ host: NodeHost, me: ReplicaID) {
+        self.host = host
+        self.me = me
+    }
+
+    func start() {
+        guard host.peers != nil else { return }
+        exchange()
+    }
+
+    private func exchange() {
+        guard !host.isStopped else { return }
+        let now = Clock.now()
+        if host.server?.hasUserLimits == true || host.keys.hasLimits {
+            for said in host.borrow({ $0.said(HourlyUse.key, at: now) }) { use.absorb(said, at: now.wall) }
+            host.feed(.describe(HourlyUse.key, use.told(at: now.wall)))
+        }
+        host.loop.timer(at: now.instant + HourlyLimits.telling) { [weak self] in self?.exchange() }
+    }
+
+    func check(_ quota: Quota) -> HourlyUse.Taken { use.ask(quota.user, recipients: 1, quota.limits, at: Clock.wall()) }
+
+    func charge(_ quota: Quota, messages: Int, recipients: Int) async -> HourlyUse.Taken {
+        await reserve(UseQuestion(user: quota.user, messages: messages, recipients: recipients, limits: quota.limits))
+    }
+
+    private func reserve(_ question: UseQuestion) async -> HourlyUse.Taken {
+        let living = host.borrow { $0.live(at: Clock.now()) }
+        if let counter = HourlyUse.counter(of: question.user, among: living), counter != me,
+            let answer = await host.questions.ask(counter, question.encoded, timeout: HourlyLimits.timeout),
+            let taken = HourlyUse.Taken(answer: answer)
+        {
+            return taken
+        }
+        return use.reserve(
+            question.user, messages: question.messages, recipients: question.recipients, question.limits,
+            at: Clock.wall())
+    }
+
+    /// Answers a peer's quota request; nil if the request is of another kind.
+    func answer(peer what: [UInt8]) -> [UInt8]? {
+        UseQuestion(what).map {
+            use.reserve(
+                $0.user, messages: $0.messages, recipients: $0.recipients, $0.limits, at: Clock.wall()
+            ).answer
+        }
+    }
+}
+
+/// A request to reserve quota for a user. It carries the limits from the requesting node's configuration.
+private struct UseQuestion {
+    /// The first byte. It distinguishes this request from other peer requests, which are JSON and begin with a brace.
+    private static let mark: UInt8 = 1
+
+    var user: String
+    var messages: Int
+    var recipients: Int
+    var limits: HourlyUse.Limits
+
+    init(user: String, messages: Int, recipients: Int, limits: HourlyUse.Limits) {
+        self.user = user
+        self.messages = messages
+        self.recipients = recipients
+        self.limits = limits
+    }
+
+    var encoded: [UInt8] {
+        var writer = ByteWriter()
+        writer.write(UseQuestion.mark)
+        writer.writeString(user)
+        // 0 encodes "no limit", since real limits are positive.
+        for number in [recipients, limits.messages ?? 0, limits.recipients ?? 0] {
+            writer.writeVariable(UInt64(max(0, number)))
+        }
+        // Older nodes stop reading here, and count one message.
+        if messages > 1 { writer.writeVariable(UInt64(messages)) }
+        return writer.bytes
+    }
+
+    init?(_ bytes: [UInt8]) {
+        guard bytes.first == UseQuestion.mark else { return nil }
+        var reader = ByteReader(bytes)
+        do throws(MalformedBytes) {
+            _ = try reader.read(UInt8.self)
+            user = try reader.readText()
+            recipients = Int(UInt32(clamping: try reader.readVariable()))
+            let (messages, recipients) = (
+                Int(clamping: try reader.readVariable()), Int(clamping: try reader.readVariable())
+            )
+            limits = HourlyUse.Limits(
+                messages: messages == 0 ? nil : messages, recipients: recipients == 0 ? nil : recipients)
+            self.messages = reader.isAtEnd ? 1 : Int(UInt32(clamping: try reader.readVariable()))
+        } catch {
+            return nil
+        }
+    }
+}
+
+extension HourlyUse.Taken {
+    /// The encoded response: the seconds to wait, 0 if granted, or `UInt64.max` if it can never be granted.
+    fileprivate var answer: [UInt8] {
+        var writer = ByteWriter()
+        switch self {
+        case .granted: writer.writeVariable(0)
+        case .wait(let time): writer.writeVariable(UInt64(max(1, time.inSeconds.rounded(.up))))
+        case .never: writer.writeVariable(.max)
+        }
+        return writer.bytes
+    }
+
+    fileprivate init?(answer: [UInt8]) {
+        var reader = ByteReader(answer)
+        guard let seconds = try? reader.readVariable(), reader.isAtEnd else { return nil }
+        self = seconds == 0 ? .granted : seconds == .max ? .never : .wait(.seconds(Int64(clamping: seconds)))
+    }
+}

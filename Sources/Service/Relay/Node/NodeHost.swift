@@ -1,0 +1,372 @@
+package import Crashes
+internal import Cluster
+package import EventLoop
+package import Journal
+internal import Logging
+package import Node
+internal import Platform
+internal import Primitives
+internal import Routing
+internal import SMTP
+internal import SMTPServer
+internal import Submission
+internal import Synchronization
+
+/// Runs a `Node` on its event loop: feeds it events, and executes its effects in order.
+///
+/// Disk writes and log lines are handed over once per turn of the loop, and each replica gets a turn's appends in one message. An
+/// event that an effect causes synchronously is queued until the pending effects have run.
+// Sendable: confined to the loop, which `feed` asserts in debug builds.
+package final class NodeHost: @unchecked Sendable {
+    struct Surroundings {
+        var disk: DiskThread
+        var reader: WorkThread
+        /// Checks clients' passwords, and computes responses to upstreams' login challenges.
+        var loginWorker: WorkThread
+        var log: LogWriter
+        var events: EventRing
+        var quarantine: QuarantinedItems
+        var storePath: String
+        var eventsPath: String
+        var drainTimeout: Duration
+        /// Ends the process when continuing would break a promise to peers. It returns only in tests.
+        var mustEnd: @Sendable (String) -> Void
+    }
+
+    package let loop: Loop
+    private var node: Node
+    let disk: DiskThread
+    let reader: WorkThread
+    let loginWorker: WorkThread
+    let log: LogWriter
+    let events: EventRing
+    package let quarantine: QuarantinedItems
+    let mustEnd: @Sendable (String) -> Void
+    // Set once, before `start`.
+    weak var deliveries: Deliveries?
+    weak var server: SMTPServer?
+    /// Nil on a single node.
+    var peers: Peers?
+    /// Nil until the configuration enables feedback from upstreams.
+    private(set) var feedback: FeedbackDesk?
+    var mail: HistoryFollower?
+    var hourly: HourlyLimits?
+    /// Nil until cluster version 2 is active.
+    var store: StoreHost?
+    var eventHost: EventHost?
+    let storePath: String
+    let eventsPath: String
+    let eventSettings = Mutex(EventSettings())
+    /// The API keys of applications that send over HTTP.
+    let keys = SendingKeys()
+    var credentials: ClusterCredentials?
+    lazy var questions = PeerQuestions(self)
+
+    private var effects: [NodeEffect] = []
+    /// Events that arrived while effects were running.
+    private var queue: [NodeEvent] = []
+    private var isRunning = false
+    var diskJobs: [DiskThread.Job] = []
+    private var logEntries: [LogWriter.Entry] = []
+
+    private var nextTicket: UInt64 = 1
+    private var submissions: [UInt64: UnsafeContinuation<SubmissionAnswer, Never>] = [:]
+    private var commands: [UInt64: UnsafeContinuation<CommandAnswer, Never>] = [:]
+    var recordings: [UInt64: UnsafeContinuation<RecordOutcome, Never>] = [:]
+    private var streams: [StreamID: StreamFlow] = [:]
+    /// Known peers, ordered so that the last entry for a node name is that node's current disk.
+    var acquainted: [Acquaintance] = []
+    /// How many `Outcast`s this node last announced by gossip.
+    var toldOutcasts = 0
+    var draining: Draining
+    private var ticks: DeadlineTimer?
+    private var counted: (queue: QueueStatus, until: Instant)?
+    private(set) var isStopped = false
+
+    init(node: consuming Node, loop: Loop, in surroundings: Surroundings) {
+        self.node = node
+        self.loop = loop
+        disk = surroundings.disk
+        reader = surroundings.reader
+        loginWorker = surroundings.loginWorker
+        log = surroundings.log
+        events = surroundings.events
+        quarantine = surroundings.quarantine
+        storePath = surroundings.storePath
+        eventsPath = surroundings.eventsPath
+        mustEnd = surroundings.mustEnd
+        draining = Draining(timeout: surroundings.drainTimeout)
+    }
+
+    /// Claims the journals, and starts accepting mail once the disk and the peers respond. Call it on the loop.
+    func start() {
+        loop.addTurnHook { [weak self] in self?.endTurn() }
+        ticks = DeadlineTimer(on: loop) { [weak self] in self?.feed(.tick) }
+        openStoreIfActive(isNew: false)
+        isRunning = true
+        node.start(at: Clock.now(), into: &effects)
+        carryOut()
+        handleQueue()
+        isRunning = false
+    }
+
+    func begin(_ desk: FeedbackDesk, _ pipeline: Pipeline) {
+        guard feedback == nil else { return }
+        feedback = desk
+        desk.start(with: self, pipeline)
+    }
+
+    func stop() {
+        isStopped = true
+        ticks?.cancel()
+        draining.cancelTimer(on: loop)
+        questions.stop()
+        for continuation in recordings.values { continuation.resume(returning: .unanswered) }
+        recordings = [:]
+        // Pass the queued entries to the log now, because the process may exit before the end of this loop turn.
+        log.log(all: &logEntries)
+    }
+
+    // MARK: Events
+
+    package func feed(_ event: NodeEvent) {
+        assert(loop.isCurrent, "the node is touched off its loop")
+        guard !isStopped else { return }
+        guard !isRunning else { return queue.append(event) }
+        isRunning = true
+        node.handle(event, at: Clock.now(), into: &effects)
+        carryOut()
+        handleQueue()
+        isRunning = false
+    }
+
+    func feed(_ events: [NodeEvent]) {
+        for event in events { feed(event) }
+    }
+
+    private func handleQueue() {
+        if queue.isEmpty { return }
+        var next = 0
+        while next < queue.count {
+            node.handle(queue[next], at: Clock.now(), into: &effects)
+            next += 1
+            carryOut()
+        }
+        queue.removeAll(keepingCapacity: true)
+    }
+
+    // MARK: Effects
+
+    private func carryOut() {
+        for index in effects.indices {
+            // Swap the effect for a small placeholder, because reading it in place would copy it.
+            var effect = NodeEffect.drained
+            swap(&effect, &effects[index])
+            carryOut(effect)
+        }
+        effects.removeAll(keepingCapacity: true)
+    }
+
+    private func carryOut(_ effect: consuming NodeEffect) {
+        switch effect {
+        case .cluster(let request): carryOut(request)
+        case .versionActive(let versions, let peers): versionActive(versions, with: peers)
+        case .suppressions(let request): store?.suppressions.carryOut(request)
+        case .quarantineChanged(let items): quarantine.replace(with: items)
+        case .readContent(let ticket, let content, let limit): readContent(ticket, content, limit)
+        case .answer(let ticket, let answer):
+            submissions.removeValue(forKey: ticket.number)?.resume(returning: answer)
+        case .streamDurable(let stream, let bytes): streams[stream]?.durable(bytes)
+        case .streamLost(let stream): streams[stream]?.lose()
+        case .connect(let connection, let upstream, let domain, let source):
+            deliveries?.connect(connection, upstream, for: domain, from: source)
+        case .transact(let connection, let transaction): deliveries?.transact(connection, transaction)
+        case .attemptCommitted(let connection, let transaction):
+            deliveries?.attemptCommitted(connection, transaction)
+        case .interrupt(let connection, let transaction): deliveries?.interrupt(connection, transaction)
+        case .close(let connection): deliveries?.close(connection)
+        case .commandAnswer(let ticket, let answer):
+            commands.removeValue(forKey: ticket.number)?.resume(returning: answer)
+        case .recorded(let ticket, let refused):
+            let outcome = refused.map { RecordOutcome.refused($0) } ?? .done
+            recordings.removeValue(forKey: ticket.number)?.resume(returning: outcome)
+        case .forgotten(let peer): forget(peer)
+        case .asked(let peer, let ask): questions.asked(by: peer, ask)
+        case .answered(let peer, let answer): questions.answered(by: peer, answer)
+        case .note(let note):
+            if case .result(let result) = note { feedback?.sent(result) }
+            publish(note)
+        case .drainRequested(let record): drainRequested(record)
+        case .drainSessions: drainSessions()
+        case .admitSessions: admitSessions()
+        case .drained: drained()
+        }
+    }
+
+    private func readContent(_ ticket: Ticket, _ content: ContentReference, _ limit: Int) {
+        loop.spawnLocal { self.feed(.contentRead(ticket, await self.read(content, limit: limit))) }
+    }
+
+    /// Reads the first `limit` bytes of a message; nil if the read fails.
+    func read(_ content: ContentReference, limit: Int) async -> [UInt8]? {
+        await written(content)
+        let files = disk.files
+        return await reader.run { files.read(content, limit: limit) }
+    }
+
+    /// Reads the stored fields of the accept frame at this offset; nil if the read fails.
+    func storedFields(at offset: UInt64, of content: ContentReference) async -> [String]? {
+        var header = content
+        (header.frame, header.runs) = (nil, [ContentPiece(offset: offset, count: UInt32(FrameHeader.size))])
+        await written(header)
+        let (files, journal) = (disk.files, content.journal)
+        return await reader.run {
+            try? StoredField.read(at: offset, of: journal) { try files.read(journal, at: $0, count: $1).get() }
+        }
+    }
+
+    /// Waits until the content is in the local journal file. Delivery starts once a majority has the message, so the local write
+    /// may still be pending, and the file would read as zeros.
+    func written(_ content: ContentReference) async {
+        if content.isInMemory || borrow({ $0.hasStored(content) }) { return }
+        await withUnsafeContinuation { continuation in
+            diskJobs.append(.whenWritten(content.journal) { continuation.resume() })
+        }
+    }
+
+    /// Gives in-place access to the node. Querying the property directly would copy the whole value each time.
+    @inline(__always)
+    func borrow<Result>(_ ask: (inout Node) -> Result) -> Result { ask(&node) }
+
+    // MARK: Turns
+
+    private func endTurn() {
+        if !isStopped {
+            isRunning = true
+            node.endTurn(at: Clock.now(), into: &effects)
+            carryOut()
+            // Events caused by these effects belong to this turn too.
+            while !queue.isEmpty {
+                handleQueue()
+                node.endTurn(at: Clock.now(), into: &effects)
+                carryOut()
+            }
+            isRunning = false
+        }
+        if let server, server.isToOpen, credentials?.isCatchingUp != true, admission() == nil { open(server) }
+        disk.enqueue(&diskJobs)
+        if !logEntries.isEmpty { log.log(all: &logEntries) }
+        if !isStopped, let deadline = borrow({ $0.nextDeadline() }) { ticks?.fire(by: deadline) }
+    }
+
+    private func open(_ server: SMTPServer) {
+        do throws(ListenError) {
+            try server.open()
+        } catch {
+            mustEnd("smtp.listeners: \(error)")
+        }
+    }
+
+    // MARK: Log and events
+
+    /// Queues a log entry without adding it to the event ring.
+    func note(_ entry: LogWriter.Entry) { logEntries.append(entry) }
+
+    /// Logs an event, and adds it to the event ring.
+    func log(_ event: StaticString, _ level: LogWriter.Level = .info, _ fields: [LogWriter.Field] = []) {
+        logEntries.append(.event(event, level, fields, Clock.wall()))
+        events.add(event, fields)
+    }
+
+    @inline(__always)
+    func publish(_ note: Note) {
+        logEntries.append(.note(note, Clock.wall()))
+        events.add(note)
+    }
+
+    func takeTicket() -> Ticket {
+        nextTicket += 1
+        return Ticket(nextTicket)
+    }
+}
+
+// MARK: - Requests from sessions, deliveries and operators, on the loop
+
+extension NodeHost {
+    package func submit(_ submission: Submission, from client: Connection?) async -> SubmissionAnswer {
+        var submission = submission
+        let keys = borrow { $0.keysToCheck(atAcceptanceOf: submission) }
+        if !keys.isEmpty { submission = submission.replacing(suppressions: await lookUpSuppressions(keys)) }
+        guard !isStopped else { return .refused(.shuttingDown) }
+        let ticket = takeTicket()
+        let id = submission.id
+        // With a content fingerprint, an identical message is a retry only if the client missed the reply, so watch for that.
+        let isWatched = client != nil && submission.fingerprint?.kind == .content
+        let answer = await withUnsafeContinuation { continuation in
+            submissions[ticket.number] = continuation
+            feed(.submitted(ticket, submission))
+            if isWatched { client?.whenPeerEnds = { [self] in feed(.submitterGone(id)) } }
+        }
+        if isWatched { client?.whenPeerEnds = nil }
+        if case .streamed(let stream) = submission.content { streams[stream] = nil }
+        return answer
+    }
+
+    package func beginStream() -> StreamID? {
+        guard let stream = node.beginStream(at: Clock.now()) else { return nil }
+        streams[stream] = StreamFlow(id: stream, host: self)
+        return stream
+    }
+
+    package func append(_ piece: [UInt8], to stream: StreamID) async -> Bool {
+        await streams[stream]?.send(piece) ?? false
+    }
+
+    package func abortStream(_ stream: StreamID) {
+        guard streams.removeValue(forKey: stream) != nil else { return }
+        feed(.streamAborted(stream))
+    }
+
+    func permitsFinalDot(_ transaction: UInt64, at instant: Instant = Clock.instant()) -> Bool {
+        borrow { $0.permitsFinalDot(transaction: transaction, at: Now(instant: instant, wall: Clock.wall())) }
+    }
+
+    func command(_ command: Command) async -> CommandAnswer {
+        guard !isStopped else { return .tryAgain }
+        let ticket = takeTicket()
+        return await withUnsafeContinuation { continuation in
+            commands[ticket.number] = continuation
+            feed(.command(ticket, command))
+        }
+    }
+
+    /// Above 10,000 messages, counts are cached for 1 s per 100,000 messages, so that status requests do not slow down mail.
+    func status() async -> NodeStatus {
+        if let counted, counted.until > Clock.instant() {
+            return borrow { $0.status(at: Clock.now(), queue: counted.queue) }
+        }
+        var count = QueueCount()
+        while !borrow({ $0.count(&count, most: NodeHost.countedPerTurn, at: Clock.now()) }) {
+            // On cancellation, return the partial count without caching it.
+            do { try await loop.sleep(until: Clock.instant()) } catch {
+                return borrow { $0.status(at: Clock.now(), queue: count.status) }
+            }
+        }
+        let (queue, now) = (count.status, Clock.now())
+        if queue.messages > 10_000 { counted = (queue, until: now.instant + .microseconds(10) * queue.messages) }
+        return borrow { $0.status(at: now, queue: queue) }
+    }
+
+    /// Scans the queue over several turns, so that mail and heartbeats are not delayed.
+    func list(_ filter: QueueFilter, limit: Int) async -> (messages: [MessageStatus], matched: Int) {
+        var walk = QueueWalk(filter, limit: limit)
+        while !borrow({ $0.look(&walk, most: NodeHost.placesPerTurn, at: Clock.now()) }) {
+            do { try await loop.sleep(until: Clock.instant()) } catch { break }
+        }
+        return borrow { $0.found(walk) }
+    }
+
+    private static let placesPerTurn = 5000
+    private static let countedPerTurn = 20_000
+
+}

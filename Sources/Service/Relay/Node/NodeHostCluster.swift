@@ -1,0 +1,139 @@
+internal import Cluster
+internal import EventLoop
+internal import Node
+internal import Primitives
+
+package enum RecordOutcome: Hashable, Sendable {
+    /// A majority of the known nodes has the write on disk.
+    case done
+    case refused(String)
+    /// No majority has confirmed the write yet. It remains in effect, and spreads as nodes respond.
+    case unanswered
+}
+
+extension NodeHost {
+    func carryOut(_ request: ClusterRequest) {
+        switch request {
+        case .send(let peer, let message): peers?.send(message, to: peer)
+        case .disk(let request): diskJobs.append(.request(request))
+        case .knock(let peer): peers?.knock(peer)
+        case .met(let peer): met(peer)
+        case .stop(let reason):
+            log.log("broken-promise", .error, [.init("reason", reason)])
+            // Flush the log now, because `mustEnd` exits without doing so.
+            log.stop()
+            mustEnd(reason)
+        }
+    }
+
+    func versionActive(_ versions: ClosedRange<UInt32>, with ready: Set<ReplicaID>) {
+        peers?.speak(versions, with: ready)
+        log("version-active", .info, [.init("version", String(versions.lowerBound))])
+        openStoreIfActive(isNew: true)
+    }
+
+    // MARK: Known peers
+
+    func recall(_ all: [Acquaintance]) {
+        acquainted = all
+        for one in all { peers?.acquaint(one.replica, address: one.address, incarnation: one.incarnation) }
+    }
+
+    private func met(_ peer: ReplicaID) {
+        keep(peer, at: peers?.address(of: peer) ?? borrow { $0.address(of: peer) }, peers?.incarnation(of: peer))
+    }
+
+    /// Handles a transport event. A peer's `Hello` may reveal a new address, or that the peer is back on a disk it used before.
+    func feed(fromPeers event: ClusterEvent) {
+        if case .received(.store(let bytes), from: let peer, _) = event {
+            return receive(forStore: bytes, from: peer.node)
+        }
+        if case .greeted(let peer, let incarnation) = event,
+            let place = acquainted.firstIndex(where: { $0.replica == peer })
+        {
+            let known = acquainted[place]
+            let address = peers?.address(of: peer) ?? known.address
+            let isLast = !acquainted[place...].contains { $0.replica.node == peer.node && $0.replica != peer }
+            if address != known.address || incarnation != known.incarnation || !isLast {
+                keep(peer, at: address, incarnation)
+            }
+        }
+        if case .disconnected(let peer, _) = event { questions.lookAgain(peer) }
+        feed(.cluster(event))
+    }
+
+    /// Every second, connects to peers known only from gossip, and exchanges the list of `Outcast`s.
+    func lookAround() {
+        guard let peers, !isStopped else { return }
+        let now = Clock.now()
+        for peer in borrow({ $0.live(at: now) }) {
+            for outcast in Outcast.read(borrow { $0.says(Outcast.key, of: peer) } ?? []) {
+                peers.turnOut(outcast.replica, incarnation: outcast.incarnation)
+            }
+            guard !peers.isConnected(to: peer), let address = borrow({ $0.address(of: peer) }) else { continue }
+            peers.acquaint(peer, address: address)
+        }
+        let outcasts = peers.outcasts.map { Outcast(replica: $0, incarnation: $1) }
+        if outcasts.count != toldOutcasts {
+            toldOutcasts = outcasts.count
+            feed(.describe(Outcast.key, Outcast.text(outcasts)))
+        }
+        loop.timer(at: now.instant + .seconds(1)) { [weak self] in self?.lookAround() }
+    }
+
+    private func keep(_ peer: ReplicaID, at address: String?, _ incarnation: UInt64?) {
+        let known = acquainted.first { $0.replica == peer }
+        acquainted.removeAll { $0.replica == peer }
+        acquainted.append(
+            Acquaintance(
+                peer, address: address ?? known?.address ?? "", incarnation: incarnation ?? known?.incarnation ?? 0))
+        diskJobs.append(.storeAcquainted(acquainted))
+    }
+
+    func forget(_ peer: ReplicaID) {
+        acquainted.removeAll { $0.replica == peer }
+        diskJobs.append(.storeAcquainted(acquainted))
+        peers?.forget(peer)
+        log("node-forgotten", .info, [.init("peer", peer.node), .init("disk", peer.disk.description)])
+    }
+
+    // MARK: Record writes
+
+    /// Feeds a record write to the node, and waits up to `timeout` for a majority to confirm it.
+    func record(within timeout: Duration, _ event: (Ticket) -> NodeEvent) async -> RecordOutcome {
+        guard !isStopped else { return .unanswered }
+        let ticket = takeTicket()
+        let timer = loop.timer(at: Clock.instant() + timeout) { [weak self] in
+            self?.recordings.removeValue(forKey: ticket.number)?.resume(returning: .unanswered)
+        }
+        defer { loop.cancel(timer) }
+        return await withUnsafeContinuation { continuation in
+            recordings[ticket.number] = continuation
+            feed(event(ticket))
+        }
+    }
+}
+
+/// A process refused because its disk was rolled back. It is gossiped, since nodes that joined later cannot detect that.
+struct Outcast: Hashable {
+    static let key = "outcasts"
+
+    var replica: ReplicaID
+    var incarnation: UInt64
+
+    static func text(_ all: [Outcast]) -> [UInt8] {
+        all.map { "\($0.incarnation) \($0.replica.disk) \($0.replica.node)" }.sorted().joined(separator: "\n").utf8.map(
+            \.self)
+    }
+
+    static func read(_ text: [UInt8]) -> [Outcast] {
+        String(decoding: text, as: UTF8.self).split(separator: "\n").compactMap { line in
+            let parts = line.split(separator: " ", maxSplits: 2)
+            guard parts.count == 3, let incarnation = UInt64(parts[0]), let disk = ULID(text: parts[1]) else {
+                return nil
+            }
+            return Outcast(
+                replica: ReplicaID(node: String(parts[2]), disk: DiskID(disk)), incarnation: incarnation)
+        }
+    }
+}

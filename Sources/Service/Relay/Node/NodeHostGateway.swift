@@ -1,0 +1,69 @@
+package import Authentication
+internal import EventLoop
+package import Node
+package import Primitives
+package import SMTP
+package import Submission
+package import Tracking
+
+/// The node as sessions and the pipeline see it. Streams and submissions are in `NodeHost.swift`, and incoming reports in
+/// `ReportMail.swift`.
+extension NodeHost: NodeGateway {
+    package func admission() -> Reply? { borrow { $0.admission(at: Clock.now()) } }
+
+    package func suspensionReply(forSender sender: Address?, user: String) -> Reply? {
+        borrow { $0.suspensionReply(forSender: sender, user: user, at: Clock.now()) }
+    }
+
+    package func blockedRecipientReply(for address: Address, stored: StoredSuppressions) -> Reply? {
+        borrow { $0.blockedRecipientReply(for: address, stored: stored, at: Clock.now()) }
+    }
+
+    package func suspensionReply(to address: Address) -> Reply? {
+        borrow { $0.suspensionReply(to: address, at: Clock.now()) }
+    }
+
+    package func suppression(of address: Address, stored: StoredSuppressions) -> Suppression? {
+        borrow { $0.suppression(atSubmissionTo: address, stored: stored, at: Clock.now()) }
+    }
+
+    package func suppressionKeys(of address: Address) -> [String] { borrow { $0.keysToCheck(atRCPT: address) } }
+
+    package func lookUpSuppressions(_ keys: [String]) async -> StoredSuppressions {
+        await store?.suppressions.lookUp(keys) ?? StoredSuppressions()
+    }
+
+    package func allotMessageID() -> MessageID { borrow { $0.allotMessageID(at: Clock.now()) } }
+
+    package func submitterGone(_ id: MessageID) { feed(.submitterGone(id)) }
+
+    package func check(_ quota: Quota) -> HourlyUse.Taken { hourly?.check(quota) ?? .granted }
+
+    package func charge(_ quota: Quota, messages: Int, recipients: Int) async -> HourlyUse.Taken {
+        await hourly?.charge(quota, messages: messages, recipients: recipients) ?? .granted
+    }
+
+    package func withClients<Result>(_ body: (inout ClientBook) -> Result) -> Result {
+        borrow { body(&$0.inbound.clients) }
+    }
+
+    package func ban(of network: String) -> Ban? { borrow { $0.ban(of: network, at: Clock.now()) } }
+
+    package func add(_ ban: Ban) {
+        guard borrow({ $0.banCount(at: Clock.now()) }) < Ban.maximumCount else { return }
+        log(
+            "banned", .warning,
+            [.init("client", ban.address), .init("until", ban.until.rfc3339), .init("reason", ban.reason)])
+        // The ban applies here at once and elsewhere with the next heartbeat, without waiting for a majority.
+        feed(.records(takeTicket(), [ban.write], by: "baton"))
+    }
+
+    package var recordsEvents: Bool { eventHost != nil }
+
+    package var trackingKeys: TrackingKeys? {
+        guard let store else { return borrow { $0.isNewCluster } ? TrackingKeys() : nil }
+        return store.trackingKeys.keys ?? TrackingKeys()
+    }
+
+    package var sendsReports: Bool { self.borrow { $0.sendsReports } }
+}

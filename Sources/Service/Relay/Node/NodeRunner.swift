@@ -1,0 +1,272 @@
+internal import Crashes
+package import Configuration
+internal import DNS
+package import EventLoop
+internal import Glibc
+internal import Logging
+internal import Node
+package import Platform
+package import Primitives
+internal import Routing
+internal import SMTP
+internal import SMTPServer
+internal import Store
+internal import Submission
+internal import Synchronization
+
+/// The reason why a node cannot start, as one line that tells the operator what to do.
+package struct StartError: Error, Hashable, Sendable, CustomStringConvertible {
+    package var description: String
+    init(_ description: String) { self.description = description }
+}
+
+/// Owns a running node's event loop, disk thread and worker threads, from recovery to shutdown.
+package final class NodeRunner: Sendable {
+    package struct Options: Sendable {
+        package var logDescriptor: CInt = STDOUT_FILENO
+        /// How many bytes of a journal file are zero-filled at a time.
+        package var zeroedAhead = ByteCount(bytes: JournalFile.chunk)
+        package var history = History.Limits()
+        /// The software version announced to peers.
+        package var version = ""
+        /// Installs a handler for fatal signals, which only one node of a process can have.
+        package var recordsCrashes = false
+        /// Called when a write or sync fails, after which the node must not continue. It returns only in tests.
+        package var diskBroke: @Sendable (FileError) -> Void = { error in
+            endProcess("baton: \(error); stopping, because the state of the disk is unknown after a failed sync")
+        }
+        /// Ends the process when continuing would break a promise to peers. It returns only in tests.
+        package var mustEnd: @Sendable (String) -> Void = { reason in endProcess("baton: stopping: \(reason)") }
+
+        package init() {}
+    }
+
+    package let loop: Loop
+    package let handle: RelayHandle
+    private let pool: LoopPool
+    let disk: DiskThread
+    private let directory: DataDirectory
+    private let log: LogWriter
+    private let workers: [WorkThread]
+    private let mail: HistoryFollower
+    private let isEnding = Atomic<Bool>(false)
+
+    /// Recovers the data directory and starts the node. Returns once the SMTP addresses are bound. The listeners open later, when
+    /// the disk and the peers have responded.
+    package init(_ configuration: Configuration, options: Options = Options()) throws {
+        directory = try DataDirectory(
+            path: configuration.node.dataDirectory, cluster: configuration.cluster.name, node: configuration.node.name)
+        log = LogWriter(
+            level: LogWriter.Level(configuration.log.level), format: configuration.log.format,
+            node: configuration.node.name, descriptor: options.logDescriptor)
+        let crashFile =
+            options.recordsCrashes ? NodeRunner.recordCrashes(in: directory, version: options.version, log) : nil
+        let quarantine = QuarantinedItems()
+        loop = try Loop(name: "baton")
+        pool = try LoopPool(count: configuration.node.ioThreads)
+        let reader = WorkThread("reader")
+        let background = WorkThread("background")
+        let loginWorker = WorkThread("logins")
+        let tracer = WorkThread("traces")
+        workers = [reader, background, loginWorker, tracer]
+        mail = HistoryFollower(configuration, directory, quarantine, log)
+        let history = History(
+            directory: directory, limits: options.history, erasures: mail.erasures, drafts: mail.drafts,
+            quarantine: quarantine, log: log,
+            keepsSubjects: { [mail] in mail.keepsSubjects })
+        var node = Node(configuration: configuration.nodeConfiguration(in: directory), at: Clock.now())
+        let found = try NodeRunner.recover(directory, into: &node, log)
+        quarantine.replace(with: node.recover(crashes: crashFile?.crashes ?? [], at: Clock.now()))
+        let relay = Deferred<NodeHost>()
+        let loop = loop
+        disk = DiskThread(
+            directory: directory, ledger: found.ledger, made: found.made, files: JournalFiles(),
+            chunk: options.zeroedAhead.bytes,
+            helpers: DiskThread.Helpers(
+                reader: reader, background: background, keepHistory: { history.keep($0, $1) },
+                traceFilter: { history.filter(for: $0) }, boundHistory: { history.bound() },
+                report: { events in loop.post { _ in relay.value?.feed(events) } }, broken: options.diskBroke))
+        for (journal, file, length) in found.journals { disk.adopt(journal, file, length: length) }
+        let host = NodeHost(
+            node: node, loop: loop,
+            in: NodeHost.Surroundings(
+                disk: disk, reader: reader, loginWorker: loginWorker, log: log,
+                events: EventRing(node: configuration.node.name), quarantine: quarantine,
+                storePath: directory.storePath,
+                eventsPath: directory.eventsPath,
+                drainTimeout: configuration.delivery.drainTimeout, mustEnd: options.mustEnd))
+        relay.value = host
+        let resolver = try Resolver(on: loop)
+        let pipeline = Pipeline(configuration, node: host, loop: loop, log: log, composer: reader)
+        let server = SMTPServer(
+            pipeline, pool: pool, tls: try ClientTLS(configuration.smtp), room: configuration.roomForClients,
+            loginSecret: try loginSecret(configuration, directory), loginWorker: loginWorker)
+        let deliveries = try Deliveries(
+            host: host, upstreams: configuration.upstreams, hostname: configuration.smtp.hostname,
+            resolver: resolver, pool: pool, reader: reader, files: disk.files)
+        host.peers = try makePeers(configuration, directory, resolver, host)
+        host.mail = mail
+        host.eventSettings.withLock { $0 = EventSettings(configuration) }
+        host.hourly = HourlyLimits(host, me: directory.replica)
+        handle = RelayHandle(
+            host: host,
+            RelayHandle.Parts(
+                pipeline: pipeline, server: server, deliveries: deliveries,
+                feedback: FeedbackDesk(
+                    try feedbackSettings(configuration), directory: directory, erasures: mail.erasures,
+                    quarantine: quarantine, log: log),
+                tracer: tracer,
+                history: history,
+                configuration: configuration, directory: directory))
+        try loop.start()
+        loop.post { [health = handle.health] loop in health.sample(on: loop) }
+        if let failure = directory.writeFailure {
+            log.log("disk-broken", .error, [.init("reason", failure.description)])
+            return
+        }
+        try start(configuration, found.acquainted, options)
+        if let crashFile { loop.post { _ in host.clearWhenRecorded(crashFile) } }
+    }
+
+    private static func recover(
+        _ directory: DataDirectory, into node: inout Node, _ log: LogWriter
+    ) throws -> JournalRecovery.Found {
+        guard directory.writeFailure == nil else { return JournalRecovery.Found(ledger: Ledger()) }
+        let recovery = JournalRecovery(directory: directory) { text in
+            log.log("recovery", .warning, [.init("reason", text)])
+        }
+        return try recovery.run(into: &node)
+    }
+
+    /// Runs the start-up steps on the loop, and waits for them. The node listens for peers before it claims any journal.
+    private func start(_ configuration: Configuration, _ acquainted: [Acquaintance], _ options: Options) throws {
+        let outcome = Deferred<StartError>()
+        let started = Mailbox<Bool>()
+        let handle = handle
+        let (disk, gossip) = (disk, configuration.gossip)
+        loop.post { _ in
+            let host = handle.host
+            host.deliveries = handle.deliveries
+            host.server = handle.server
+            host.credentials = ClusterCredentials(
+                host, handle.pipeline, configuration, hasNewDisk: handle.directory.previousIncarnation == 0)
+            do throws(ListenError) {
+                try host.peers?.start()
+            } catch {
+                outcome.value = StartError("cluster.listen: \(error)")
+                return started.put(true)
+            }
+            do throws(DNSSettingsError) {
+                handle.deliveries.take(try handle.deliveries.prepareNames(configuration, handle.directory))
+            } catch {
+                outcome.value = StartError("dns: \(error)")
+                return started.put(true)
+            }
+            host.peers?.listenerFailed = { [weak host] in host?.mustEnd($0) }
+            host.recall(acquainted)
+            if handle.feedback.isNeeded { host.begin(handle.feedback, handle.pipeline) }
+            host.hourly?.start()
+            host.start()
+            host.credentials?.start()
+            host.mail?.start(with: host, traces: handle.history)
+            handle.deliveries.startTokenRenewal()
+            host.lookAround()
+            host.describe(gossip.merging(["address": host.peers?.advertised ?? "", "version": options.version]) { $1 })
+            do throws(ListenError) {
+                for listener in configuration.smtp.listeners {
+                    guard let address = SocketAddress(listener.address.description) else { continue }
+                    try handle.server.bind(to: address, listener)
+                }
+            } catch {
+                outcome.value = StartError("smtp.listeners: \(error)")
+            }
+            disk.start()
+            started.put(true)
+        }
+        var batch: [Bool] = []
+        _ = started.receive(into: &batch)
+        if let error = outcome.value {
+            kill()
+            throw error
+        }
+        handle.log("started", .info, [.init("cluster", configuration.cluster.name)])
+    }
+
+    /// Drains the node within `limit` (by default `delivery.drainTimeout`), then closes everything. The cluster's listener
+    /// is closed last, because peers conclude from a refused connection that the process is dead.
+    package func stop(within limit: Duration? = nil) async {
+        guard beginsToEnd() else { return }
+        let (handle, pool) = (handle, pool)
+        await loop.spawn { loop in
+            let host = handle.host
+            if let limit { host.draining.timeout = limit }
+            await host.drainToStop()
+            handle.server.closeAll()
+            handle.deliveries.breakOffAll()
+            await pool.catchUp(with: loop)
+            await host.peers?.drain(within: .seconds(1))
+            host.stop()
+            host.peers?.stop()
+        }.value
+        log.log("stopped")
+        end()
+    }
+
+    /// Stops without draining, as if killed, except that queued disk jobs complete. Used by tests and after a failed start.
+    package func kill() {
+        guard beginsToEnd() else { return }
+        let handle = handle
+        let done = Mailbox<Bool>()
+        loop.post { _ in
+            handle.host.stop()
+            handle.server.drain()
+            handle.server.closeAll()
+            handle.deliveries.breakOffAll()
+            handle.host.peers?.stop()
+            done.put(true)
+        }
+        var batch: [Bool] = []
+        _ = done.receive(into: &batch)
+        end()
+    }
+
+    private func beginsToEnd() -> Bool { isEnding.exchange(true, ordering: .relaxed) == false }
+
+    private func end() {
+        if directory.writeFailure == nil { disk.stop() }
+        loop.post { [pool] in pool.stop(from: $0) }
+        loop.stop()
+        for worker in workers { worker.stop() }
+        handle.deliveries.exchangers?.stop()
+        handle.pipeline.stop()
+        handle.feedback.stop()
+        mail.stop()
+        handle.host.eventHost?.stop()
+        handle.host.store?.store.stop()
+        log.stop()
+        directory.unlock()
+    }
+}
+
+/// Holds a value that is set after the closures that read it were created.
+// Sendable: set before the loop's thread starts, or on the loop while the starting thread waits.
+private final class Deferred<Value>: @unchecked Sendable {
+    var value: Value?
+}
+
+/// Prints one line to standard error and exits at once, without running destructors or flushing anything.
+func endProcess(_ line: String) -> Never {
+    let bytes = Array((line.terminalEscaped + "\n").utf8)
+    // A log reader that has stopped reading must not keep the process alive.
+    var output = pollfd(fd: STDERR_FILENO, events: Int16(POLLOUT), revents: 0)
+    if poll(&output, 1, 1000) != 0 { _ = bytes.withUnsafeBytes { write(STDERR_FILENO, $0.baseAddress, $0.count) } }
+    _exit(1)
+}
+
+func feedbackSettings(_ configuration: Configuration) throws(StartError) -> FeedbackSettings {
+    do throws(SecretFile.Refusal) {
+        return try FeedbackSettings(configuration)
+    } catch {
+        throw StartError("feedback.secretFile: \(error.text)")
+    }
+}

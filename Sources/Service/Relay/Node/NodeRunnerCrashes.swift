@@ -1,0 +1,48 @@
+internal import Crashes
+internal import EventLoop
+internal import Logging
+internal import Node
+internal import Platform
+internal import Primitives
+
+/// Crash records: installing the handler, and passing the records of earlier processes to the cluster.
+extension NodeRunner {
+    /// Logs the earlier crashes, and records the next one. Without the file, a record goes only to standard error.
+    static func recordCrashes(in directory: DataDirectory, version: String, _ log: LogWriter) -> CrashFile? {
+        var file: CrashFile?
+        do { file = directory.writeFailure == nil ? try CrashFile(in: directory) : nil } catch {
+            log.log("recovery", .warning, [.init("reason", "a crash cannot be recorded: \(error)")])
+        }
+        Activity.recordCrashes(in: file?.descriptor ?? -1, version: version)
+        for crash in file?.crashes ?? [] {
+            log.log(
+                "crashed", .error,
+                [
+                    .init("id", crash.id.description), .init("kind", crash.item?.kind.rawValue ?? "none"),
+                    .init("stage", crash.item?.stage ?? ""), .init("client", crash.item?.client ?? ""),
+                    .init("at", crash.time.rfc3339), .init("signal", crash.signalName),
+                    .init("version", crash.version), .init("thread", crash.thread),
+                    .init("stack", crash.stack.joined(separator: ",")),
+                ])
+        }
+        return file
+    }
+}
+
+extension NodeHost {
+    /// Empties the crash file once a majority of the nodes has its records.
+    func clearWhenRecorded(_ file: CrashFile) {
+        guard !file.crashes.isEmpty, !borrow({ $0.hasUnrecordedCrashes }) else { return }
+        loop.spawnLocal {
+            // Once a majority confirms this empty write, it also has this node's earlier writes, including the crash records.
+            var outcome = RecordOutcome.unanswered
+            while outcome == .unanswered, !self.isStopped {
+                outcome = await self.record(within: .seconds(10)) { .records($0, [], by: "") }
+            }
+            guard outcome == .done else { return }
+            self.reader.begin { [log = self.log] in
+                do { try file.clear() } catch { log.log("recovery", .warning, [.init("reason", "\(error)")]) }
+            }
+        }
+    }
+}

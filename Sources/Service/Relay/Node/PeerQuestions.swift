@@ -1,0 +1,236 @@
+internal import Cluster
+internal import EventLoop
+internal import Node
+internal import Platform
+internal import Primitives
+
+/// Requests and responses between nodes: `Ask` and `Answer` (`queue.md`, 'Commands'). Confined to the loop.
+///
+/// A request that may have been lost is resent with the same id. The receiver executes it only once, because it caches recent ids
+/// with their responses. A response is sent as ordered parts; if one is lost, the request is resent and all parts are repeated.
+final class PeerQuestions {
+    typealias Answerer = @Sendable ([UInt8], ReplicaID) async -> [UInt8]
+
+    static let part = 256 << 10
+    /// The largest response is a backup page with a message of the maximum size, 1 GiB, in base64.
+    static let longest = 1536 << 20
+    /// The most bytes to queue for a slow peer, so that responses do not delay heartbeats and journal frames.
+    static let window = 1 << 20
+    /// The most requests handled concurrently. Further ones are dropped, and their senders retry.
+    static let concurrent = 256
+    static let look = Duration.milliseconds(100)
+    /// How long to wait for a disconnected peer, which may be reconnecting.
+    static let reconnect = Duration.milliseconds(300)
+    /// How long to wait for the next part of a response before resending the request.
+    static let stall = Duration.seconds(2)
+
+    private struct Waiting {
+        var peer: ReplicaID
+        var ask: Ask
+        var deadline: Instant
+        var continuation: UnsafeContinuation<[UInt8]?, Never>
+        var parts: [UInt8] = []
+        var nextPart: UInt32 = 0
+        var sendAgainAt: Instant
+        /// When the peer was first found disconnected; nil while it is connected.
+        var lostAt: Instant?
+    }
+
+    private unowned let host: NodeHost
+    private var answerer: Answerer?
+    private var identifiers = ULIDGenerator(seed: randomBits())
+    private var waiting: [ULID: Waiting] = [:]
+    private var timer: TimerToken?
+    private var memory = AnswerMemory()
+    private var answering = 0
+
+    init(_ host: NodeHost) { self.host = host }
+
+    func answer(with answerer: @escaping Answerer) { self.answerer = answerer }
+
+    func stop() {
+        if let timer { host.loop.cancel(timer) }
+        for question in waiting.values { question.continuation.resume(returning: nil) }
+        waiting = [:]
+    }
+
+    // MARK: Asking
+
+    /// Sends a request to a peer. Returns nil if the response is late or exceeds `longest`.
+    func ask(_ peer: ReplicaID, _ what: [UInt8], timeout: Duration) async -> [UInt8]? {
+        guard !host.isStopped, host.peers != nil, what.count <= PeerQuestions.part else { return nil }
+        let id = identifiers.next(at: Clock.wall())
+        return await withUnsafeContinuation { continuation in
+            let now = Clock.instant()
+            waiting[id] = Waiting(
+                peer: peer, ask: Ask(id: id, timeout: timeout, what: what), deadline: now + timeout,
+                continuation: continuation, sendAgainAt: now)
+            look(at: id, now)
+            arm()
+        }
+    }
+
+    func answered(by peer: ReplicaID, _ answer: Answer) {
+        guard var question = waiting[answer.id], question.peer == peer else { return }
+        // Ignore duplicate parts, and parts that follow a lost one.
+        guard answer.part == question.nextPart else { return }
+        // Remove the entry first, so that `parts` is uniquely referenced and appending does not copy it.
+        waiting[answer.id] = nil
+        question.parts += answer.what
+        question.nextPart += 1
+        question.sendAgainAt = Clock.instant() + PeerQuestions.stall
+        waiting[answer.id] = question
+        if question.parts.count > PeerQuestions.longest {
+            finish(answer.id, nil)
+        } else if !answer.hasMore {
+            finish(answer.id, question.parts)
+        }
+    }
+
+    /// Schedules a resend of the requests to a peer after a disconnect, which may have lost them.
+    func lookAgain(_ peer: ReplicaID) {
+        for (id, question) in waiting where question.peer == peer {
+            waiting[id]?.sendAgainAt = Clock.instant()
+            look(at: id, Clock.instant())
+        }
+    }
+
+    private func finish(_ id: ULID, _ answer: [UInt8]?) {
+        waiting.removeValue(forKey: id)?.continuation.resume(returning: answer)
+    }
+
+    private func look(at id: ULID, _ now: Instant) {
+        guard var question = waiting[id], let peers = host.peers else { return }
+        guard now < question.deadline else { return finish(id, nil) }
+        guard peers.isConnected(to: question.peer) else {
+            let lostAt = question.lostAt ?? now
+            question.lostAt = lostAt
+            question.sendAgainAt = now
+            waiting[id] = question
+            if now - lostAt >= PeerQuestions.reconnect { finish(id, nil) }
+            return
+        }
+        question.lostAt = nil
+        if now >= question.sendAgainAt {
+            // The peer may still be working or sending, so wait a third of the remaining time before resending.
+            question.sendAgainAt = now + max(PeerQuestions.reconnect, (question.deadline - now) / 3)
+            question.parts = []
+            question.nextPart = 0
+            peers.send(.ask(question.ask), to: question.peer)
+        }
+        waiting[id] = question
+    }
+
+    private func arm() {
+        guard timer == nil, !waiting.isEmpty else { return }
+        timer = host.loop.timer(at: Clock.instant() + PeerQuestions.look) { [weak self] in
+            guard let self else { return }
+            timer = nil
+            for id in Array(waiting.keys) { look(at: id, Clock.instant()) }
+            arm()
+        }
+    }
+
+    // MARK: Answering
+
+    func asked(by peer: ReplicaID, _ ask: Ask) {
+        guard let answerer else { return }
+        let now = Clock.instant()
+        switch memory.recall(ask.id, at: now) {
+        case .working: return
+        case .answered(let answer): return send(answer, to: peer, ask.id, until: now + ask.timeout)
+        case .unknown: break
+        }
+        guard answering < PeerQuestions.concurrent else { return }
+        answering += 1
+        memory.begin(ask.id, at: now)
+        host.loop.spawnLocal {
+            let lookup = await PeerLookups.answer(ask.what, from: self.host.store?.suppressions)
+            let known = lookup ?? self.host.hourly?.answer(peer: ask.what)
+            let answer = if let known { known } else { await answerer(ask.what, peer) }
+            self.answering -= 1
+            self.memory.finish(ask.id, answer, at: Clock.instant())
+            self.send(answer, to: peer, ask.id, until: now + ask.timeout)
+        }
+    }
+
+    private func send(_ answer: [UInt8], to peer: ReplicaID, _ id: ULID, until deadline: Instant) {
+        guard answer.count <= PeerQuestions.longest else {
+            return host.log(
+                "answer-too-long", .warning,
+                [.init("peer", peer.node), .init("bytes", "\(answer.count)")])
+        }
+        host.loop.spawnLocal { await self.send(parts: answer, to: peer, id, until: deadline) }
+    }
+
+    private func send(parts answer: [UInt8], to peer: ReplicaID, _ id: ULID, until deadline: Instant) async {
+        var part: UInt32 = 0
+        var sent = 0
+        repeat {
+            // Send a long response only as fast as the peer reads it.
+            while let queued = host.peers?.queued(to: peer), queued > PeerQuestions.window {
+                guard Clock.instant() < deadline, !host.isStopped else { return }
+                do { try await host.loop.sleep(until: Clock.instant() + .milliseconds(5)) } catch { return }
+            }
+            let end = min(answer.count, sent + PeerQuestions.part)
+            let message = Answer(id: id, part: part, hasMore: end < answer.count, what: Array(answer[sent..<end]))
+            host.peers?.send(.answer(message), to: peer)
+            part += 1
+            sent = end
+        } while sent < answer.count
+    }
+}
+
+/// Caches recent requests and their responses, so that a duplicate request is not executed again.
+struct AnswerMemory {
+    enum Recollection { case unknown, working, answered([UInt8]) }
+
+    private struct Entry {
+        /// Nil while the request is in progress, or if the response was too large to cache.
+        var answer: [UInt8]?
+    }
+
+    static let limit = 1000
+    static let age = Duration.seconds(60)
+    static let bytes = 64 << 20
+
+    private var entries: [ULID: Entry] = [:]
+    private var order = Deque<(id: ULID, at: Instant)>()
+    private var size = 0
+
+    /// A request whose response was not cached stays `working`, so its duplicates get no response.
+    mutating func recall(_ id: ULID, at now: Instant) -> Recollection {
+        forget(now)
+        guard let entry = entries[id] else { return .unknown }
+        return entry.answer.map { .answered($0) } ?? .working
+    }
+
+    mutating func begin(_ id: ULID, at now: Instant) {
+        entries[id] = Entry()
+        order.append((id, now))
+        forget(now)
+    }
+
+    mutating func finish(_ id: ULID, _ answer: [UInt8], at now: Instant) {
+        guard entries[id] != nil, size + answer.count <= AnswerMemory.bytes else { return }
+        entries[id]?.answer = answer
+        size += answer.count
+    }
+
+    private mutating func forget(_ now: Instant) {
+        while let oldest = order.first, order.count > AnswerMemory.limit || now - oldest.at > AnswerMemory.age {
+            _ = order.popFirst()
+            size -= entries.removeValue(forKey: oldest.id)?.answer?.count ?? 0
+        }
+    }
+}
+
+extension Peers {
+    func isConnected(to peer: ReplicaID) -> Bool { peers[peer]?.isConnected == true }
+
+    func queued(to peer: ReplicaID) -> Int? { peers[peer]?.sending?.queued }
+
+    /// The listening address from the peer's last greeting.
+    func address(of peer: ReplicaID) -> String? { peers[peer]?.address }
+    func incarnation(of peer: ReplicaID) -> UInt64? { peers[peer]?.incarnation }
+}

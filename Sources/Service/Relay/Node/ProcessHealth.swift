@@ -1,0 +1,64 @@
+internal import EventLoop
+internal import Logging
+internal import Node
+internal import Platform
+internal import Primitives
+internal import Synchronization
+
+/// Watches what the node's state machine cannot see: the event loop itself, file descriptors, and the log's reader. A timer on
+/// the loop takes the samples, and any thread can read them without waiting for the loop.
+package final class ProcessHealth: Sendable {
+    private static let interval = Duration.milliseconds(500)
+    /// How long the problem is reported after the last failed sample. At the limit, descriptors are constantly freed and reused.
+    private static let exhaustionMemory = Duration.seconds(5)
+    private static let logTimeout = Duration.seconds(5)
+
+    private let log: LogWriter
+    private let lastSample = Mutex(Clock.instant())
+    private let lastExhausted = Mutex<Instant?>(nil)
+
+    init(log: LogWriter) { self.log = log }
+
+    /// By how much the event loop is late for its next sample.
+    package var loopDelay: Duration {
+        max(.zero, Clock.instant() - lastSample.withLock { $0 } - ProcessHealth.interval)
+    }
+
+    /// Takes a sample and schedules the next one. Call it once, on the loop.
+    func sample(on loop: Loop) {
+        let now = Clock.instant()
+        lastSample.withLock { $0 = now }
+        if OpenFiles.areExhausted {
+            if !lacksDescriptors { log.log("descriptors-exhausted", .error, [.init("limit", String(OpenFiles.limit))]) }
+            lastExhausted.withLock { $0 = now }
+        }
+        loop.timer(at: now + ProcessHealth.interval) { [weak self] (loop: isolated Loop) in self?.sample(on: loop) }
+    }
+
+    private var lacksDescriptors: Bool {
+        lastExhausted.withLock { $0 }.map { Clock.instant() - $0 < ProcessHealth.exhaustionMemory } ?? false
+    }
+
+    var problems: [Problem] {
+        var problems: [Problem] = []
+        if lacksDescriptors {
+            problems.append(
+                Problem(
+                    .descriptorsExhausted, severity: .degraded,
+                    summary: "no file descriptors are left (the limit is \(OpenFiles.limit))",
+                    effect: "the node cannot accept or open connections, or create files",
+                    baton: "keeps using its open connections, and resumes when descriptors are free",
+                    you: "raise the limit (LimitNOFILE, or sysctl fs.file-max), or lower smtp.maximumConnections"))
+        }
+        let blocked = log.blockedFor
+        if blocked >= ProcessHealth.logTimeout {
+            problems.append(
+                Problem(
+                    .logBlocked, severity: .warning, summary: "the log has not been read for \(blocked.short)",
+                    effect: "log lines are delayed, and dropped once the buffer is full; mail is not affected",
+                    baton: "logs the number of dropped lines when the reader resumes",
+                    you: "check the program that reads Baton's output: systemctl status systemd-journald"))
+        }
+        return problems
+    }
+}

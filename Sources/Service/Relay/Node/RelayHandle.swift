@@ -1,0 +1,337 @@
+internal import Crashes
+package import Configuration
+internal import DNS
+package import EventLoop
+package import Logging
+package import Node
+internal import Platform
+package import Primitives
+package import Routing
+package import SMTP
+package import SMTPServer
+package import Submission
+package import Synchronization
+
+/// The interface of a running node for the admin API and `baton serve`. Any thread or task may call it.
+// Sendable: loop-confined state is accessed only in work posted to the loop.
+package final class RelayHandle: @unchecked Sendable {
+    package let loop: Loop
+    package let log: LogWriter
+    package let health: ProcessHealth
+    package let began = Clock.now()
+    package let configuration: Configuration
+    package let directory: DataDirectory
+    let host: NodeHost
+    package let pipeline: Pipeline
+    package let keys: SendingKeys
+    let server: SMTPServer
+    let deliveries: Deliveries
+    package let events: EventRing
+    package let feedback: FeedbackDesk
+    package let mail: HistoryFollower?
+    private let disk: DiskThread
+    /// Runs traces one at a time on a separate thread, because tracing an unknown message scans the whole history.
+    private let tracer: WorkThread
+    /// Callers have timed out after this long, so the trace is abandoned.
+    private static let traceTimeout = Duration.seconds(25)
+    let history: History
+    /// Why the last reload was refused; nil if it succeeded.
+    private let refusedReload = Mutex<String?>(nil)
+    /// The current configuration, including reloads. `configuration` is the one from start-up.
+    private let inForce: Mutex<Configuration>
+    /// The configuration as last read from the file, including changes that need a restart.
+    private let lastRead: Mutex<Configuration>
+    /// Rereads and applies the configuration file. Set by the caller that knows the file's path.
+    package let reloading = Mutex<(@Sendable () async -> Result<ReloadOutcome, ReloadRefusal>)?>(nil)
+    /// The keys of the changed settings that need a restart.
+    private let pendingChanges = Mutex<[String]>([])
+
+    struct Parts {
+        var pipeline: Pipeline
+        var server: SMTPServer
+        var deliveries: Deliveries
+        var feedback: FeedbackDesk
+        var tracer: WorkThread
+        var history: History
+        var configuration: Configuration
+        var directory: DataDirectory
+    }
+
+    init(host: NodeHost, _ parts: Parts) {
+        self.host = host
+        loop = host.loop
+        log = host.log
+        health = ProcessHealth(log: host.log)
+        events = host.events
+        feedback = parts.feedback
+        mail = host.mail
+        disk = host.disk
+        pipeline = parts.pipeline
+        keys = host.keys
+        server = parts.server
+        deliveries = parts.deliveries
+        tracer = parts.tracer
+        history = parts.history
+        configuration = parts.configuration
+        inForce = Mutex(parts.configuration)
+        lastRead = Mutex(parts.configuration)
+        directory = parts.directory
+    }
+
+    package var presentConfiguration: Configuration { inForce.withLock { $0 } }
+
+    /// Runs `work` on the loop, and resumes the caller on its own executor.
+    package func onLoop<Result: Sendable>(_ work: @escaping @Sendable () -> Result) async -> Result {
+        if loop.isCurrent { return work() }
+        let activity = Activity.current
+        return await withUnsafeContinuation { continuation in
+            loop.post { _ in continuation.resume(returning: activity.run(work)) }
+        }
+    }
+
+    func onLoopAsync<Result: Sendable>(_ work: @escaping @Sendable (NodeHost) async -> Result) async -> Result {
+        await loop.perform { [host] in await work(host) }
+    }
+
+    /// Logs an event, and adds it to the event ring.
+    func log(_ event: StaticString, _ level: LogWriter.Level = .info, _ fields: [LogWriter.Field] = []) {
+        log.log(event, level, fields)
+        events.add(event, fields)
+    }
+
+    // MARK: Queries
+
+    package func status() async -> NodeStatus {
+        var status = await onLoopAsync { host -> NodeStatus in
+            var status = await host.status()
+            host.store?.describe(in: &status)
+            host.eventHost?.describe(in: &status)
+            return status
+        }
+        if let failure = directory.writeFailure {
+            status.isReady = false
+            status.problems.append(.diskBroken(failure))
+        }
+        status.problems += await certificateProblems() + secretFileProblems()
+        status.problems += await onLoop { [self] in pipeline.problems + deliveries.problems }
+        status.problems += health.problems
+        if let reason = refusedReload.withLock({ $0 }) { status.problems.append(.reloadRefused(reason)) }
+        let pending = pendingChanges.withLock { $0 }
+        if !pending.isEmpty { status.problems.append(.restartNeeded(pending)) }
+        return status
+    }
+
+    package func isReady() async -> Bool {
+        guard directory.writeFailure == nil else { return false }
+        return await onLoop { [host, server] in host.admission() == nil && server.isAccepting }
+    }
+
+    package func isDraining() async -> Bool { await onLoop { [server] in server.isDraining } }
+
+    /// Lists queued messages, oldest first. `matched` also counts those beyond the limit.
+    package func list(_ filter: QueueFilter, limit: Int) async -> (messages: [MessageStatus], matched: Int) {
+        await onLoopAsync { await $0.list(filter, limit: limit) }
+    }
+
+    package func read<Answer: Sendable>(_ ask: @escaping @Sendable (inout Node, Now) -> Answer) async -> Answer {
+        await onLoop { [host] in host.borrow { ask(&$0, Clock.now()) } }
+    }
+
+    package func explain(_ subject: RouteSubject) async -> RouteExplanation {
+        var found = await read { $0.explain(subject, at: $1) }
+        let names = found.upstreams.map(\.name)
+        found.mailHosts = await onLoopAsync { host -> [String] in
+            for name in names {
+                let hosts = await host.deliveries?.mailHosts(of: subject.recipient.domainKey, by: name) ?? []
+                if !hosts.isEmpty { return hosts }
+            }
+            return []
+        }
+        return found
+    }
+
+    /// The content as recipients get it, with `Received` and without dot-stuffing; nil if the message has left the queue.
+    package func readContent(_ id: MessageID, limit: Int = .max) async -> [UInt8]? {
+        guard let content = await read({ $0.message(id, at: $1)?.content }) else { return nil }
+        return await onLoopAsync { await $0.read(content, limit: limit) }.map { DotStuffing.unstuffed($0) }
+    }
+
+    /// Builds a message's trace from the journals and the history; nil if this node has no record of it.
+    package func trace(_ id: MessageID) async -> Trace? {
+        let (history, end) = (history, Clock.instant() + RelayHandle.traceTimeout)
+        return await tracer.run { history.trace(id, until: end) }
+    }
+
+    /// The SMTP transcripts of a message's attempts that are still in memory.
+    package func dialogues(of id: MessageID) async -> [Dialogue] {
+        let dialogues = await onLoop { [host] in host.deliveries?.dialogues.of(id) ?? [] }
+        return mail.map { mail in dialogues.map { $0.redacted(mail.erasures, at: id.ulid.time) } } ?? dialogues
+    }
+
+    /// The bound addresses, with the actual port where port 0 was configured.
+    package func smtpAddresses() async -> [SocketAddress] { await onLoop { [server] in server.boundAddresses } }
+
+    package func smtpConnections() async -> Int { await onLoop { [server] in server.connectionCount } }
+
+    package func refusals() async -> [SMTPServer.RefusalKey: UInt64] { await onLoop { [server] in server.refusals } }
+
+    package var syncTimes: Histogram { disk.syncTimes.withLock { $0 } }
+
+    /// Tests the connection and login to an upstream. On success, describes the remote host and its TLS.
+    package func examine(upstream: String) async -> Result<String, UpstreamFailure> {
+        await onLoopAsync { host in
+            guard let result = await host.deliveries?.examine(upstream) else {
+                return .failure(UpstreamFailure(stage: .connect, text: "no upstream is named \(upstream)"))
+            }
+            return result.map { $0.tls.isEmpty ? "\($0.remote), without TLS" : "\($0.remote), \($0.tls)" }
+        }
+    }
+
+    /// Tests name resolution for direct delivery; nil if no upstream delivers directly.
+    package func examineNames() async -> Result<String, UpstreamFailure>? {
+        await onLoopAsync { host in
+            switch await host.deliveries?.exchangers?.examine() {
+            case nil: nil
+            case .success(true): .success("DNS lookups work and are validated with DNSSEC")
+            case .success(false): .success("DNS lookups work, but without DNSSEC validation, so DANE is not used")
+            case .failure(let error): .failure(UpstreamFailure(stage: .connect, text: error.description))
+            }
+        }
+    }
+
+    package func managedKeys() async -> [ManagedKey] { await onLoop { [host] in host.credentials?.managedKeys ?? [] } }
+
+    package func keys(for domain: String) async -> [DomainKey] {
+        await onLoop { [pipeline] in pipeline.signer.keys.keys(for: domain) }
+    }
+
+    // MARK: Commands
+
+    package func command(_ command: Command) async -> CommandAnswer {
+        guard directory.writeFailure == nil else { return .tryAgain }
+        return await onLoopAsync { await $0.command(command) }
+    }
+
+    /// Queues a message from another data directory.
+    package func submit(_ imported: ImportedMessage) async -> ImportOutcome {
+        await onLoopAsync { [pipeline] _ in await pipeline.submit(imported) }
+    }
+
+    /// Resets an upstream's reputation at a provider on all nodes. Nil means all upstreams, or all providers.
+    package func resetTrust(of upstream: String?, at provider: String?) async {
+        await onLoop { [host] in host.feed(.resetTrust(upstream: upstream, provider: provider)) }
+    }
+
+    /// Applies the reloadable settings. If a certificate, secret or address is unusable, it throws and changes nothing.
+    ///
+    /// - Parameter others: Applies the caller's own prepared changes. It runs once the reload can no longer fail, before logging.
+    package func reload(
+        _ file: Configuration, with others: () async -> Void = {}
+    ) async throws -> ReloadOutcome {
+        let new = await withPossibleWays(file)
+        let tls = try ClientTLS(new.smtp)
+        let upstreams = try Deliveries.readTLS(new.upstreams)
+        let secrets = try clusterSecrets(new)
+        let node = new.nodeConfiguration(in: directory)
+        let reports = try feedbackSettings(new)
+        let description = new.gossip
+        try await onLoop { [host, pipeline, server, directory, feedback] in
+            Result {
+                let names = try host.deliveries?.prepareNames(new, directory)
+                let places = try server.newPlaces(new.smtp)
+                // From here on nothing fails.
+                feedback.reload(reports)
+                if feedback.isNeeded { host.begin(feedback, pipeline) }
+                host.deliveries?.take(names)
+                host.deliveries?.reload(new.upstreams, upstreams, hostname: new.smtp.hostname)
+                host.deliveries?.startTokenRenewal()
+                pipeline.reload(new)
+                server.reload(tls: tls, room: new.roomForClients, new: places)
+                if let secrets { host.peers?.replaceSecrets(secrets) }
+                host.peers?.reload(seeds: new.cluster.peers, lease: new.cluster.lease)
+                host.draining.timeout = new.delivery.drainTimeout
+                host.feed(.reconfigured(node))
+                host.credentials?.reload(new)
+                host.describe(description)
+            }
+        }.get()
+        log.reload(new.log)
+        mail?.reload(new.history)
+        host.eventSettings.withLock { $0 = EventSettings(new) }
+        await others()
+        return reloaded(new, file)
+    }
+
+    /// Keeps the current upstreams and routes if the new ones need a restart.
+    private func withPossibleWays(_ file: Configuration) async -> Configuration {
+        let node = file.nodeConfiguration(in: directory)
+        let isPossible = await onLoop { [host] in host.borrow { $0.canTake(node) } }
+        return isPossible ? file : file.withWays(of: presentConfiguration)
+    }
+
+    private func reloaded(_ new: Configuration, _ file: Configuration) -> ReloadOutcome {
+        refusedReload.withLock { $0 = nil }
+        inForce.withLock { $0 = new }
+        let before = lastRead.withLock { configuration in
+            defer { configuration = file }
+            return configuration
+        }
+        let pending = configuration.changesForNextStart(to: file) + new.changesOfWays(to: file)
+        pendingChanges.withLock { $0 = pending }
+        let outcome = ReloadOutcome(changed: before.changes(to: file), restart: pending)
+        log(
+            "reloaded", .info,
+            outcome.changed.isEmpty ? [] : [.init("changed", outcome.changed.joined(separator: ", "))])
+        if !pending.isEmpty {
+            log(
+                "restart-needed", .warning,
+                [.init("changed", pending.joined(separator: ", ")), .init("effect", "takes effect at the next start")])
+        }
+        return outcome
+    }
+
+    /// Records a failed reload. `status` reports it until a reload succeeds.
+    package func reloadRefused(_ reason: String) {
+        refusedReload.withLock { $0 = reason }
+        log("reload-refused", .error, [.init("reason", reason)])
+    }
+}
+
+package struct ReloadOutcome: Hashable, Sendable {
+    /// The keys changed since the previous reload.
+    package var changed: [String]
+    /// The configuration keys that have changed since start-up and take effect only after a restart.
+    package var restart: [String]
+}
+
+package struct ReloadRefusal: Error, Hashable, Sendable {
+    package var text: String
+    package init(text: String) { self.text = text }
+}
+
+extension Problem {
+    fileprivate static func reloadRefused(_ reason: String) -> Problem {
+        Problem(
+            .reloadRefused, severity: .warning, summary: "the new configuration was rejected: \(reason)",
+            effect: "the changes are not in effect", baton: "keeps the previous configuration",
+            you: "fix the errors that baton config check FILE lists, then run: baton reload")
+    }
+
+    fileprivate static func restartNeeded(_ changes: [String]) -> Problem {
+        let names = changes.joined(separator: ", ")
+        return Problem(
+            .restartNeeded, severity: .warning,
+            summary: "these changed settings take effect at the next start: \(names)",
+            effect: "the node uses their previous values; all other changes were applied",
+            baton: "lists them until the restart", you: "restart the nodes one after another: systemctl restart baton")
+    }
+
+    fileprivate static func diskBroken(_ failure: FileError) -> Problem {
+        Problem(
+            .diskBroken, severity: .degraded,
+            summary: "the data directory cannot be written: \(failure)",
+            effect: "the node neither accepts nor delivers mail; accepted mail is still on the disk",
+            baton: "keeps running after its write test at start-up failed, but takes over no journals",
+            you: "repair the disk, then restart baton; baton journal export DIR recovers the queued mail")
+    }
+}

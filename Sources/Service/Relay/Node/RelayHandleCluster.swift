@@ -1,0 +1,103 @@
+package import Cluster
+internal import EventLoop
+package import HTTP
+package import Node
+package import Primitives
+package import Store
+
+extension RelayHandle {
+    /// How long a cluster-wide write waits for a majority.
+    static let timeout = Duration.seconds(20)
+
+    // MARK: Other nodes
+
+    /// Sends a request to a peer; nil if the complete response does not arrive in time.
+    package func ask(_ peer: ReplicaID, what: [UInt8], timeout: Duration) async -> [UInt8]? {
+        await onLoopAsync { await $0.questions.ask(peer, what, timeout: timeout) }
+    }
+
+    package func holders(ofKeyWithHash hash: UInt64) async -> KeyHolders? {
+        await onLoop { [host] in host.borrow { $0.holders(ofKeyWithHash: hash) } }
+    }
+
+    /// Sets the handler for peers' requests. Duplicates of a request reach it only once.
+    package func answerPeers(with answerer: @escaping @Sendable ([UInt8], ReplicaID) async -> [UInt8]) async {
+        await onLoop { [host] in host.questions.answer(with: answerer) }
+    }
+
+    /// The peer connections, and the recently refused peers. Both are empty on a single node.
+    package func peers() async -> (connections: [PeerStatus], refusals: [PeerRefusal]) {
+        await onLoop { [host] in (host.peers?.status ?? [], host.peers?.refusals ?? []) }
+    }
+
+    /// The address that peers connect to; nil on a single node.
+    package func advertised() async -> String? { await onLoop { [host] in host.peers?.advertised } }
+
+    // MARK: Compaction
+
+    /// Drops finished messages from the journals that this node owns, without the usual delay. Call it on every node.
+    package func compactJournals() async { await onLoop { [host] in host.feed(.compactJournals) } }
+
+    /// Compacts only the journals that this node owns now, on behalf of a peer that called `compactJournals`.
+    package func compactOwnedJournals() async { await onLoop { [host] in host.feed(.compactOwnedJournals) } }
+
+    /// Whether this node's journals may still hold a message that was finished at the last `compactJournals`.
+    package func isCompactionPending() async -> Bool {
+        await onLoop { [host] in host.borrow { $0.isCompactionPending } }
+    }
+
+    // MARK: Cluster-wide writes
+
+    /// Writes a cluster record, or removes it if `value` is nil.
+    package func record(key: String, value: [UInt8]?, expiry: WallTime? = nil) async -> RecordOutcome {
+        await commit { .record($0, key: key, value: value, expiry: expiry) }
+    }
+
+    /// Writes several cluster records atomically.
+    package func write(_ records: [RecordWrite], by: String) async -> RecordOutcome {
+        await commit { .records($0, records, by: by) }
+    }
+
+    /// Nil while the suppression list is in the cluster's records.
+    package func suppressionStore() async -> SuppressionStore? { await onLoop { [host] in host.store?.suppressions } }
+
+    /// Nil before cluster version 2.
+    package func store() async -> Store? { await onLoop { [host] in host.store?.store } }
+
+    package func isStoreCurrent() async -> Bool { await onLoop { [host] in host.store?.isCurrent ?? false } }
+
+    package func catchUpStore() async -> Bool { await onLoopAsync { await $0.store?.catchUp() ?? true } }
+
+    /// Returns once the request is committed or refused.
+    package func produce(_ request: ProducerRequest) async -> RecordOutcome {
+        await commit { .producer($0, request) }
+    }
+
+    package func forget(_ node: String) async -> RecordOutcome {
+        await commit { .forget($0, node) }
+    }
+
+    /// Declares disks permanently lost, so that their journals continue without them.
+    package func giveUp(_ disks: [ReplicaID]) async -> RecordOutcome {
+        await commit { .giveUp($0, disks) }
+    }
+
+    /// Makes all nodes write this cluster version from now on.
+    package func finalize(_ version: UInt32, reason: [UInt8]) async -> RecordOutcome {
+        await commit { .finalize($0, version: version, reason: reason) }
+    }
+
+    private func commit(_ event: @escaping @Sendable (Ticket) -> NodeEvent) async -> RecordOutcome {
+        await onLoopAsync { await $0.record(within: RelayHandle.timeout, event) }
+    }
+
+    // MARK: This node
+
+    /// Makes drains wait for the clients and balancers of these listeners too.
+    package func watch(_ listeners: [HTTPClients]) async { await onLoop { [host] in host.watch(listeners) } }
+
+    /// Returns when the clients have left and the journals are handed over, or soon after `delivery.drainTimeout`.
+    package func drainToStop() async { await onLoopAsync { await $0.drainToStop() } }
+
+    package func drainProgress() async -> DrainProgress? { await onLoop { [host] in host.drainProgress } }
+}

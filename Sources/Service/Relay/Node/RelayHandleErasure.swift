@@ -1,0 +1,48 @@
+package import MailHistory
+internal import Node
+internal import Platform
+package import Primitives
+
+/// The steps of `ErasureSweeper.swift` that concern this node's files.
+extension RelayHandle {
+    /// Removes erased addresses from the trace and feedback files. Files that are written later omit them anyway.
+    package func redactTracesAndFeedback() async throws(DatabaseError) {
+        let history = history
+        // Redact on the thread that writes trace files, one journal at a time so that compaction can run in between.
+        for (journal, names) in try await run(on: host.disk.helpers.background, { try history.filesToRedact() }) {
+            try await run(on: host.disk.helpers.background) { try history.redact(journal, names) }
+        }
+        let store = feedback.store
+        for name in try await run(on: feedback.writing, { try store.filesToRedact() }) {
+            try await run(on: feedback.writing) { try store.redact(name) }
+        }
+    }
+
+    /// The ids of the local journal files that were opened by `time`, and so may hold mail from before it.
+    package func journalFiles(openedBy time: WallTime) async throws(DatabaseError) -> Set<String> {
+        let journals = try await run(on: host.disk.helpers.background) { [directory] in try directory.journals() }
+        return Set(journals.filter { $0.ulid.time <= time }.map(\.description))
+    }
+
+    /// The files that were set aside because of damage. They stay until the operator deletes them.
+    package func damagedFiles() async throws(DatabaseError) -> [String] {
+        try await run(on: host.disk.helpers.reader) { [directory] in
+            try (directoryEntries(directory.path) + directoryEntries(directory.journalsPath).map { "journals/\($0)" })
+                .filter { $0.hasSuffix(".damaged") }.sorted()
+        }
+    }
+
+    /// The commit offset that this node knows for each journal, by journal id.
+    package func committedOffsets(ownedOnly: Bool = false) async -> [String: UInt64] {
+        await read { node, _ in
+            let journals = node.committedJournals.filter { !ownedOnly || node.owns($0.journal) }
+            return Dictionary(uniqueKeysWithValues: journals.map { ($0.journal.description, $0.committed) })
+        }
+    }
+
+    private func run<Value: Sendable>(
+        on thread: WorkThread, _ work: @escaping @Sendable () throws -> Value
+    ) async throws(DatabaseError) -> Value {
+        try await thread.run { Result { () throws(DatabaseError) in try DatabaseError.wrapping(work) } }.get()
+    }
+}

@@ -1,0 +1,107 @@
+package import Cluster
+internal import EventLoop
+internal import Glibc
+package import Primitives
+
+/// The state of one peer, identified by node name and disk, and the connections to it. Confined to the loop.
+final class Peer {
+    let id: ReplicaID
+    /// The address that the peer advertised in its last `Hello`.
+    var address: String
+    /// The IP address and port of the peer's current process. A refused connection there proves its death, whereas a
+    /// host name may resolve to another machine by then.
+    var endpoint: SocketAddress?
+    /// The incarnation in the peer's last `Hello`; 0 before the first.
+    var incarnation: UInt64 = 0
+    /// The newest connection in each direction.
+    var dialed: PeerConnection?
+    var accepted: PeerConnection?
+    /// When data last arrived from the peer, on either connection.
+    var heardAt = Instant(nanoseconds: 0)
+    /// When the peer last connected or disconnected.
+    var since: WallTime
+    var protocols: ClosedRange<UInt32>?
+    var formats: ClosedRange<UInt32>?
+    var clockOffset: Duration?
+    /// Links that wait for the dialed connection to end.
+    private var waiters: [Waiter] = []
+
+    init(_ id: ReplicaID, address: String, since: WallTime) {
+        self.id = id
+        self.address = address
+        endpoint = SocketAddress(address)
+        self.since = since
+    }
+
+    var isConnected: Bool { dialed != nil || accepted != nil }
+
+    /// The connection to send on. The one that this node dialed is preferred.
+    var sending: PeerConnection? { dialed ?? accepted }
+
+    /// Waits until the dialed connection has ended, or at most until `instant`.
+    func untilUndialed(or instant: Instant, on loop: Loop) async {
+        guard dialed != nil else { return }
+        let waiter = Waiter()
+        let timer = loop.timer(at: instant) { waiter.resume() }
+        await withUnsafeContinuation { continuation in
+            waiter.continuation = continuation
+            waiters.append(waiter)
+        }
+        loop.cancel(timer)
+        waiters.removeAll { $0 === waiter }
+    }
+
+    func resumeWaiters() {
+        for waiter in waiters { waiter.resume() }
+    }
+
+    private final class Waiter {
+        var continuation: UnsafeContinuation<Void, Never>?
+
+        func resume() {
+            continuation?.resume()
+            continuation = nil
+        }
+    }
+}
+
+/// A peer as this node sees it, for `status`, `doctor` and problems.
+package struct PeerStatus: Hashable, Sendable {
+    /// Nil until a node has answered at this address.
+    package var id: ReplicaID?
+    package var address: String
+    /// The outgoing connection is established.
+    package var isReached: Bool
+    /// The incoming connection is established.
+    package var isHeard: Bool
+    /// When the peer last connected or disconnected; nil if no node has answered at this address.
+    package var since: WallTime?
+    package var incarnation: UInt64?
+    package var protocols: ClosedRange<UInt32>?
+    package var formats: ClosedRange<UInt32>?
+    /// How far the peer's wall clock is ahead of ours, according to its last `Hello`.
+    package var clockOffset: Duration?
+    /// Why this node cannot connect to the peer.
+    package var problem: String?
+    /// Bytes queued for sending to the peer.
+    package var queued: Int
+    /// The share of packets to the peer that were retransmitted in the last 30 s.
+    package var packetLoss = 0.0
+
+    package var isConnected: Bool { isReached || isHeard }
+}
+
+/// A peer connection that either side refused, which `status` reports as a problem.
+package struct PeerRefusal: Hashable, Sendable {
+    /// The peer's node name or address.
+    package var about: String
+    package var reason: String
+    /// Empty if `reason` already includes the remedy.
+    package var remedy: String
+    package var cause: Hello.RefusalCause
+    package var last: WallTime
+}
+
+enum SystemErrors {
+    static func isReset(_ number: Int32) -> Bool { number == ECONNRESET || number == EPIPE }
+}

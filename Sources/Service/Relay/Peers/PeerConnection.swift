@@ -1,0 +1,209 @@
+internal import Cluster
+internal import EventLoop
+internal import Primitives
+
+/// A connection to a peer, after the exchange of `Hello` messages. Confined to the loop.
+///
+/// Messages of one turn are sent in one write. Under backpressure they wait in two queues, and *bulk* messages (journal
+/// data, answers to queries) yield to all others. So a heartbeat or acknowledgement waits behind at most `window` + one
+/// frame + `unsent` bytes. Each queue keeps its order, so a journal's appends arrive in order; the protocol tolerates
+/// reordering between the queues. A second connection for bulk would cost a system call per turn.
+final class PeerConnection {
+    enum Origin { case dialed, accepted }
+
+    let peer: Peer
+    let incarnation: UInt64
+    let origin: Origin
+    let connection: Connection
+    /// The fingerprint of the cluster secret that authenticated this connection.
+    let secret: String
+    let since = Clock.instant()
+    private(set) var loss = PacketLoss()
+    private let peers: Peers
+    private var reader: WireReader
+
+    private var urgent = Deque<[UInt8]>()
+    private var bulk = Deque<[UInt8]>()
+    private var queuedHere = 0
+    private var isPumping = false
+    /// Why this node closed the connection. It overrides whatever the reading task observes.
+    private var decided: ProcessWatch.End?
+
+    init(
+        _ greeted: Greeted, with peer: Peer, origin: Origin, _ peers: Peers
+    ) {
+        connection = greeted.connection
+        secret = greeted.secret
+        incarnation = greeted.hello.incarnation
+        reader = greeted.reader
+        self.peer = peer
+        self.origin = origin
+        self.peers = peers
+    }
+
+    /// Bytes that the kernel has not taken yet.
+    var queued: Int { queuedHere + connection.queuedOutput }
+    var isOpen: Bool { connection.isOpen && decided == nil }
+
+    func sampleLoss() { loss.sample(connection) }
+
+    // MARK: Sending
+
+    /// Repeats the `Hello`, to update the peer on this node's clock and versions.
+    func send(_ hello: Hello) { if isOpen { connection.write(Wire.encode(hello)) } }
+
+    func send(_ message: Message) {
+        guard isOpen else { return }
+        let bytes: [UInt8]
+        do {
+            bytes = try Wire.encode(message)
+        } catch {
+            // Drop the message: the protocols tolerate a loss, whereas an oversized message would make the peer disconnect.
+            return peers.warn(
+                "peer-message-too-long", about: peer.id.node, once: "too long", "a message was not sent: \(error)")
+        }
+        // Messages beyond the window are queued here, where urgent ones can overtake bulk.
+        if !isPumping, connection.queuedOutput <= Peers.Limits.window {
+            connection.write(bytes)
+            return
+        }
+        guard queued + bytes.count <= peers.limits.queued else {
+            peers.warn(
+                "peer-slow", about: peer.id.node,
+                "the peer reads too slowly: disconnected with \(ByteCount(bytes: UInt64(peers.limits.queued))) unsent"
+            )
+            return end(.closedByUs)
+        }
+        queuedHere += bytes.count
+        if message.isBulk { bulk.append(bytes) } else { urgent.append(bytes) }
+        guard !isPumping else { return }
+        isPumping = true
+        connection.loop.spawnLocal { await self.pump() }
+    }
+
+    /// Moves queued messages to the connection as it drains, urgent ones first, until both queues are empty.
+    private func pump() async {
+        defer { isPumping = false }
+        while isOpen, !(urgent.isEmpty && bulk.isEmpty) {
+            let before = connection.queuedOutput
+            do throws(ConnectionError) {
+                try await connection.flush(until: .lowWater, deadline: Clock.instant() + peers.limits.silence)
+            } catch .timedOut where connection.queuedOutput < before {
+                continue  // slow, but making progress
+            } catch .timedOut {
+                return end(.timedOut)
+            } catch {
+                return  // the reading task reports the error
+            }
+            fill()
+        }
+    }
+
+    private func fill() {
+        while isOpen, connection.queuedOutput <= Peers.Limits.window, let next = urgent.popFirst() ?? bulk.popFirst() {
+            queuedHere -= next.count
+            connection.write(next)
+        }
+    }
+
+    /// Waits until all output has been passed to the kernel, or until the deadline.
+    func drain(deadline: Instant) async {
+        while isOpen, queued > 0, Clock.instant() < deadline {
+            let pause = min(deadline, Clock.instant() + .milliseconds(5))
+            do { try await connection.loop.sleep(until: pause) } catch { return }
+        }
+    }
+
+    // MARK: Closing
+
+    /// Closes the connection. The reading task then reports `end` as the reason.
+    func end(_ end: ProcessWatch.End) {
+        if decided == nil { decided = end }
+        connection.close()
+    }
+
+    /// Closes a connection that was replaced or is no longer needed. The caller detaches it, so no loss is reported.
+    func discard() { end(.closedByUs) }
+
+    // MARK: Receiving
+
+    /// Passes received messages to the node, in order, until the connection ends.
+    func run() async {
+        let end = await receive()
+        connection.close()
+        urgent = Deque()
+        bulk = Deque()
+        queuedHere = 0
+        peers.ended(self, decided ?? end)
+    }
+
+    private func receive() async -> ProcessWatch.End {
+        while true {
+            do throws(MalformedBytes) {
+                while isOpen, let item = try reader.next() {
+                    switch item {
+                    case .message(let message):
+                        peers.feed(.received(message, from: peer.id, incarnation: incarnation))
+                    case .hello(let hello) where hello.refusal.isEmpty: peers.refresh(peer, hello)
+                    case .hello(let hello):
+                        peers.warnRefused(by: peer.id.node, hello.refusal)
+                        return .closedByUs
+                    }
+                }
+            } catch {
+                peers.warn("peer-refused", about: peer.id.node, "protocol error: \(error.reason)")
+                return .closedByUs
+            }
+            guard isOpen else { return .closedByUs }
+            if let end = await readMore() { return end }
+        }
+    }
+
+    /// Waits for input. Returns how the connection ended, or nil if it is still alive.
+    private func readMore() async -> ProcessWatch.End? {
+        do throws(ConnectionError) {
+            guard try await connection.readMore(deadline: peer.heardAt + peers.limits.silence) else {
+                return ended(orElse: .endOfFile)
+            }
+        } catch .timedOut {
+            // The peer may have sent data on the other connection meanwhile.
+            guard peer.heardAt + peers.limits.silence <= Clock.instant() else { return nil }
+            return .timedOut
+        } catch {
+            return ended(by: error)
+        }
+        peer.heardAt = Clock.instant()
+        connection.input.withUnreadBytes { reader.push($0) }
+        connection.input.consumeAll()
+        return nil
+    }
+
+    private func ended(by error: ConnectionError) -> ProcessWatch.End {
+        switch error {
+        case .reset(let number): ProcessWatch.End(errorNumber: number)
+        // A TLS error or a local close does not prove that the peer's process closed the connection.
+        default: ended(orElse: .closedByUs)
+        }
+    }
+
+    /// Prefers an earlier write error, because after a write times out the socket looks as if the peer had closed it.
+    private func ended(orElse end: ProcessWatch.End) -> ProcessWatch.End {
+        if case .reset(let number)? = connection.writeFailure { return ProcessWatch.End(errorNumber: number) }
+        return end
+    }
+}
+
+extension ProcessWatch.End {
+    /// Only a reset comes from the peer's machine. ETIMEDOUT and EHOSTUNREACH prove nothing about its process.
+    init(errorNumber: Int32) { self = SystemErrors.isReset(errorNumber) ? .reset : .timedOut }
+}
+
+extension Message {
+    /// Whether the message may be large and is not urgent.
+    var isBulk: Bool {
+        switch self {
+        case .append, .fetched, .answer: true
+        default: false
+        }
+    }
+}

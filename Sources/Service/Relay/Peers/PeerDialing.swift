@@ -1,0 +1,92 @@
+internal import Cluster
+internal import EventLoop
+internal import Primitives
+
+/// Outgoing connections to peers: TCP connect, TLS handshake and the exchange of `Hello` messages.
+extension Peers {
+    enum Dialed: Sendable {
+        case greeted(ReplicaID)
+        /// The address leads to this process.
+        case ourselves
+        /// Nothing listens at the address. Only this result can prove that a process is dead.
+        case refused
+        /// A timeout, or a routing or DNS error.
+        case hung(String)
+        /// The connection was accepted, but closed before the `Hello`.
+        case endedEarly(String)
+        /// One side refused the other. The values are the reason and, if known, the peer.
+        case rejected(String, ReplicaID?)
+    }
+
+    /// Connects to an address. `peer` is the node expected there, if known.
+    func dial(_ address: HostPort, for peer: ReplicaID?, limits: Limits.Dial) async -> Dialed {
+        let targets: [SocketAddress]
+        do throws(ResolveError) {
+            // One host name may resolve to several nodes.
+            targets = shuffled(try await resolve(address))
+        } catch {
+            return .hung(error.description)
+        }
+        let connection: Connection
+        switch await connect(to: targets, within: limits.connect) {
+        case .failure(let failure): return failure.result
+        case .success(let made): connection = made
+        }
+        guard !isStopped else {
+            connection.abort()
+            return .hung("stopped")
+        }
+        let deadline = Clock.instant() + limits.greeting
+        tune(connection)
+        do throws(GreetingFailure) {
+            let greeted = try await greetAsDialer(connection, peer, address, deadline)
+            guard !isStopped else { throw GreetingFailure(dialed: .hung("stopped")) }
+            let adopted = adopt(greeted, .dialed)
+            loop.spawnLocal { await adopted.run() }
+            return .greeted(greeted.hello.from)
+        } catch {
+            connection.close()
+            return error.dialed
+        }
+    }
+
+    private struct ConnectFailure: Error { var result: Dialed }
+
+    /// Connects to the first address that accepts. The result is `.refused` only if all of them refuse.
+    private func connect(to targets: [SocketAddress], within limit: Duration) async -> Result<
+        Connection, ConnectFailure
+    > {
+        var failure = Dialed.refused
+        for target in targets {
+            do throws(ConnectionError) {
+                let connection = try await Connection.connect(
+                    to: target, from: source(for: target), on: loop, deadline: Clock.instant() + limit)
+                guard connection.isConnectedToItself else { return .success(connection) }
+                connection.abort()
+            } catch .refused {
+                continue
+            } catch .reset {
+                failure = .endedEarly("connection reset")
+            } catch {
+                failure = .hung(error.description)
+            }
+        }
+        return .failure(ConnectFailure(result: failure))
+    }
+
+    /// The source address is the listening address, so that firewalls and peers see only one address for this node.
+    private func source(for target: SocketAddress) -> SocketAddress? {
+        guard case .ip(let address, _) = settings.listen,
+            HostPort(host: address.description, port: 0).isUnspecified == false
+        else { return nil }
+        switch (address, target.address) {
+        case (.v4, .v4), (.v6, .v6): return .ip(address, port: 0)
+        default: return nil
+        }
+    }
+
+    func tune(_ connection: Connection) {
+        connection.limitUnsent(to: Limits.unsent)
+        connection.giveUp(after: limits.silence)
+    }
+}

@@ -1,0 +1,283 @@
+internal import Cluster
+internal import EventLoop
+internal import Primitives
+
+/// A failure of the handshake in which two nodes identify each other (`protocol.md`, 'Addressed').
+///
+///     dialer                                   acceptor
+///     TLS handshake with the cluster secret as pre-shared key
+///     Hello (the expected peer, if known) ───▶ validates it
+///     validates it                        ◀─── Hello (with the reason for a refusal, if any)
+///     Hello, only to refuse               ───▶
+struct GreetingFailure: Error {
+    let dialed: Peers.Dialed
+}
+
+/// A connection on which both nodes have accepted each other's `Hello`.
+struct Greeted {
+    let connection: Connection
+    /// The peer's `Hello`.
+    let hello: Hello
+    /// The fingerprint of the cluster secret that authenticated the connection.
+    let secret: String
+    /// Holds any bytes that arrived after the `Hello`.
+    let reader: WireReader
+}
+
+extension Peers {
+    // MARK: The dialer
+
+    func greetAsDialer(
+        _ connection: Connection, _ peer: ReplicaID?, _ address: HostPort, _ deadline: Instant
+    ) async throws(GreetingFailure) -> Greeted {
+        let about = peer.map { "\($0.node) (\(address))" } ?? address.description
+        let secret: String
+        do throws(PresharedTLSError) {
+            secret = try await connection.startTLS(preshared: secrets.tls, as: .client, deadline: deadline)
+        } catch {
+            throw GreetingFailure(dialed: explain(error, at: about))
+        }
+        var reader = WireReader()
+        let spoken = acquaintances.protocols
+        let theirs: Hello
+        do throws(HelloError) {
+            try await sendHello(hello(to: peer), on: connection, deadline)
+            theirs = try await receiveHello(&reader, on: connection, deadline)
+        } catch {
+            if case .malformed(let reason) = error { warn("peer-refused", about: about, reason) }
+            throw GreetingFailure(dialed: error.dialed)
+        }
+        guard theirs.from != settings.me || theirs.incarnation != settings.incarnation else {
+            throw GreetingFailure(dialed: .ourselves)
+        }
+        learnVersion(theirs)
+        guard theirs.refusal.isEmpty else {
+            if !isOtherVersion(theirs, than: spoken) {
+                warnRefused(
+                    by: "\(theirs.from.node) (\(address))", theirs.refusal, cause: theirs.refusalCause)
+            }
+            // Report the refusing peer's id only if its name is the expected one, so that the next attempt names its current disk.
+            throw GreetingFailure(
+                dialed: .rejected(theirs.refusal, peer?.node == theirs.from.node ? theirs.from : nil))
+        }
+        do throws(Acquaintances.Refusal) {
+            try validate(theirs)
+        } catch {
+            let reason = words(for: error, theirs)
+            if !isOtherVersion(theirs, than: spoken) {
+                warn(
+                    "peer-refused", about: "\(theirs.from.node) (\(address))", reason, remedy: Peers.remedy(for: error),
+                    cause: cause(of: error, theirs))
+            }
+            await dismiss(connection, hello(to: theirs.from, refusal: reason, cause(of: error, theirs)))
+            throw GreetingFailure(dialed: .rejected(reason, nil))
+        }
+        return Greeted(connection: connection, hello: theirs, secret: secret, reader: reader)
+    }
+
+    private func explain(_ error: PresharedTLSError, at about: String) -> Dialed {
+        switch error {
+        case .noSharedKey:
+            let reason = "the cluster secrets do not match: compare cluster.secretFiles"
+            warnRefused(by: about, reason, remedy: Peers.sameSecret)
+            return .rejected(reason, nil)
+        case .otherContext:
+            warnRefused(by: about, otherName, remedy: Peers.sameName)
+            return .rejected(otherName, nil)
+        case .otherProtocol(let text):
+            let reason = "no Baton node responds at this address (\(text))"
+            warn("peer-refused", about: about, reason, remedy: "correct cluster.peers")
+            return .rejected(reason, nil)
+        case .connection(let error): return HelloError(error).dialed
+        }
+    }
+
+    // MARK: The acceptor
+
+    /// Serves an incoming connection, from the handshake until it ends.
+    func accept(_ connection: Connection) async {
+        guard !isStopped else { return }
+        admit(connection)
+        tune(connection)
+        let deadline = Clock.instant() + limits.greeting
+        let greeted = await greetAsAcceptor(connection, deadline)
+        dismiss(connection)
+        // Another cluster version may have become active since the `Hello` was validated.
+        guard let greeted, connection.isOpen, !isStopped,
+            !isOtherVersion(greeted.hello, than: acquaintances.protocols)
+        else { return }
+        await adopt(greeted, .accepted).run()
+    }
+
+    private func greetAsAcceptor(_ connection: Connection, _ deadline: Instant) async -> Greeted? {
+        // Omit the port, which differs for each connection, so that repeated warnings are recognised.
+        let about = connection.peer.host
+        let secret: String
+        do throws(PresharedTLSError) {
+            secret = try await connection.startTLS(preshared: secrets.tls, as: .server, deadline: deadline)
+        } catch {
+            switch error {
+            case .noSharedKey:
+                warn(
+                    "peer-refused", about: nameOfNode(at: connection), "the peer does not have the cluster secret",
+                    remedy: Peers.sameSecret)
+            case .otherContext:
+                warn("peer-refused", about: nameOfNode(at: connection), otherName, remedy: Peers.sameName)
+            case .otherProtocol(let text):
+                warn("peer-refused", about: about, "the peer does not use the Baton protocol (\(text))")
+            case .connection(.timedOut): warn("peer-refused", about: about, "the peer did not finish the handshake")
+            case .connection: break  // probes and health checks connect and close at once
+            }
+            return nil
+        }
+        var reader = WireReader()
+        do throws(HelloError) {
+            let theirs = try await receiveHello(&reader, on: connection, deadline)
+            let spoken = acquaintances.protocols
+            let (refusal, remedy, cause) = refusal(of: theirs)
+            try await sendHello(hello(to: theirs.from, refusal: refusal ?? "", cause), on: connection, deadline)
+            guard let refusal else {
+                return Greeted(connection: connection, hello: theirs, secret: secret, reader: reader)
+            }
+            if refusal.isEmpty { return nil }
+            if isMeantForAnother(theirs) { connection.write(Wire.notHere) }
+            learnVersion(theirs)
+            if !isOtherVersion(theirs, than: spoken) {
+                warn("peer-refused", about: "\(theirs.from.node) (\(about))", refusal, remedy: remedy, cause: cause)
+            }
+            // Close gracefully, because a reset could discard the refusal before the peer reads it.
+            await connection.finish(deadline: deadline)
+        } catch {
+            switch error {
+            case .malformed(let reason): warn("peer-refused", about: about, reason)
+            case .timedOut: warn("peer-refused", about: about, "the peer sent no greeting")
+            case .ended: break
+            }
+        }
+        return nil
+    }
+
+    /// Validates a `Hello`. `words` is nil if it is accepted, and empty if it came from this process.
+    private func refusal(of hello: Hello) -> (words: String?, remedy: String, cause: Hello.RefusalCause) {
+        if hello.from == settings.me, hello.incarnation == settings.incarnation { return ("", "", .other) }
+        do throws(Acquaintances.Refusal) {
+            try validate(hello)
+            return (nil, "", .other)
+        } catch {
+            return (words(for: error, hello), Peers.remedy(for: error), cause(of: error, hello))
+        }
+    }
+
+    /// The connection's remote IP address, with a node's name if exactly one is known to listen there.
+    private func nameOfNode(at connection: Connection) -> String {
+        let host = connection.peer.host
+        let names = Set(peers.values.filter { $0.endpoint?.address == connection.peer.address }.map(\.id.node))
+        // A loopback address identifies no node, because all nodes of one machine share it.
+        guard let name = names.first, names.count == 1, connection.peer.address?.isLoopback == false else {
+            return host
+        }
+        return "\(name) (\(host))"
+    }
+
+    private func isMeantForAnother(_ hello: Hello) -> Bool {
+        hello.cluster == settings.cluster
+            && (hello.toNode != settings.me.node || hello.toDisk ?? settings.me.disk != settings.me.disk)
+    }
+
+    // MARK: Both sides
+
+    /// Whether the nodes are compatible but differ in their active version. That resolves itself, so it is not logged.
+    ///
+    /// - Parameter spoken: This node's versions during the handshake. It may have adopted the peer's version since.
+    private func isOtherVersion(_ hello: Hello, than spoken: ClosedRange<UInt32>) -> Bool {
+        hello.cluster == settings.cluster && hello.sharedProtocol(with: spoken) != nil
+            && hello.protocols.lowerBound != spoken.lowerBound
+    }
+
+    /// Adopts a peer's higher active version. A member of an existing cluster does not adopt it from an unknown disk,
+    /// because that node may have finalized the version while it ran standalone.
+    func learnVersion(_ hello: Hello) {
+        guard hello.cluster == settings.cluster, hello.protocols.lowerBound > acquaintances.protocols.lowerBound
+        else { return }
+        guard acquaintances.knows(hello.from) || isNewCluster() else {
+            let reason =
+                "node \(hello.from.node) uses cluster version \(hello.protocols.lowerBound), "
+                + "which node \(settings.me.node) has not finalized"
+            return warn(
+                "peer-refused", about: hello.from.node, reason,
+                remedy: "start \(hello.from.node) with an empty data directory, or run baton cluster finalize")
+        }
+        feed(.versionActive(hello.protocols.lowerBound))
+    }
+
+    private var otherName: String { "the peer's cluster is not named '\(settings.cluster)': compare cluster.name" }
+
+    func hello(
+        to peer: ReplicaID?, refusal: String = "", _ cause: Hello.RefusalCause = .other
+    ) -> Hello {
+        Hello(
+            cluster: settings.cluster, from: settings.me, toNode: peer?.node ?? "", toDisk: peer?.disk,
+            incarnation: settings.incarnation, previousIncarnation: settings.previousIncarnation, address: advertised,
+            protocols: acquaintances.protocols, formats: settings.formats, wall: Clock.wall(), refusal: refusal,
+            refusalCause: cause)
+    }
+
+    private func sendHello(_ hello: Hello, on connection: Connection, _ deadline: Instant) async throws(HelloError) {
+        connection.write(Wire.encode(hello))
+        do throws(ConnectionError) {
+            try await connection.flush(until: .empty, deadline: deadline)
+        } catch {
+            throw HelloError(error)
+        }
+    }
+
+    private func receiveHello(
+        _ reader: inout WireReader, on connection: Connection, _ deadline: Instant
+    ) async throws(HelloError) -> Hello {
+        while true {
+            do throws(MalformedBytes) {
+                switch try reader.next() {
+                case .hello(let hello): return hello
+                case .message: throw MalformedBytes("a message before the greeting")
+                case nil: break
+                }
+            } catch {
+                throw .malformed("protocol error: \(error.reason)")
+            }
+            do throws(ConnectionError) {
+                guard try await connection.readMore(deadline: deadline) else {
+                    throw ConnectionError.closed
+                }
+            } catch {
+                throw HelloError(error)
+            }
+            connection.input.withUnreadBytes { reader.push($0) }
+            connection.input.consumeAll()
+        }
+    }
+
+    /// Sends a `Hello` with a refusal, and gives the peer a second to read it before closing.
+    private func dismiss(_ connection: Connection, _ hello: Hello) async {
+        connection.write(Wire.encode(hello))
+        await connection.finish(deadline: Clock.instant() + .seconds(1))
+    }
+}
+
+/// Why no `Hello` was received.
+enum HelloError: Error {
+    case malformed(String)
+    case timedOut
+    case ended
+
+    init(_ error: ConnectionError) {
+        if case .timedOut = error { self = .timedOut } else { self = .ended }
+    }
+
+    var dialed: Peers.Dialed {
+        switch self {
+        case .malformed(let reason): .rejected(reason, nil)
+        case .timedOut: .hung("the peer accepted the connection but sent nothing (paused or overloaded?)")
+        case .ended: .endedEarly("the peer accepted the connection and closed it")
+        }
+    }
+}

@@ -1,0 +1,81 @@
+internal import Cluster
+internal import EventLoop
+internal import Primitives
+
+/// Keeps a connection to one address open, and redials with backoff. Confined to the loop.
+///
+/// Several addresses may turn out to lead to the same peer. Their links then idle while one of them is connected.
+final class PeerLink {
+    let address: HostPort
+    var isSeed: Bool
+    private unowned let peers: Peers
+    /// The peer that last answered at this address, or that is expected there.
+    private(set) var met: ReplicaID?
+    /// The address leads to this node.
+    private(set) var isOurselves = false
+    /// Why the last connection attempt failed.
+    private(set) var failure: String?
+    private var task: Task<Void, Never>?
+
+    init(_ address: HostPort, of peer: ReplicaID?, _ peers: Peers) {
+        self.address = address
+        isSeed = peer == nil
+        met = peer
+        self.peers = peers
+    }
+
+    func start() {
+        let peers = peers
+        task = peers.loop.spawnLocal {
+            await self.run()
+            withExtendedLifetime(peers) {}  // keeps the unowned `peers` valid while the link runs
+        }
+    }
+
+    func stop() { task?.cancel() }
+
+    private func run() async {
+        var pause = peers.limits.firstPause
+        while !Task.isCancelled, !peers.isStopped {
+            // Redial a peer that has gone quiet even while connected: after a partition heals, TCP's retransmission backoff can
+            // stall the old connection for as long as the partition lasted.
+            if let met, let peer = peers.peers[met], peer.dialed != nil, !peers.isQuiet(peer) {
+                await peer.untilUndialed(or: peer.heardAt + peers.limits.quiet, on: peers.loop)
+                if peer.dialed == nil { guard await rest(for: pause) else { return } }
+                continue  // the peer may have sent data meanwhile, or been reached by a probe or another link
+            }
+            switch await peers.dial(address, for: met, limits: peers.limits.dial) {
+            case .greeted(let peer):
+                met = peer
+                isOurselves = false
+                failure = nil
+                pause = peers.limits.firstPause
+                continue
+            case .ourselves:
+                isOurselves = true
+                // A host name may resolve to another node next time.
+                if address.isNumeric { return }
+                failure = nil
+                pause = peers.limits.longestPause
+            case .rejected(let reason, let who):
+                failure = reason
+                // A seed's address may lead to another node by now.
+                if who != nil || isSeed { met = who }
+            case .refused: failure = "\(address): connection refused (is its node running?)"
+            case .hung(let reason), .endedEarly(let reason): failure = "\(address): \(reason)"
+            }
+            guard await rest(for: pause) else { return }
+            pause = min(pause * 2, peers.limits.longestPause)
+        }
+    }
+
+    /// Sleeps for `pause` with jitter. Returns false if the link was stopped.
+    private func rest(for pause: Duration) async -> Bool {
+        do {
+            try await peers.loop.sleep(until: Clock.instant() + peers.jitter(pause))
+            return true
+        } catch {
+            return false
+        }
+    }
+}

@@ -1,0 +1,116 @@
+internal import Cluster
+internal import Primitives
+
+/// Remembers recent warnings about peers, so that each is logged at most once a minute.
+struct PeerWarnings {
+    static let interval = Duration.seconds(60)
+    /// How many distinct warnings are remembered. Further ones are not logged.
+    static let limit = 256
+
+    private struct Key: Hashable {
+        let about: String
+        let what: String
+    }
+
+    private struct Entry {
+        var reason: String
+        var remedy: String
+        var cause: Hello.RefusalCause
+        var at: Instant
+        var last: WallTime
+    }
+
+    private var seen: [Key: Entry] = [:]
+
+    /// Records an occurrence, and returns whether to log it: true unless it was logged in the last minute.
+    mutating func isNew(
+        about: String, _ what: String, _ reason: String, remedy: String, _ cause: Hello.RefusalCause, _ now: Now
+    ) -> Bool {
+        let key = Key(about: about, what: what)
+        if let known = seen[key], now.instant - known.at < PeerWarnings.interval {
+            seen[key] = Entry(reason: reason, remedy: remedy, cause: cause, at: known.at, last: now.wall)
+            return false
+        }
+        if seen.count >= PeerWarnings.limit {
+            seen = seen.filter { now.instant - $0.value.at < PeerWarnings.interval }
+            guard seen.count < PeerWarnings.limit else { return false }
+        }
+        seen[key] = Entry(reason: reason, remedy: remedy, cause: cause, at: now.instant, last: now.wall)
+        return true
+    }
+
+    /// The remembered warnings, newest first.
+    var recent: [PeerRefusal] {
+        seen.map { PeerRefusal(about: $0.about, reason: $1.reason, remedy: $1.remedy, cause: $1.cause, last: $1.last) }
+            .sorted { ($1.last, $0.about, $0.reason) < ($0.last, $1.about, $1.reason) }
+    }
+}
+
+extension Peers {
+    static let sameSecret =
+        "put the same secret first in cluster.secretFiles on all nodes, then: systemctl reload baton"
+    static let sameName = "give all nodes the same cluster.name"
+    private static let newDisk =
+        "stop it, export any mail that only it holds (baton journal export "
+        + "OUT), and start it with an empty data directory"
+
+    static func remedy(for refusal: Acquaintances.Refusal) -> String {
+        switch refusal {
+        case .otherCluster: sameName
+        case .rolledBack, .forgotten: newDisk
+        case .ourselves, .olderProcess: "stop the process that uses the copied data directory"
+        case .noSharedProtocol: "install the same version on both nodes"
+        case .nameTaken: "give one of them a unique node.name"
+        case .notHere, .otherVersion: ""
+        }
+    }
+
+    func cause(of refusal: Acquaintances.Refusal, _ hello: Hello) -> Hello.RefusalCause {
+        switch refusal {
+        case .nameTaken: .nameTaken
+        // Only the disk differs. A different node name means a wrong address instead, which the operator must see.
+        case .notHere where hello.toNode == settings.me.node: .otherDisk
+        default: .other
+        }
+    }
+
+    /// Describes a refusal. Both nodes log the text, so it names them instead of saying 'we' or 'you'.
+    func words(for refusal: Acquaintances.Refusal, _ hello: Hello) -> String {
+        let (me, them) = (settings.me.node, hello.from.node)
+        return switch refusal {
+        case .otherCluster(let theirs):
+            "node \(them) belongs to cluster '\(theirs)', node \(me) to cluster '\(settings.cluster)'"
+        case .ourselves: "another process is using a copy of the data directory of node \(me): stop one of them"
+        case .notHere where hello.toNode == me:
+            "node \(me) has a different disk from the one that node \(them) expects"
+        case .notHere: "node \(them) expects node \(hello.toNode) at the address of node \(me)"
+        case .olderProcess:
+            "a newer process of node \(them) has already connected to node "
+                + "\(me): is a copy of its data directory in use?"
+        case .rolledBack:
+            "node \(them) has no record of its last run, so its disk was rolled back: give it an empty data directory"
+        case .forgotten:
+            "node \(them) was removed (baton node forget) and its copies replaced: give it an empty data directory"
+        case .nameTaken:
+            "two nodes with different data directories are named \(them): rename the newer one"
+        case .noSharedProtocol(let theirs):
+            "node \(them) supports protocol versions \(theirs.lowerBound) to "
+                + "\(theirs.upperBound), node \(me) \(acquaintances.protocols.lowerBound) to "
+                + "\(acquaintances.protocols.upperBound): upgrade the older one"
+        case .otherVersion(let theirs):
+            "node \(them) writes version \(theirs.lowerBound), node \(me) version "
+                + "\(acquaintances.protocols.lowerBound): the node with the lower version switches and reconnects"
+        }
+    }
+}
+
+extension ProcessWatch.End {
+    var words: String {
+        switch self {
+        case .endOfFile: "the peer closed the connection"
+        case .reset: "the peer reset the connection"
+        case .closedByUs: "this node closed the connection"
+        case .timedOut: "the peer stopped responding"
+        }
+    }
+}

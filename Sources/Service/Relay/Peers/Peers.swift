@@ -1,0 +1,421 @@
+package import Cluster
+package import EventLoop
+package import Logging
+package import Primitives
+
+/// This node's connections to the other nodes (`protocol.md`, 'Addressed' and 'Process death'). Confined to the loop.
+///
+/// Every node dials every other, and sends on the connection that it dialed. If only one direction can connect, that
+/// connection serves both. Each begins with a TLS 1.3 handshake and a `Hello` each way (`PeerGreeting.swift`). A new
+/// connection replaces the older one in its direction, and one from a restarted peer replaces both.
+///
+/// Messages to a disconnected peer are dropped. A slow or silent peer is disconnected and redialed.
+package final class Peers {
+    package typealias Report = (StaticString, LogWriter.Level, [LogWriter.Field]) -> Void
+
+    let loop: Loop
+    private(set) var settings: Settings
+    var limits: Limits { settings.limits }
+    private let resolver: Resolver
+    private(set) var secrets: ClusterSecrets
+    private let report: Report
+    private let sink: (ClusterEvent) -> Void
+    private let live: () -> [ReplicaID]
+    private let isForgotten: (ReplicaID) -> Bool
+    /// Called if the listener fails. The process must then exit, because peers' probes would take it for dead.
+    package var listenerFailed: ((String) -> Void)?
+    /// See `VersionGate.isNewCluster`.
+    package var isNewCluster: () -> Bool = { true }
+
+    private(set) var acquaintances: Acquaintances
+    private(set) var peers: [ReplicaID: Peer] = [:]
+    private(set) var links: [HostPort: PeerLink] = [:]
+    private var listener: Listener?
+    /// Incoming connections that are still in the handshake, oldest first.
+    private var ungreeted: [Connection] = []
+    private var knocks: Set<ReplicaID> = []
+    private var warnings = PeerWarnings()
+    /// Peers that are refused because their disk was rolled back, with the incarnation of the refused process.
+    private(set) var outcasts: [ReplicaID: UInt64] = [:]
+    private var random: SeededRandom
+    private(set) var isStopped = false
+
+    /// `live` returns the peers that gossip considers alive. `isForgotten` tests for `baton node forget`.
+    package init(
+        loop: Loop, settings: Settings, secrets: ClusterSecrets, resolver: Resolver, seed: UInt64,
+        report: @escaping Report,
+        feed: @escaping (ClusterEvent) -> Void, live: @escaping () -> [ReplicaID],
+        isForgotten: @escaping (ReplicaID) -> Bool
+    ) {
+        self.loop = loop
+        self.settings = settings
+        self.secrets = secrets
+        self.resolver = resolver
+        self.report = report
+        sink = feed
+        self.live = live
+        self.isForgotten = isForgotten
+        random = SeededRandom(seed: seed)
+        acquaintances = Acquaintances(
+            me: settings.me, cluster: settings.cluster, protocols: settings.protocols)
+    }
+
+    // MARK: Lifecycle
+
+    /// Starts listening, then dials the seeds.
+    package func start() throws(ListenError) {
+        let listener = try Listener(address: settings.listen, on: loop)
+        self.listener = listener
+        loop.spawnLocal {
+            await listener.serve { connection in await self.accept(connection) }
+            if !self.isStopped { self.listenerFailed?("\(listener.boundAddress): the cluster listener failed") }
+        }
+        for seed in settings.seeds { dial(seed, of: nil) }
+        refreshLater()
+        sampleLossLater()
+    }
+
+    /// The listening address, with the actual port if port 0 was configured.
+    package var boundAddress: SocketAddress? { listener?.boundAddress }
+
+    /// The address that peers are told to dial.
+    package var advertised: String { settings.advertise ?? listener?.boundAddress.description ?? "" }
+
+    /// Dials new seeds, drops removed ones at which no peer has answered, and adapts the timeouts to the lease.
+    func reload(seeds: [HostPort], lease: Duration) {
+        settings.seeds = seeds
+        settings.limits.follow(lease)
+        for (address, link) in links where link.isSeed && !seeds.contains(address) {
+            link.isSeed = false
+            guard link.met == nil else { continue }
+            link.stop()
+            links[address] = nil
+        }
+        for seed in seeds { dial(seed, of: nil) }
+    }
+
+    /// Waits at most `limit` until all queued messages have been passed to the kernel.
+    package func drain(within limit: Duration) async {
+        let deadline = Clock.instant() + limit
+        for peer in peers.values { await peer.sending?.drain(deadline: deadline) }
+    }
+
+    /// Closes all connections, then the listener. Release leases first: without a listener this process counts as dead.
+    package func stop() {
+        guard !isStopped else { return }
+        isStopped = true
+        for link in links.values { link.stop() }
+        links = [:]
+        for peer in peers.values {
+            peer.dialed?.discard()
+            peer.accepted?.discard()
+            peer.resumeWaiters()
+        }
+        peers = [:]
+        for connection in ungreeted { connection.abort() }
+        ungreeted = []
+        listener?.close()
+    }
+
+    // MARK: Effects from the node
+
+    /// Drops the message if the peer is not connected.
+    package func send(_ message: Message, to peer: ReplicaID) { peers[peer]?.sending?.send(message) }
+
+    /// Adds and dials a peer that is known from gossip or from disk. `incarnation` is its last known one, or 0.
+    package func acquaint(_ peer: ReplicaID, address: String, incarnation: UInt64 = 0) {
+        acquaintances.recall(peer, incarnation: incarnation)
+        guard peer != settings.me, peers.count < Limits.links, let target = HostPort(text: address) else { return }
+        if peers[peer] == nil { peers[peer] = Peer(peer, address: address, since: Clock.wall()) }
+        dial(target, of: peer)
+    }
+
+    /// Disconnects from a peer that was removed permanently (`baton node forget`), and stops dialing it.
+    package func forget(_ id: ReplicaID) {
+        for (address, link) in links where link.met == id && !link.isSeed {
+            link.stop()
+            links[address] = nil
+        }
+        guard let peer = peers.removeValue(forKey: id) else { return }
+        peer.dialed?.discard()
+        peer.accepted?.discard()
+        peer.resumeWaiters()
+    }
+
+    /// Switches to new cluster versions. Peers in `ready` get a new `Hello` at once; the others must reconnect.
+    package func speak(_ versions: ClosedRange<UInt32>, with ready: Set<ReplicaID>) {
+        acquaintances.protocols = versions
+        for peer in peers.values {
+            for connection in [peer.dialed, peer.accepted].compactMap(\.self) {
+                if ready.contains(peer.id) { connection.send(hello(to: peer.id)) } else { connection.end(.closedByUs) }
+            }
+        }
+    }
+
+    /// Switches to new secrets. Connections that use a removed secret are redialed, and closed after a grace period.
+    package func replaceSecrets(_ new: ClusterSecrets) {
+        secrets = new
+        for peer in peers.values where peer.dialed.map(isOutdated) == true {
+            guard let endpoint = peer.endpoint, let address = HostPort(text: endpoint.description) else { continue }
+            loop.spawnLocal { _ = await self.dial(address, for: peer.id, limits: self.limits.dial) }
+        }
+        loop.timer(at: Clock.instant() + limits.oldSecret) { [weak self] in self?.endOutdated() }
+    }
+
+    private func isOutdated(_ connection: PeerConnection) -> Bool { !secrets.names.contains(connection.secret) }
+
+    private func endOutdated() {
+        for peer in peers.values {
+            for connection in [peer.dialed, peer.accepted].compactMap(\.self) where isOutdated(connection) {
+                warn(
+                    "peer-refused", about: "\(peer.id.node) (\(connection.connection.peer.host))",
+                    "the peer still uses a secret that is no longer in cluster.secretFiles", remedy: Peers.sameSecret)
+                connection.end(.closedByUs)
+            }
+        }
+    }
+
+    /// Probes whether a peer's process is alive by connecting to it, and reports the result. The connection is kept.
+    package func knock(_ id: ReplicaID) {
+        guard !isStopped, knocks.insert(id).inserted else { return }
+        loop.spawnLocal {
+            let result = await self.probe(id)
+            self.knocks.remove(id)
+            self.feed(.knocked(id, result))
+        }
+    }
+
+    private func probe(_ id: ReplicaID) async -> ProcessWatch.Knock {
+        guard let known = peers[id]?.endpoint, let address = HostPort(text: known.description) else { return .hung }
+        switch await dial(address, for: id, limits: .knock) {
+        case .greeted(let peer): return peer == id ? .greeted : .hung
+        case .refused: return .refused
+        case .endedEarly: return .endedEarly
+        case .hung, .rejected, .ourselves: return .hung
+        }
+    }
+
+    // MARK: Links
+
+    /// Creates a link that keeps redialing the address. `peer` is nil for a seed.
+    func dial(_ address: HostPort, of peer: ReplicaID?) {
+        guard !isStopped, links[address] == nil, address.description != advertised else { return }
+        guard links.count < Limits.links else {
+            return warn("peer-refused", about: address.description, "too many peer addresses are already in use")
+        }
+        let link = PeerLink(address, of: peer, self)
+        links[address] = link
+        link.start()
+    }
+
+    /// A random time between half and all of `pause`, so that nodes that disconnected together do not redial together.
+    func jitter(_ pause: Duration) -> Duration { pause / 2 + pause * random.fraction() / 2 }
+
+    func shuffled(_ addresses: [SocketAddress]) -> [SocketAddress] { addresses.shuffled(using: &random) }
+
+    func resolve(_ address: HostPort) async throws(ResolveError) -> [SocketAddress] {
+        try await resolver.resolve(host: address.host, port: address.port)
+    }
+
+    // MARK: Greetings
+
+    /// Validates a peer's `Hello`, and throws the reason if the peer must be refused.
+    func validate(_ hello: Hello) throws(Acquaintances.Refusal) {
+        if hello.cluster == settings.cluster, isForgotten(hello.from) { throw .forgotten }
+        if let outcast = outcasts[hello.from], outcast == hello.incarnation { throw .rolledBack(known: outcast) }
+        do throws(Acquaintances.Refusal) {
+            try acquaintances.greet(hello, live: live().filter { $0 != settings.me })
+        } catch {
+            if case .rolledBack = error { outcasts[hello.from] = hello.incarnation }
+            throw error
+        }
+    }
+
+    /// Refuses a peer's process after another node found that its disk was rolled back, which this node may be unable to detect.
+    package func turnOut(_ peer: ReplicaID, incarnation: UInt64) {
+        guard outcasts.updateValue(incarnation, forKey: peer) != incarnation, let known = peers[peer],
+            known.incarnation == incarnation
+        else { return }
+        // The peer learns the reason when it redials.
+        for connection in [known.dialed, known.accepted].compactMap(\.self) { connection.end(.closedByUs) }
+    }
+
+    /// Attaches a connection to its peer after the handshake, replacing any older one in the same direction.
+    func adopt(_ greeted: Greeted, _ origin: PeerConnection.Origin) -> PeerConnection {
+        let (now, hello) = (Clock.now(), greeted.hello)
+        let peer = peers[hello.from] ?? Peer(hello.from, address: hello.address, since: now.wall)
+        peers[hello.from] = peer
+        let isNew = !peer.isConnected
+        if isNew || hello.incarnation > peer.incarnation { peer.since = now.wall }
+        closeSuperseded(peer, hello.incarnation, origin, now.instant)
+        if let endpoint = endpoint(greeted, origin) {
+            peer.endpoint = endpoint
+        } else if hello.incarnation > peer.incarnation {
+            peer.endpoint = nil
+        }
+        peer.incarnation = hello.incarnation
+        peer.address = hello.address
+        peer.protocols = hello.protocols
+        peer.formats = hello.formats
+        peer.heardAt = now.instant
+        let adopted = PeerConnection(greeted, with: peer, origin: origin, self)
+        switch origin {
+        case .dialed: peer.dialed = adopted
+        case .accepted: peer.accepted = adopted
+        }
+        if isNew {
+            report("peer-connected", .info, [.init("peer", peer.id.node), .init("address", peer.address)])
+        }
+        compareClocks(peer, hello, now.wall)
+        feed(.greeted(peer.id, incarnation: hello.incarnation))
+        if let address = HostPort(text: hello.address) { dial(address, of: peer.id) }
+        return adopted
+    }
+
+    /// The peer's verified listening address: the one dialed, or the advertised one if the connection came from its IP.
+    private func endpoint(_ greeted: Greeted, _ origin: PeerConnection.Origin) -> SocketAddress? {
+        let remote = greeted.connection.peer
+        if origin == .dialed { return remote }
+        guard let claimed = SocketAddress(greeted.hello.address), claimed.address == remote.address else { return nil }
+        return claimed
+    }
+
+    /// Closes the connections that a new one supersedes: the older one in its direction, and those of the peer's earlier process.
+    /// After a partition (the peer reconnects, or had gone quiet) it also closes the one in the other direction, which TCP's
+    /// retransmission backoff may stall for as long as the partition lasted.
+    private func closeSuperseded(
+        _ peer: Peer, _ incarnation: UInt64, _ origin: PeerConnection.Origin, _ now: Instant
+    ) {
+        let isLater = incarnation > peer.incarnation
+        let wasCut = isQuiet(peer) || origin == .accepted && peer.accepted != nil
+        func endsToo(_ other: PeerConnection) -> Bool { isLater || wasCut && now - other.since >= limits.quiet }
+        if let dialed = peer.dialed, origin == .dialed || endsToo(dialed) {
+            dialed.discard()
+            peer.dialed = nil
+            if origin != .dialed { peer.resumeWaiters() }
+        }
+        if let accepted = peer.accepted, origin == .accepted || endsToo(accepted) {
+            accepted.discard()
+            peer.accepted = nil
+        }
+    }
+
+    func isQuiet(_ peer: Peer) -> Bool { Clock.instant() >= peer.heardAt + limits.quiet }
+
+    /// Repeats the `Hello` periodically to keep the clock offsets current, because clocks can be set at any time.
+    private func refreshLater() {
+        loop.timer(at: Clock.instant() + Limits.refresh) { [weak self] in
+            guard let self, !isStopped else { return }
+            refreshNow()
+            refreshLater()
+        }
+    }
+
+    private func sampleLossLater() {
+        loop.timer(at: Clock.instant() + .seconds(5)) { [weak self] in
+            guard let self, !isStopped else { return }
+            for peer in peers.values { peer.sending?.sampleLoss() }
+            sampleLossLater()
+        }
+    }
+
+    func refreshNow() {
+        for peer in peers.values { peer.sending?.send(hello(to: peer.id)) }
+    }
+
+    func refresh(_ peer: Peer, _ hello: Hello) {
+        guard hello.from == peer.id, hello.incarnation == peer.incarnation else { return }
+        peer.protocols = hello.protocols
+        learnVersion(hello)
+        compareClocks(peer, hello, Clock.wall())
+    }
+
+    private func compareClocks(_ peer: Peer, _ hello: Hello, _ wall: WallTime) {
+        let offset = hello.wall - wall
+        peer.clockOffset = offset
+        let ahead = offset.milliseconds
+        guard abs(ahead) > Limits.clockTolerance.milliseconds else { return }
+        warn(
+            "clock-apart", about: peer.id.node, once: "clock",
+            "the peer's wall clock is \((ahead < 0 ? Duration.zero - offset : offset).short) "
+                + "\(ahead < 0 ? "behind" : "ahead of") this node's: synchronize both with NTP")
+    }
+
+    // MARK: Closed connections
+
+    func ended(_ ended: PeerConnection, _ end: ProcessWatch.End) {
+        let peer = ended.peer
+        if peer.dialed === ended {
+            peer.dialed = nil
+            peer.resumeWaiters()
+        } else if peer.accepted === ended {
+            peer.accepted = nil
+        } else {
+            return  // already replaced or detached
+        }
+        guard !peer.isConnected, !isStopped else { return }
+        peer.since = Clock.wall()
+        report("peer-lost", .warning, [.init("peer", peer.id.node), .init("reason", end.words)])
+        feed(.disconnected(peer.id, end))
+    }
+
+    func feed(_ event: ClusterEvent) { if !isStopped { sink(event) } }
+
+    // MARK: Connections in the handshake
+
+    /// Tracks a new connection. At the limit it aborts the oldest, since a real peer's handshake takes milliseconds.
+    func admit(_ connection: Connection) {
+        if ungreeted.count >= limits.ungreeted {
+            ungreeted.removeFirst().abort()
+            warn(
+                "peer-refused", about: connection.peer.host, "too many connections that have not identified themselves")
+        }
+        ungreeted.append(connection)
+    }
+
+    func dismiss(_ connection: Connection) { ungreeted.removeAll { $0 === connection } }
+
+    var ungreetedCount: Int { ungreeted.count }
+
+    // MARK: Warnings and status
+
+    /// Logs a warning about a peer, at most once a minute. Repeats are recognised by `once`, or else by `reason`.
+    func warn(
+        _ event: StaticString, about: String, once: String? = nil, _ reason: String, remedy: String = "",
+        cause: Hello.RefusalCause = .other
+    ) {
+        guard warnings.isNew(about: about, once ?? reason, reason, remedy: remedy, cause, Clock.now()) else { return }
+        report(event, .warning, [.init("peer", about), .init("reason", reason)])
+    }
+
+    /// Logs that a peer refused this node.
+    func warnRefused(
+        by about: String, _ reason: String, remedy: String = "", cause: Hello.RefusalCause = .other
+    ) {
+        warn(
+            "refused-by-peer", about: about, reason.isEmpty ? "no reason given" : reason, remedy: remedy,
+            cause: cause)
+    }
+
+    /// Recent refusals by either side, newest first.
+    package var refusals: [PeerRefusal] { warnings.recent }
+
+    package var status: [PeerStatus] {
+        var shown = peers.values.map { peer in
+            PeerStatus(
+                id: peer.id, address: peer.address, isReached: peer.dialed != nil, isHeard: peer.accepted != nil,
+                since: peer.since, incarnation: peer.incarnation == 0 ? nil : peer.incarnation,
+                protocols: peer.protocols, formats: peer.formats, clockOffset: peer.clockOffset,
+                problem: peer.dialed != nil ? nil : HostPort(text: peer.address).flatMap { links[$0]?.failure },
+                queued: (peer.dialed?.queued ?? 0) + (peer.accepted?.queued ?? 0),
+                packetLoss: peer.sending?.loss.share ?? 0)
+        }
+        for link in links.values where link.met == nil && !link.isOurselves {
+            let address = link.address.description
+            guard !shown.contains(where: { $0.address == address }) else { continue }
+            shown.append(
+                PeerStatus(address: address, isReached: false, isHeard: false, problem: link.failure, queued: 0))
+        }
+        return shown.sorted { ($0.id?.node ?? "~", $0.address) < ($1.id?.node ?? "~", $1.address) }
+    }
+}

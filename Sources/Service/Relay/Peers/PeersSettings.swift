@@ -1,0 +1,85 @@
+internal import Cluster
+package import EventLoop
+package import Primitives
+
+extension Peers {
+    /// This node's identity and addresses in the cluster, and the transport's limits.
+    package struct Settings: Sendable {
+        package var cluster: String
+        package var me: ReplicaID
+        package var incarnation: UInt64
+        /// The incarnation of the previous process on this disk; 0 if there was none.
+        package var previousIncarnation: UInt64
+        package var listen: SocketAddress
+        /// The `host:port` that peers should dial; nil for the listening address.
+        package var advertise: String?
+        /// The addresses to dial at start-up, which may include this node's own.
+        package var seeds: [HostPort]
+        /// The cluster versions at start-up (`VersionGate.spoken`).
+        package var protocols: ClosedRange<UInt32> = 1...1
+        package var formats: ClosedRange<UInt32> = 1...1
+        package var limits: Limits
+
+        package init(
+            cluster: String, me: ReplicaID, incarnation: UInt64, previousIncarnation: UInt64, listen: SocketAddress,
+            advertise: String? = nil, seeds: [HostPort] = [], lease: Duration = .seconds(2)
+        ) {
+            self.cluster = cluster
+            self.me = me
+            self.incarnation = incarnation
+            self.previousIncarnation = previousIncarnation
+            self.listen = listen
+            self.advertise = advertise
+            self.seeds = seeds
+            limits = Limits(lease: lease)
+        }
+    }
+
+    package struct Limits: Sendable {
+        /// The time allowed for the TLS handshake and the exchange of `Hello` messages.
+        package var greeting = Duration.seconds(5)
+        package var connect = Duration.seconds(2)
+        /// How many incoming connections may be in the handshake at once.
+        package var ungreeted = 128
+        /// A peer is disconnected if more bytes than this are queued for it.
+        package var queued = 32 << 20
+        /// A peer that sends nothing for this long is disconnected. Heartbeats are sent eight times per lease.
+        package var silence: Duration
+        /// A peer that sends nothing for this long is redialed.
+        package var quiet: Duration
+        /// The grace period for replacing connections whose secret was removed. After it they are closed.
+        package var oldSecret = Duration.seconds(5)
+        package var firstPause = Duration.milliseconds(50)
+        package var longestPause = Duration.seconds(1)
+
+        package init(lease: Duration) {
+            silence = lease * 5
+            quiet = lease * 3 / 2
+        }
+
+        mutating func follow(_ lease: Duration) {
+            let new = Limits(lease: lease)
+            (silence, quiet) = (new.silence, new.quiet)
+        }
+
+        /// While a connection buffers more bytes than this, further messages wait in `PeerConnection`'s queues.
+        static let window = Connection.lowWater
+        /// The limit on unsent bytes in the kernel's socket buffer.
+        static let unsent = 128 << 10
+        static let links = 1024
+        /// The interval at which the `Hello` is repeated on a connection.
+        static let refresh = Duration.seconds(60)
+        /// A larger clock offset between nodes is logged, because wall time is used for timestamps and retries.
+        static let clockTolerance = Duration.seconds(5)
+
+        /// The timeouts of one connection attempt.
+        struct Dial {
+            var connect: Duration
+            var greeting: Duration
+            /// For liveness probes. A running peer sends its `Hello` in milliseconds, and a paused one never does.
+            static let knock = Dial(connect: ProcessWatch.connectLimit, greeting: .seconds(1))
+        }
+
+        var dial: Dial { Dial(connect: connect, greeting: greeting) }
+    }
+}

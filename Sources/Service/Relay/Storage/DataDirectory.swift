@@ -1,0 +1,293 @@
+internal import CLinux
+package import Cluster
+internal import EventLoop
+internal import FoundationEssentials
+internal import Glibc
+package import Platform
+package import Primitives
+
+/// Why a node cannot use its data directory, as one line that includes the remedy.
+package struct DataDirectoryError: Error, Hashable, Sendable, CustomStringConvertible {
+    package var description: String
+    /// Restarting will not help: the operator must change the setup.
+    package var isConfiguration: Bool
+    package init(_ description: String, isConfiguration: Bool = false) {
+        self.description = description
+        self.isConfiguration = isConfiguration
+    }
+}
+
+/// A node's data directory: its identity and its files. It stays locked as long as this object exists.
+///
+///     node.json               the cluster's and node's names, the disk id, the format
+///     incarnation             the highest start time used so far
+///     lock                    flock: one process at a time
+///     reserve                 preallocated space that is released when the disk is full (`Reserve`)
+///     ledger                  each journal's promise, and tombstones (`Ledger`)
+///     made                    the journals whose files were created here
+///     acquainted              the peers that this node has been in contact with
+///     records                 the cluster's records (queue.md, 'What is not in a journal')
+///     crashes                 crash records that no majority has stored yet (`CrashFile`)
+///     login.secret            a standalone node's key for hiding which users exist (`Logins`)
+///     journals/ID.journal     frames; `ID.journal.new` while it is being compacted
+///     journals/spare          a zero-filled file that becomes the next journal
+///     history/                traces of finished messages, and the message history (`MailHistory`)
+///     store/                  suppressions, unsubscribes and tracking keys, from cluster version 2 on (`Store`)
+///     events/                 recent events and webhooks' backlogs, and their index (`EventLog`)
+///     audit.db                the audit log
+///     admin.sock              the admin API
+package final class DataDirectory: Sendable {
+    /// The oldest supported format. The stored format is the disk's cluster version plus one (`VersionGate`), so that a
+    /// build refuses to start on data that it may be unable to read.
+    package static let format = 2
+
+    package let path: String
+    package let cluster: String
+    package let replica: ReplicaID
+    /// This process's start time in milliseconds, always higher than that of any earlier start.
+    package let incarnation: UInt64
+    /// The incarnation of the previous process on this disk; 0 if there was none.
+    package let previousIncarnation: UInt64
+    /// The cluster versions that this build reads, and the one that the disk was marked with at start-up.
+    package let versions: VersionGate
+    /// The error of the test write at start-up; nil if it succeeded.
+    package let writeFailure: FileError?
+    private let lock: OpenFile
+
+    package var journalsPath: String { path + "/journals" }
+    package var historyPath: String { path + "/history" }
+    var storePath: String { path + "/store" }
+    var eventsPath: String { path + "/events" }
+    package var adminSocketPath: String { path + "/admin.sock" }
+    var reservePath: String { path + "/reserve" }
+
+    /// Creates the directory if necessary, and locks it.
+    package convenience init(
+        path: String, cluster: String, node: String, readable: ClosedRange<UInt32> = VersionGate.readable
+    ) throws(DataDirectoryError) {
+        do {
+            try makeDirectory(path)
+            try self.init(locking: path, cluster: cluster, node: node, readable)
+        } catch let error as DataDirectoryError {
+            throw error
+        } catch {
+            throw DataDirectoryError("data directory \(path): \(error)")
+        }
+    }
+
+    private init(locking path: String, cluster: String, node: String, _ readable: ClosedRange<UInt32>) throws {
+        let lock = try DataDirectory.openLock(path + "/lock")
+        guard flock(lock.descriptor, LOCK_EX | LOCK_NB) == 0 else {
+            throw DataDirectoryError(
+                "data directory \(path) is in use by another process; stop that one, or give this node its own "
+                    + "directory (node.dataDirectory)")
+        }
+        var identity = try Identity.load(from: path + "/node.json") ?? Identity.make(cluster: cluster, node: node)
+        guard let disk = ULID(text: identity.disk) else {
+            throw DataDirectoryError(
+                "\(path)/node.json is damaged: its disk id cannot be read; restore it from a backup")
+        }
+        let newest = DataDirectory.format(of: readable.upperBound)
+        if identity.format > newest {
+            throw DataDirectoryError(
+                "data directory \(path) has format \(identity.format), but this version "
+                    + "supports only up to \(newest); start the newer version again")
+        }
+        versions = VersionGate(
+            readable: readable, marked: UInt32(max(identity.format, DataDirectory.format) - 1),
+            isNewCluster: identity.newCluster == true)
+        for (what, has, wants) in [("cluster", identity.cluster, cluster), ("node", identity.node, node)]
+        where has != wants {
+            throw DataDirectoryError(
+                "data directory \(path) belongs to \(what) \"\(has)\", not \"\(wants)\"; correct \(what).name or "
+                    + "node.dataDirectory in the configuration", isConfiguration: true)
+        }
+        self.path = path
+        self.cluster = cluster
+        self.lock = lock
+        replica = ReplicaID(node: node, disk: DiskID(disk))
+        writeFailure = DataDirectory.tryWriting(in: path)
+        guard writeFailure == nil else {
+            (incarnation, previousIncarnation) = (0, 0)
+            return
+        }
+        for folder in ["/journals", "/history"] { try makeDirectory(path + folder) }
+        try DataDirectory.complete(&identity, in: path)
+        (incarnation, previousIncarnation) = try DataDirectory.nextIncarnation(in: path)
+    }
+
+    /// Falls back to read-only, so that a node on a read-only file system can still start and report the problem.
+    private static func openLock(_ path: String) throws(FileError) -> OpenFile {
+        do throws(FileError) {
+            return try OpenFile(path, .create)
+        } catch {
+            guard error.code == EROFS else { throw error }
+            return try OpenFile(path, .read)
+        }
+    }
+
+    /// Initializes a new directory. The ledger is written before `node.json`, so `node.json` without a ledger means data loss.
+    private static func complete(_ identity: inout Identity, in path: String) throws {
+        let isNew = access(path + "/node.json", F_OK) != 0
+        guard isNew else {
+            guard identity.format >= format else {
+                throw DataDirectoryError(
+                    "\(path) has format \(identity.format), which was never released; move it away",
+                    isConfiguration: true)
+            }
+            return
+        }
+        try writeFile(ledgerName, in: path, Ledger().encoded)
+        identity.format = format
+        try writeFile("node.json", in: path, identity.encoded)
+    }
+
+    /// Tests a synced write, because a disk error may have ended the last process (architecture.md, 'Storage rules').
+    private static func tryWriting(in path: String) -> FileError? {
+        do throws(FileError) {
+            try writeFile("write-test", in: path, Array("ok\n".utf8))
+            unlink(path + "/write-test")
+            return nil
+        } catch {
+            // A full disk is not broken: the node runs, and rejects mail until there is space.
+            return error.isDiskFull ? nil : error
+        }
+    }
+
+    private static func nextIncarnation(in path: String) throws -> (next: UInt64, last: UInt64) {
+        let stored = try readFile(path + "/incarnation") ?? []
+        // Read as signed, so that a damaged number cannot overflow below.
+        let last = UInt64(clamping: Int64(String(decoding: stored.prefix { $0 != 0x0a }, as: UTF8.self)) ?? 0)
+        let next = max(last + 1, UInt64(max(0, Clock.wall().milliseconds)))
+        let bytes = Array("\(next)\n".utf8)
+        do throws(FileError) {
+            try writeFile("incarnation", in: path, bytes)
+        } catch {
+            guard error.isDiskFull else { throw error }
+            // A full disk must not keep a node from draining, so overwrite the file in place, which needs no space.
+            if !stored.isEmpty {
+                let file = try OpenFile(path + "/incarnation", .readWrite)
+                try file.write(bytes[...], at: 0)
+                try file.synchronize()
+            }
+        }
+        return (next, last)
+    }
+
+    private static func format(of version: UInt32) -> Int { Int(version) + 1 }
+
+    /// Stores the cluster version in `node.json` (`DiskRequest.markDisk`).
+    func mark(version: UInt32) throws(FileError) {
+        let identity = Identity(
+            format: DataDirectory.format(of: version), cluster: cluster, node: replica.node,
+            disk: replica.disk.description)
+        try writeFile("node.json", in: path, identity.encoded)
+    }
+
+    func unlock() { flock(lock.descriptor, LOCK_UN) }
+
+    /// The journals that have a file here, oldest first.
+    package func journals() throws(FileError) -> [JournalID] {
+        try directoryEntries(journalsPath).compactMap { name in
+            name.hasSuffix(".journal") ? ULID(text: name.dropLast(8)).map(JournalID.init) : nil
+        }.sorted()
+    }
+
+    func journalPath(_ journal: JournalID) -> String { "\(journalsPath)/\(journal).journal" }
+    var sparePath: String { journalsPath + "/spare" }
+
+    // MARK: Metadata files
+
+    static let ledgerName = "ledger"
+    static let acquaintedName = "acquainted"
+    static let recordsName = "records"
+    static let madeName = "made"
+
+    func loadLedger() throws -> Ledger {
+        guard let bytes = try readFile(path + "/" + DataDirectory.ledgerName), let ledger = Ledger(bytes) else {
+            throw DataDirectoryError(
+                "\(path)/\(DataDirectory.ledgerName) is missing or damaged: this disk's commitments to "
+                    + "its peers are unknown, so it counts as lost; move \(path) away and start again, and "
+                    + "the node rejoins with a new disk (on a standalone node, recover the queue from the "
+                    + "moved directory with baton journal export)", isConfiguration: true)
+        }
+        return ledger
+    }
+
+    func store(_ ledger: Ledger) throws(FileError) {
+        try writeFile(DataDirectory.ledgerName, in: path, ledger.encoded)
+    }
+
+    /// The journals whose files should exist. The list has its own file, because the ledger's format cannot change.
+    func loadMade() throws(FileError) -> Set<JournalID> {
+        guard let bytes = try readFile(path + "/" + DataDirectory.madeName) else { return [] }
+        let lines = String(decoding: bytes, as: UTF8.self).split(separator: "\n")
+        return Set(lines.compactMap { ULID(text: $0).map(JournalID.init) })
+    }
+
+    func store(made: Set<JournalID>) throws(FileError) {
+        let lines = made.sorted().map { "\($0)\n" }.joined()
+        try writeFile(DataDirectory.madeName, in: path, Array(lines.utf8))
+    }
+
+    /// Nil if the file is damaged. The node then rediscovers its peers.
+    func loadAcquainted() throws(FileError) -> [Acquaintance]? {
+        guard let bytes = try readFile(path + "/" + DataDirectory.acquaintedName) else { return [] }
+        return Acquaintance.decode(bytes)
+    }
+
+    func store(_ acquainted: [Acquaintance]) throws(FileError) {
+        try writeFile(DataDirectory.acquaintedName, in: path, Acquaintance.encode(acquainted))
+    }
+
+    /// Writes cluster records, which carry their own checksums. Offset 0 replaces the whole file.
+    func storeRecords(_ records: [UInt8], at offset: UInt64) throws(FileError) {
+        guard offset > 0 else { return try writeFile(DataDirectory.recordsName, in: path, records) }
+        let file = try OpenFile.waitingForDescriptor(path + "/" + DataDirectory.recordsName, .readWrite)
+        try file.write(records[...], at: offset)
+        try file.synchronize()
+    }
+
+    func loadRecords() throws(FileError) -> [UInt8]? { try readFile(path + "/" + DataDirectory.recordsName) }
+
+    /// Renames an unreadable file to `NAME.damaged`, for the operator to inspect.
+    func setAside(_ name: String) { rename("\(path)/\(name)", "\(path)/\(name).damaged") }
+}
+
+/// The contents of `node.json`.
+private struct Identity: Codable {
+    var format: Int
+    var cluster: String
+    var node: String
+    var disk: String
+    /// See `VersionGate.isNewCluster`.
+    var newCluster: Bool?
+
+    static func make(cluster: String, node: String) -> Identity {
+        let disk = ULID(high: randomBits(), low: randomBits())
+        return Identity(
+            format: DataDirectory.format, cluster: cluster, node: node, disk: disk.description, newCluster: true)
+    }
+
+    static func load(from path: String) throws -> Identity? {
+        let bytes: [UInt8]
+        do throws(FileError) {
+            bytes = try OpenFile(path, .read).read(at: 0, count: 65536)
+        } catch {
+            guard error.code == ENOENT else { throw error }
+            return nil
+        }
+        do {
+            return try JSONDecoder().decode(Identity.self, from: Data(bytes))
+        } catch {
+            throw DataDirectoryError("\(path) is damaged and cannot be read; restore it from a backup")
+        }
+    }
+
+    var encoded: [UInt8] {
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = [.prettyPrinted, .sortedKeys]
+        guard let data = try? encoder.encode(self) else { preconditionFailure("texts and a number can be written") }
+        return Array(data) + [0x0a]
+    }
+}

@@ -1,0 +1,112 @@
+internal import Cluster
+internal import Journal
+internal import Node
+internal import Platform
+internal import Primitives
+
+/// A compaction for which the background thread is writing a new file.
+struct RunningCompaction: Sendable {
+    let journal: JournalID
+    let checkpoint: Range<UInt64>
+    /// The offset up to which the old file has frames.
+    var end: UInt64
+    /// The old file was truncated or deleted meanwhile, so the new one is of no use.
+    var isObsolete = false
+}
+
+/// The result of the background thread's part of a compaction.
+enum CompactionResult: Sendable {
+    /// The new file is synced, and has the frames up to this offset.
+    case written(JournalRewrite, end: UInt64)
+    /// The disk is full, and the new files need about this many bytes.
+    case needsRoom(UInt64, reason: String)
+    case failed(String)
+}
+
+/// Compacts this node's copy of a journal (`queue.md`, 'Compaction'). The background thread does nearly all the
+/// copying. The disk thread adds the frames that arrived meanwhile, and replaces the file.
+extension DiskThread {
+    func compact(_ journal: JournalID, checkpoint: Range<UInt64>, end: UInt64) {
+        guard let source = open[journal]?.file, compactions[journal] == nil else { return answer(journal, upTo: 0) }
+        guard source.layout.tail < checkpoint.upperBound else { return answer(journal, upTo: checkpoint.upperBound) }
+        let compaction = RunningCompaction(journal: journal, checkpoint: checkpoint, end: end)
+        compactions[journal] = compaction
+        helpers.background.begin { [self] in enqueue(.compacted(journal, rewrite(source, for: compaction))) }
+    }
+
+    /// Runs on the background thread.
+    private func rewrite(_ source: OpenJournal, for compaction: RunningCompaction) -> CompactionResult {
+        let (journal, tail) = (compaction.journal, compaction.checkpoint.upperBound)
+        var needed: UInt64 = 0
+        do {
+            var part = HistoryPart.Writer(journal, after: source.layout.tail)
+            var filter = helpers.traceFilter(source)
+            let plan = try CompactionPlan(
+                journal, checkpoint: compaction.checkpoint, read: { try source.read(at: $0, count: $1) },
+                visit: { frame, isRetained in
+                    if let record = try filter.record(of: frame) {
+                        try part.add(record, of: frame, isRetained: isRetained)
+                    }
+                })
+            let layout = JournalLayout(omitting: plan.gaps, tail: tail)
+            needed = layout.position(of: compaction.end) + UInt64(part.size)
+            try part.write(end: tail, in: directory)
+            let rewrite = try JournalRewrite(journal, from: source, at: source.path, layout: layout, gaps: plan.gaps)
+            do throws(FileError) {
+                try rewrite.append(tail..<compaction.end)
+            } catch {
+                rewrite.discard()
+                throw error
+            }
+            return .written(rewrite, end: compaction.end)
+        } catch let error as FileError where error.isDiskFull {
+            return .needsRoom(needed, reason: error.description)
+        } catch {
+            return .failed("\(error)")
+        }
+    }
+
+    func finishCompaction(of journal: JournalID, _ result: CompactionResult) throws(FileError) {
+        guard let compaction = compactions.removeValue(forKey: journal), !compaction.isObsolete else {
+            if case .written(let rewrite, _) = result { rewrite.discard() }
+            return answer(journal, upTo: 0)
+        }
+        switch result {
+        case .written(let rewrite, let end): try install(rewrite, writtenTo: end, compaction)
+        case .needsRoom(let needed, let reason):
+            noteFull()
+            // Compaction frees more space than it needs, so it may use the disk reserve, provided that it can then complete.
+            guard let space = noteSpace(), needed <= space.free.bytes + reserve.held, reserve.release(bytes: needed)
+            else { return answer(journal, upTo: 0, failure: reason) }
+            compact(journal, checkpoint: compaction.checkpoint, end: compaction.end)
+        case .failed(let reason): answer(journal, upTo: 0, failure: reason)
+        }
+    }
+
+    private func install(
+        _ rewrite: JournalRewrite, writtenTo end: UInt64, _ compaction: RunningCompaction
+    ) throws(FileError) {
+        let journal = compaction.journal
+        do throws(FileError) {
+            if end < compaction.end {
+                try withReserve { () throws(FileError) in try rewrite.append(end..<compaction.end) }
+            }
+        } catch {
+            rewrite.discard()
+            return answer(journal, upTo: 0, failure: error.description)
+        }
+        adopt(journal, try rewrite.install(in: directory), length: compaction.end)
+        // Closing the old file frees its blocks, which can take long.
+        helpers.background.begin { [helpers] in withExtendedLifetime(rewrite) { helpers.boundHistory() } }
+        answer(journal, upTo: compaction.checkpoint.upperBound)
+    }
+
+    private func answer(_ journal: JournalID, upTo end: UInt64, failure: String? = nil) {
+        note(.compacted(journal, upTo: end, failure: failure))
+    }
+
+    /// Records that the journal has grown, so that a running compaction also copies the new frames.
+    func noteWritten(_ journal: JournalID, upTo end: UInt64) {
+        if let known = compactions[journal]?.end { compactions[journal]?.end = max(known, end) }
+    }
+}

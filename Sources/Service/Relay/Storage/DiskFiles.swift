@@ -1,0 +1,245 @@
+internal import Cluster
+internal import Glibc
+internal import Journal
+internal import Node
+internal import Platform
+internal import Primitives
+
+/// The disk thread's jobs other than writing frames.
+extension DiskThread {
+    // MARK: The ledger
+
+    /// Stores all promises, tombstones and damage marks of the current step with one write and one sync.
+    func updateLedger() throws(FileError) {
+        var new = ledger
+        var retired: [JournalID] = []
+        for case .request(let request) in step {
+            switch request {
+            case .storePromise(let journal, let promise, _): new.promises[journal] = promise
+            case .damaged(let journal): new.damaged.insert(journal)
+            case .whole(let journal): new.damaged.remove(journal)
+            case .entomb(let tombstone, _):
+                let journal = tombstone.journal
+                new.tombstones[journal] = tombstone.disks
+                new.promises[journal] = nil
+                new.damaged.remove(journal)
+                retired.append(journal)
+            case .forgetTombstone(let journal):
+                // Keep the tombstone until the file is deleted, or the journal would reappear at the next start.
+                if deleting[journal] == nil { new.tombstones[journal] = nil } else { deleting[journal] = true }
+            default: break
+            }
+        }
+        do throws(FileError) {
+            try store(new)
+        } catch {
+            guard error.isDiskFull else { throw error }
+            return putBack(step)
+        }
+        stepStored()
+        for journal in retired { remove(journal) }
+    }
+
+    private func store(_ new: Ledger) throws(FileError) {
+        guard new != ledger else { return }
+        try withReserve { () throws(FileError) in try directory.store(new) }
+        ledger = new
+    }
+
+    // MARK: Retired journals
+
+    /// Saves the journal's trace and then deletes its file, both on the background thread.
+    private func remove(_ journal: JournalID) {
+        open[journal] = nil
+        compactions[journal]?.isObsolete = true
+        guard let file = files[journal] else { return }
+        deleting[journal] = false
+        let keepHistory = helpers.keepHistory
+        helpers.background.begin { keepHistory(journal, file) }
+        removeFile(of: journal)
+    }
+
+    /// Deletes the file in the background, and reports the result as a job.
+    func removeFile(of journal: JournalID) {
+        let path = directory.journalPath(journal)
+        helpers.background.begin { [self] in
+            let isGone = unlink(path) == 0 || errno == ENOENT
+            enqueue(isGone ? .removed(journal) : .notRemoved(journal))
+        }
+    }
+
+    private func removed(_ journal: JournalID) throws(FileError) {
+        try synchronizeDirectory(directory.journalsPath)
+        files.set(journal, nil)
+        made.remove(journal)
+        if deleting.removeValue(forKey: journal) == true { queue.append(.request(.forgetTombstone(journal))) }
+    }
+
+    /// Deletes what the previous process left behind: the spare file, and the files of retired journals.
+    func removeLeftovers() {
+        unlink(directory.sparePath)
+        for journal in ledger.tombstones.keys {
+            let path = directory.journalPath(journal)
+            do throws(FileError) {
+                files.set(journal, try OpenJournal(journal, try OpenFile(path, .read)))
+                remove(journal)
+            } catch {
+                guard error.code != ENOENT else { continue }
+                deleting[journal] = false
+                failedDeletions.insert(journal)
+            }
+        }
+    }
+
+    // MARK: Jobs that run one by one
+
+    func performSingly() throws(FileError) {
+        // A job that replaces a whole file makes earlier jobs for that file unnecessary.
+        let records = step.lastIndex { if case .request(.storeRecords(_, at: 0, _)) = $0 { true } else { false } } ?? 0
+        let acquainted = step.lastIndex { if case .storeAcquainted = $0 { true } else { false } }
+        var late: [Job] = []
+        for (index, job) in step.enumerated() {
+            switch job {
+            case .request(.storeRecords) where index < records: continue
+            case .storeAcquainted where index != acquainted: continue
+            default: break
+            }
+            guard job.journal.map({ !blocked.contains($0) }) ?? true else {
+                late.append(job)
+                continue
+            }
+            do throws(FileError) {
+                try perform(job)
+                reportIfSlow()
+            } catch {
+                guard error.isDiskFull else { throw error }
+                noteFull()
+                guard let journal = job.journal else {
+                    waiting.append(job)
+                    continue
+                }
+                blocked.insert(journal)
+                late.append(job)
+            }
+        }
+        putBack(late)
+    }
+
+    private func perform(_ job: Job) throws(FileError) {
+        switch job {
+        case .request(let request): try perform(request)
+        case .whenWritten(_, let go): go()
+        case .storeAcquainted(let acquainted):
+            try withReserve { () throws(FileError) in try directory.store(acquainted) }
+        case .removed(let journal): try removed(journal)
+        case .notRemoved(let journal): failedDeletions.insert(journal)
+        case .compacted(let journal, let result): try finishCompaction(of: journal, result)
+        case .spare(let isReady): spare = isReady ? .ready : .none
+        }
+    }
+
+    private func perform(_ request: DiskRequest) throws(FileError) {
+        switch request {
+        case .cut(let journal, let length, let mark):
+            try cut(journal, to: length)
+            note(.cluster(.stored(journal, through: mark)))
+        case .writeWithGaps(let journal, let offset, let bytes, let mark):
+            try writeWithGaps(bytes, to: journal, at: offset)
+            note(.cluster(.stored(journal, through: mark)))
+        case .compact(let journal, let checkpoint, let end): compact(journal, checkpoint: checkpoint, end: end)
+        case .read(let request): read(request)
+        case .scan(let journal, let scan, let end): self.scan(journal, scan, upTo: end)
+        case .setAside(let journal): try setAside(journal)
+        case .storeRecords(let records, let offset, let version):
+            try withReserve { () throws(FileError) in try directory.storeRecords(records, at: offset) }
+            note(.recordsStored(version: version))
+        case .markDisk(let version):
+            try withReserve { () throws(FileError) in try directory.mark(version: version) }
+            note(.diskMarked(version: version))
+        case .storePromise, .write, .entomb, .forgetTombstone, .damaged, .whole: break
+        }
+    }
+
+    private func cut(_ journal: JournalID, to end: UInt64) throws(FileError) {
+        guard let file = open[journal]?.file else { return }
+        compactions[journal]?.isObsolete = true
+        adopt(journal, try file.truncated(journal, to: end, in: directory), length: end)
+    }
+
+    private func setAside(_ journal: JournalID) throws(FileError) {
+        let path = directory.journalPath(journal)
+        guard rename(path, path + ".damaged") == 0 || errno == ENOENT else { throw FileError("rename", path) }
+        try synchronizeDirectory(directory.journalsPath)
+        var new = ledger
+        new.promises[journal] = nil
+        new.damaged.remove(journal)
+        open[journal] = nil
+        made.remove(journal)
+        try store(new)
+    }
+
+    // MARK: Reading
+
+    /// Reads frames on the reader thread. Earlier writes are visible; the caller must allow for a later truncation.
+    private func read(_ request: ReadRequest) {
+        let file = files[request.journal]
+        let report = helpers.report
+        helpers.reader.begin {
+            do throws(FileError) {
+                let frames = try request.frames { (offset, count) throws(FileError) in
+                    try file?.read(at: offset, count: count) ?? []
+                }
+                report([.cluster(.read(request, frames))])
+            } catch {
+                report([
+                    .unreadable(request.journal, nil, reason: error.description), .cluster(.read(request, [])),
+                ])
+            }
+        }
+    }
+
+    private func scan(_ journal: JournalID, _ scan: UInt64, upTo end: UInt64) {
+        let file = files[journal]
+        let report = helpers.report
+        helpers.reader.begin {
+            var reading = ScanReading(journal: journal, scan: scan, report: report)
+            reading.run(file, upTo: end)
+        }
+    }
+}
+
+/// Scans a journal's file and reports its frames to the node in batches.
+private struct ScanReading {
+    private static let batch = 1024
+
+    let journal: JournalID
+    let scan: UInt64
+    let report: @Sendable ([NodeEvent]) -> Void
+    private var frames: [ScannedFrame] = []
+
+    init(journal: JournalID, scan: UInt64, report: @escaping @Sendable ([NodeEvent]) -> Void) {
+        self.journal = journal
+        self.scan = scan
+        self.report = report
+    }
+
+    /// Errors only end the scan early: the node notices that frames are missing, and handles that.
+    mutating func run(_ file: OpenJournal?, upTo end: UInt64) {
+        if let file {
+            _ = try? scanJournal(
+                journal, length: end, afterDamage: .stop,
+                read: { offset, count in try file.read(at: offset, count: count) }, frame: { restore($0) })
+        }
+        deliver(isLast: true)
+    }
+
+    private mutating func restore(_ frame: ScannedFrame) {
+        frames.append(frame)
+        if frames.count == ScanReading.batch { deliver(isLast: false) }
+    }
+
+    private mutating func deliver(isLast: Bool) {
+        report([.scanned(journal, scan: scan, frames, isLast: isLast)])
+        frames = []
+    }
+}

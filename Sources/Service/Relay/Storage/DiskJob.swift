@@ -1,0 +1,48 @@
+internal import Cluster
+internal import Journal
+internal import Primitives
+
+extension DiskThread {
+    enum Job: Sendable {
+        case request(DiskRequest)
+        /// Runs the closure once the journal's earlier jobs are done, for callers that read the file directly.
+        case whenWritten(JournalID, @Sendable () -> Void)
+        /// Replaces the stored list of known peers.
+        case storeAcquainted([Acquaintance])
+
+        // Results from the background thread.
+        /// A retired journal's trace is saved, and its file is deleted.
+        case removed(JournalID)
+        case notRemoved(JournalID)
+        /// The spare file was created, or could not be.
+        case spare(isReady: Bool)
+        indirect case compacted(JournalID, CompactionResult)
+    }
+
+    /// Ledger updates share one sync, and so do the writes to a file. All other jobs run one by one.
+    enum Kind { case ledger, write, single }
+}
+
+extension DiskThread.Job {
+    /// Jobs of the same journal run in order. Jobs without a journal may be reordered with any others.
+    var journal: JournalID? {
+        switch self {
+        case .request(let request): request.journal
+        case .whenWritten(let journal, _): journal
+        case .storeAcquainted, .removed, .notRemoved, .spare, .compacted: nil
+        }
+    }
+
+    var mark: DiskMark? {
+        if case .request(let request) = self { request.mark } else { nil }
+    }
+
+    var kind: DiskThread.Kind {
+        guard case .request(let request) = self else { return .single }
+        return switch request {
+        case .storePromise, .entomb, .forgetTombstone, .damaged, .whole: .ledger
+        case .write: .write
+        default: .single
+        }
+    }
+}

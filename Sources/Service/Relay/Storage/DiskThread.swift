@@ -1,0 +1,255 @@
+internal import Cluster
+internal import EventLoop
+internal import Glibc
+internal import Node
+internal import Platform
+internal import Primitives
+internal import Synchronization
+
+/// The only thread that writes a node's journals and ledger. It does group commit: it writes all queued jobs, syncs
+/// each changed file once, and reports what is durable (architecture.md, 'Threads').
+///
+/// The jobs of one journal run in order. The queue is processed in *steps*, each of which takes the leading jobs of one
+/// kind from every journal. So the promises for all journals of a dead owner need only one sync of the ledger.
+///
+/// On a full disk no job is dropped: it is retried at once using the reserve, and then every second. Any other error
+/// ends the process, because the state of the disk is unknown after a failed sync.
+// Sendable: after `start`, only the thread itself touches mutable state, except for the mailbox and `syncTimes`.
+final class DiskThread: @unchecked Sendable {
+    /// The threads to which the disk thread delegates work, and its callbacks.
+    struct Helpers: Sendable {
+        /// Serves reads, so that copying a journal never delays a sync.
+        var reader: WorkThread
+        /// Saves traces, compacts journals, deletes files and creates the spare file.
+        var background: WorkThread
+        /// Saves the traces of a retired journal's messages. Called on the background thread.
+        var keepHistory: @Sendable (JournalID, OpenJournal) -> Void = { _, _ in }
+        /// Selects what the history keeps of a journal that is compacted. Called on the background thread.
+        var traceFilter: @Sendable (OpenJournal) -> TraceFilter = { _ in TraceFilter() }
+        /// Enforces the history's limits after a compaction has added to it; on the background thread.
+        var boundHistory: @Sendable () -> Void = {}
+        /// Passes events to the node. Called on the disk thread and the reader thread.
+        var report: @Sendable ([NodeEvent]) -> Void
+        /// Called on the disk thread for any error other than a full disk. It returns only in tests.
+        var broken: @Sendable (FileError) -> Void
+    }
+
+    let files: JournalFiles
+    let helpers: Helpers
+    let syncTimes = Mutex(Histogram())
+    let directory: DataDirectory
+    /// How many bytes of a journal's file are zero-filled at a time.
+    let chunk: UInt64
+    private let inbox = Mailbox<Job>()
+    private var thread: SystemThread?
+
+    var open: [JournalID: JournalFile] = [:]
+    var compactions: [JournalID: RunningCompaction] = [:]
+    var ledger: Ledger
+    /// Retired journals whose files still exist. The value is true if the tombstone is to be dropped after deletion.
+    var deleting: [JournalID: Bool] = [:]
+    /// Retired journals whose files could not be deleted. Deletion is retried at each check of free space.
+    var failedDeletions: Set<JournalID> = []
+    /// Journals whose files were created here and not deleted since.
+    var made: Set<JournalID>
+    var reserve: Reserve
+    var spare = Spare.none
+    var buffer: [UInt8] = []
+    var queue: [Job] = []
+    /// The jobs being executed, all of one kind.
+    var step: [Job] = []
+    /// Journals whose next job waits for disk space.
+    var blocked: Set<JournalID> = []
+    /// Jobs without a journal that wait for disk space.
+    var waiting: [Job] = []
+    private var events: [NodeEvent] = []
+    private var isFull = false
+    /// When the current batch began, or `reportIfSlow` last reported.
+    private var respondedAt = Clock.instant()
+
+    init(
+        directory: DataDirectory, ledger: Ledger = Ledger(), made: Set<JournalID> = [], files: JournalFiles,
+        chunk: UInt64 = JournalFile.chunk, helpers: Helpers
+    ) {
+        self.directory = directory
+        self.ledger = ledger
+        self.made = made
+        self.files = files
+        self.chunk = chunk
+        self.helpers = helpers
+        reserve = Reserve(path: directory.reservePath, total: DiskSpace(at: directory.path)?.total.bytes ?? 0)
+    }
+
+    /// Registers the journal's file, replacing any earlier one. Other threads may call it only before `start`.
+    func adopt(_ journal: JournalID, _ file: OpenJournal, length: UInt64) {
+        open[journal] = JournalFile(file, length: length)
+        files.set(journal, file)
+    }
+
+    func start() {
+        thread = SystemThread("disk") { [self] in run() }
+    }
+
+    /// Queues the jobs in order, and empties `jobs`.
+    func enqueue(_ jobs: inout [Job]) { inbox.put(all: &jobs) }
+
+    func enqueue(_ job: Job) { inbox.put(job) }
+
+    /// Finishes the queued jobs, ends the thread, and closes the files.
+    func stop() {
+        inbox.close()
+        thread?.join()
+        open = [:]
+        files.removeAll()
+    }
+
+    private func run() {
+        // Report free space first, because the node accepts no mail until it knows.
+        noteSpace()
+        reportEvents()
+        removeLeftovers()
+        var batch: [Job] = []
+        var nextSpaceCheck = Clock.instant() + .seconds(1)
+        while inbox.receive(into: &batch, within: 1) {
+            if queue.isEmpty { swap(&queue, &batch) } else { queue.append(contentsOf: batch) }
+            workThroughQueue()
+            if Clock.instant() >= nextSpaceCheck {
+                nextSpaceCheck = Clock.instant() + .seconds(1)
+                checkSpace()
+                reportEvents()
+            }
+        }
+    }
+
+    func checkSpace() {
+        for journal in failedDeletions { removeFile(of: journal) }
+        failedDeletions = []
+        guard let space = noteSpace() else { return }
+        reserve.refill(free: space.free.bytes)
+        makeSpare(free: space.free.bytes)
+        // Lets `noteFull` report a full disk again.
+        isFull = false
+    }
+
+    @discardableResult
+    func noteSpace() -> DiskSpace? {
+        guard let space = DiskSpace(at: directory.path) else { return nil }
+        events.append(.diskSpace(free: space.free, total: space.total))
+        return space
+    }
+
+    // MARK: Reports
+
+    /// Reports to the node that all jobs of the current step are durable.
+    func stepStored() {
+        if step.count == 1, let journal = step[0].journal, let mark = step[0].mark {
+            return events.append(.cluster(.stored(journal, through: mark)))
+        }
+        var marks: [JournalID: DiskMark] = [:]
+        for job in step {
+            if let journal = job.journal, let mark = job.mark { marks[journal] = max(mark, marks[journal] ?? mark) }
+        }
+        for (journal, mark) in marks { events.append(.cluster(.stored(journal, through: mark))) }
+    }
+
+    func note(_ event: NodeEvent) { events.append(event) }
+
+    func noteFull() {
+        if !isFull { events.append(.diskFull) }
+        isFull = true
+    }
+
+    /// Call it after a sync. It reports progress during a long batch, so that a slow disk does not count as stalled.
+    func reportIfSlow() {
+        let now = Clock.instant()
+        guard now - respondedAt > .milliseconds(500) else { return }
+        respondedAt = now
+        noteSpace()
+        reportEvents()
+    }
+
+    private func reportEvents() {
+        guard !events.isEmpty else { return }
+        helpers.report(events)
+        events.removeAll(keepingCapacity: true)
+    }
+
+    // MARK: Steps
+
+    private func workThroughQueue() {
+        respondedAt = Clock.instant()
+        blocked.removeAll(keepingCapacity: true)
+        queue.append(contentsOf: waiting)
+        waiting.removeAll()
+        while let kind = takeStep() {
+            do throws(FileError) {
+                switch kind {
+                case .ledger: try updateLedger()
+                case .write: try write()
+                case .single: try performSingly()
+                }
+            } catch {
+                return helpers.broken(error)
+            }
+            reportIfSlow()
+            reportEvents()
+        }
+    }
+
+    /// Fills `step` with each journal's leading jobs of one kind, and returns it: that of the first runnable job, or nil if none.
+    private func takeStep() -> Kind? {
+        step.removeAll(keepingCapacity: true)
+        if !blocked.isEmpty { dropJobsOfRetiredJournals() }
+        var kind: Kind?
+        var passed = blocked
+        var rest: [Job] = []
+        for job in queue {
+            let journal = job.journal
+            if let journal, passed.contains(journal) {
+                rest.append(job)
+            } else if kind ?? job.kind == job.kind {
+                kind = job.kind
+                step.append(job)
+            } else {
+                if let journal { passed.insert(journal) }
+                rest.append(job)
+            }
+        }
+        queue = rest
+        return kind
+    }
+
+    /// Returns jobs that hit a full disk to the front of the queue, and blocks their journals.
+    func putBack(_ jobs: [Job]) {
+        guard !jobs.isEmpty else { return }
+        noteFull()
+        for job in jobs { if let journal = job.journal { blocked.insert(journal) } }
+        queue.insert(contentsOf: jobs, at: 0)
+    }
+
+    /// Drops the jobs that wait for disk space if their journal is about to be deleted anyway.
+    private func dropJobsOfRetiredJournals() {
+        for case .request(.entomb(let tombstone, _)) in queue where blocked.contains(tombstone.journal) {
+            let before = queue.count
+            queue.removeAll { job in
+                switch job {
+                case .request(.entomb), .whenWritten: false
+                default: job.journal == tombstone.journal
+                }
+            }
+            // If nothing was dropped, the tombstone itself is waiting for space.
+            if queue.count < before { blocked.remove(tombstone.journal) }
+        }
+    }
+
+    /// Runs `write`. If the disk is full, deletes the spare file and releases the reserve piece by piece to retry.
+    func withReserve<Result>(_ write: () throws(FileError) -> Result) throws(FileError) -> Result {
+        do throws(FileError) {
+            return try write()
+        } catch {
+            guard error.isDiskFull else { throw error }
+            _ = dropSpare()
+            return try reserve.spend(on: write)
+        }
+    }
+}

@@ -1,0 +1,259 @@
+internal import Cluster
+internal import EventLoop
+internal import Glibc
+internal import Platform
+internal import Primitives
+
+/// Writes frames to the journals' files. Contiguous writes of one step are combined, and synced once.
+extension DiskThread {
+    /// Frames are combined into system calls of at most this many bytes.
+    private static let bufferSize = 1 << 20
+    /// Above this many files, all are written before any is synced, so that the syncs share file system commits.
+    private static let fewFiles = 16
+
+    /// Contiguous writes to one file.
+    private struct Run {
+        var journal: JournalID
+        var start: UInt64
+        var end: UInt64
+        /// Indices into `step`.
+        var jobs: [Int]
+    }
+
+    /// Writes and syncs all frames of the current step.
+    func write() throws(FileError) {
+        try createFiles()
+        let began = Clock.instant()
+        var runs = self.runs()
+        var isGrown = false
+        for index in runs.indices where open[runs[index].journal]?.needsGrowth(upTo: runs[index].end) == true {
+            try grow(runs[index])
+            isGrown = true
+        }
+        if !blocked.isEmpty {
+            postponeBlockedJobs()
+            runs = self.runs()
+        }
+        guard !runs.isEmpty else { return }
+        // A file that grew needs a full sync, so that later writes find their blocks allocated.
+        do throws(FileError) {
+            try withReserve { () throws(FileError) in
+                if isGrown || runs.count > DiskThread.fewFiles
+                    || runs.contains(where: { $0.end - $0.start > UInt64(DiskThread.bufferSize) })
+                {
+                    try writeInPieces(runs)
+                } else {
+                    for run in runs { try writeSynced(run) }
+                }
+            }
+        } catch {
+            // On a copy-on-write file system even zero-filled blocks may need space. The step is repeated later.
+            guard error.isDiskFull else { throw error }
+            return putBack(step)
+        }
+        if !compactions.isEmpty { for run in runs { noteWritten(run.journal, upTo: run.end) } }
+        let took = Clock.instant() - began
+        syncTimes.withLock { $0.record(took) }
+        stepStored()
+    }
+
+    /// Writes and syncs a short run with one system call.
+    private func writeSynced(_ run: Run) throws(FileError) {
+        let file = try file(of: run)
+        defer { reportIfSlow() }
+        try file.writeSynced(bytes(of: run.jobs[...]), at: run.start)
+    }
+
+    private func postponeBlockedJobs() {
+        var late: [Job] = []
+        step.removeAll { job in
+            guard let journal = job.journal, blocked.contains(journal) else { return false }
+            late.append(job)
+            return true
+        }
+        putBack(late)
+    }
+
+    /// Extends the run's file. If the write fits but a whole chunk does not, reports a full disk early.
+    private func grow(_ run: Run) throws(FileError) {
+        do throws(FileError) {
+            let room = try withReserve { () throws(FileError) in
+                try open[run.journal]?.grow(upTo: run.end, chunk: chunk, forWriteOf: run.end - run.start)
+            }
+            if room == .enough { checkSpace() } else { noteFull() }
+        } catch {
+            guard error.isDiskFull else { throw error }
+            blocked.insert(run.journal)
+        }
+    }
+
+    private func writeInPieces(_ runs: [Run]) throws(FileError) {
+        for run in runs {
+            let file = try file(of: run)
+            var offset = run.start
+            var first = 0
+            while first < run.jobs.count {
+                var last = first
+                var count = 0
+                while last < run.jobs.count, last == first || count + size(run.jobs[last]) <= DiskThread.bufferSize {
+                    count += size(run.jobs[last])
+                    last += 1
+                }
+                try file.write(bytes(of: run.jobs[first..<last])[...], at: offset)
+                offset += UInt64(count)
+                first = last
+            }
+            guard runs.count > DiskThread.fewFiles else { continue }
+            try file.file.file.startWriteback()
+        }
+        var synced: Set<JournalID> = []
+        for run in runs where synced.insert(run.journal).inserted {
+            try open[run.journal]?.synchronize()
+            reportIfSlow()
+        }
+    }
+
+    /// A journal's first write creates its file, so a missing file was removed unexpectedly.
+    private func file(of run: Run) throws(FileError) -> JournalFile {
+        guard let file = open[run.journal] else {
+            throw FileError("write", directory.journalPath(run.journal), code: ENOENT)
+        }
+        return file
+    }
+
+    private func size(_ job: Int) -> Int {
+        if case .request(.write(_, _, let bytes, _)) = step[job] { bytes.count } else { 0 }
+    }
+
+    /// Concatenates the jobs' frames for one system call. The copy is cheaper than a vectored write.
+    private func bytes(of jobs: ArraySlice<Int>) -> [UInt8] {
+        if jobs.count == 1, case .request(.write(_, _, let bytes, _)) = step[jobs[jobs.startIndex]] { return bytes }
+        buffer.removeAll(keepingCapacity: true)
+        for job in jobs {
+            if case .request(.write(_, _, let bytes, _)) = step[job] { buffer.append(contentsOf: bytes) }
+        }
+        return buffer
+    }
+
+    private func runs() -> [Run] {
+        var runs: [Run] = []
+        // The index of each journal's last run, used once there are too many runs for a linear search.
+        var lastRuns: [JournalID: Int] = [:]
+        for index in step.indices {
+            guard case .request(.write(let journal, let offset, let bytes, _)) = step[index] else { continue }
+            let end = offset + UInt64(bytes.count)
+            let last = lastRuns[journal] ?? runs.prefix(DiskThread.fewFiles).lastIndex { $0.journal == journal }
+            if let run = last, runs[run].end == offset {
+                runs[run].end = end
+                runs[run].jobs.append(index)
+            } else {
+                if runs.count >= DiskThread.fewFiles { lastRuns[journal] = runs.count }
+                runs.append(Run(journal: journal, start: offset, end: end, jobs: [index]))
+            }
+        }
+        return runs
+    }
+
+    func writeWithGaps(_ bytes: [UInt8], to journal: JournalID, at offset: UInt64) throws(FileError) {
+        guard open[journal] != nil else { throw FileError("write", directory.journalPath(journal), code: ENOENT) }
+        let (extents, end) = extents(of: bytes, in: journal, at: offset)
+        try withReserve { () throws(FileError) in try open[journal]?.write(extents, end: end) }
+        noteWritten(journal, upTo: end)
+    }
+
+    // MARK: New files
+
+    /// Creates the file of each journal that gets its first write, from the spare file if there is one.
+    private func createFiles() throws(FileError) {
+        var new = made
+        var compacted: Set<JournalID>?
+        for job in step {
+            guard case .request(.write(let journal, 0, _, _)) = job, open[journal] == nil, !blocked.contains(journal)
+            else {
+                continue
+            }
+            compacted = compacted ?? journalsAwaitingGaps
+            do throws(FileError) {
+                try create(journal, isSmall: compacted?.contains(journal) == true)
+                new.insert(journal)
+            } catch {
+                guard error.isDiskFull else { throw error }
+                blocked.insert(journal)
+            }
+        }
+        if new != made {
+            try synchronizeDirectory(directory.journalsPath)
+            try withReserve { () throws(FileError) in try directory.store(made: new) }
+            made = new
+            reportIfSlow()
+        }
+        if !blocked.isEmpty { postponeBlockedJobs() }
+    }
+
+    private var journalsAwaitingGaps: Set<JournalID> {
+        Set(queue.compactMap { if case .request(.writeWithGaps(let journal, _, _, _)) = $0 { journal } else { nil } })
+    }
+
+    /// - Parameter isSmall: The file is a copy of a compacted journal. There may be thousands, so no chunk is preallocated.
+    private func create(_ journal: JournalID, isSmall: Bool) throws(FileError) {
+        let path = directory.journalPath(journal)
+        var made: JournalFile
+        if case .ready = spare, !isSmall {
+            // Unlike `rename`, `link` never replaces an existing file.
+            guard link(directory.sparePath, path) == 0 else { throw FileError("link", path) }
+            guard unlink(directory.sparePath) == 0 else { throw FileError("remove", directory.sparePath) }
+            // Open it under its new name, so that errors name the journal.
+            made = JournalFile(OpenJournal(try OpenFile.waitingForDescriptor(path, .readWrite)), length: chunk)
+            spare = .none
+        } else {
+            made = JournalFile(OpenJournal(try OpenFile.waitingForDescriptor(path, .createNew)), length: 0)
+            do throws(FileError) {
+                try withReserve { () throws(FileError) in _ = try made.grow(upTo: 1, chunk: isSmall ? 0 : chunk) }
+            } catch {
+                unlink(path)
+                throw error
+            }
+        }
+        open[journal] = made
+        files.set(journal, made.file)
+        if let space = noteSpace() { makeSpare(free: space.free.bytes) }
+    }
+}
+
+/// The state of the spare file: a zero-filled file kept ready, so that creating a journal does not delay other syncs.
+enum Spare {
+    case none
+    case making
+    case ready
+}
+
+extension DiskThread {
+    /// Creates the spare file in the background, if there is none and there is plenty of free space.
+    func makeSpare(free: UInt64) {
+        guard case .none = spare, free > Reserve.size + 8 * chunk else { return }
+        spare = .making
+        let path = directory.sparePath
+        let chunk = chunk
+        helpers.background.begin { [self] in
+            do throws(FileError) {
+                let spare = try OpenFile(path, .create)
+                try spare.truncate(to: 0)
+                var file = JournalFile(OpenJournal(spare), length: 0)
+                _ = try file.grow(upTo: chunk, chunk: chunk)
+                try file.synchronize()
+                enqueue(.spare(isReady: true))
+            } catch {
+                // The next check of free space retries. A real disk fault is reported by the journals' own writes.
+                unlink(path)
+                enqueue(.spare(isReady: false))
+            }
+        }
+    }
+
+    /// Deletes the spare file to free its space. Returns false if none was deleted.
+    func dropSpare() -> Bool {
+        guard case .ready = spare else { return false }
+        spare = .none
+        return unlink(directory.sparePath) == 0
+    }
+}

@@ -1,0 +1,95 @@
+internal import Journal
+internal import Platform
+internal import Primitives
+
+/// One journal's file, on the disk thread. It is zero-filled ahead of small writes, so that syncing them changes no metadata
+/// (`architecture.md`, 'Storage rules').
+struct JournalFile {
+    /// Small, because an append may wait for the zero-filling: 8 MiB took 80 ms at 100 MB/s (measured 2026-11).
+    static let chunk: UInt64 = 1 << 20
+    private static let block: UInt64 = 4096
+    /// Writes of about this size or more skip zero-filling: writing every byte twice would cost more than syncing the metadata.
+    private static let largeWrite: UInt64 = 48 << 10
+
+    let file: OpenJournal
+    /// The file is zeroed, or written, up to here.
+    private(set) var length: UInt64
+    /// Where the last write with gaps, or the compacted part, ends; 0 without either.
+    private var compactedEnd: UInt64
+
+    init(_ file: OpenJournal, length: UInt64) {
+        self.file = file
+        self.length = length
+        compactedEnd = file.layout.tail
+    }
+
+    func write(_ bytes: ArraySlice<UInt8>, at offset: UInt64) throws(FileError) {
+        try file.file.write(bytes, at: file.layout.position(of: offset))
+    }
+
+    func writeSynced(_ bytes: [UInt8], at offset: UInt64) throws(FileError) {
+        try file.file.writeSynced(bytes, at: file.layout.position(of: offset))
+    }
+
+    func synchronize() throws(FileError) { try file.file.synchronizeData() }
+
+    /// Writes and syncs frames with gaps between them. The gaps are holes in the file until the next compaction.
+    mutating func write(_ extents: [(offset: UInt64, bytes: ArraySlice<UInt8>)], end: UInt64) throws(FileError) {
+        if end > length {
+            try file.file.truncate(to: file.layout.position(of: end))
+            length = end
+        }
+        compactedEnd = end
+        for extent in extents { try write(extent.bytes, at: extent.offset) }
+        try synchronize()
+    }
+
+    enum Room: Hashable { case enough, scarce }
+
+    func needsGrowth(upTo end: UInt64) -> Bool { end > length }
+
+    /// Extends the file to at least `end`: by a whole chunk, or only as needed (`.scarce`) if the disk is nearly full.
+    /// It does not sync, because zeros that are lost in a crash still read as zeros.
+    ///
+    /// - Parameter size: The size of the pending write. The next writes are assumed to be similar.
+    mutating func grow(upTo end: UInt64, chunk: UInt64, forWriteOf size: UInt64 = 0) throws(FileError) -> Room {
+        guard end > length else { return .enough }
+        // Grow a compacted journal in smaller steps: there may be thousands, and most get few further frames.
+        let chunk = compactedEnd == 0 ? chunk : min(chunk, length - compactedEnd)
+        let wanted = max(length + chunk, JournalFile.rounded(end))
+        if size >= JournalFile.largeWrite, file.file.allocate(wanted - length, at: file.layout.position(of: length)) {
+            length = wanted
+            return .enough
+        }
+        do throws(FileError) {
+            try zero(upTo: wanted)
+            return .enough
+        } catch {
+            guard error.isDiskFull else { throw error }
+            try zero(upTo: JournalFile.rounded(end))
+            return .scarce
+        }
+    }
+
+    private static func rounded(_ end: UInt64) -> UInt64 { (end + block - 1) / block * block }
+
+    /// Zero-fills the file up to `end`. Zeros mark the end of the log, so stale data is never read as a frame.
+    private mutating func zero(upTo end: UInt64) throws(FileError) {
+        let from = length
+        do throws(FileError) {
+            var position = from
+            while position < end {
+                let count = Int(min(UInt64(zeros.count), end - position))
+                try write(zeros[..<count], at: position)
+                position += UInt64(count)
+            }
+            length = end
+        } catch {
+            // Free the space that the incomplete chunk has taken.
+            if error.isDiskFull { try file.file.truncate(to: file.layout.position(of: from)) }
+            throw error
+        }
+    }
+}
+
+let zeros = [UInt8](repeating: 0, count: 1 << 20)

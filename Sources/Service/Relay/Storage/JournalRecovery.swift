@@ -1,0 +1,138 @@
+internal import Cluster
+internal import EventLoop
+internal import Glibc
+internal import Journal
+internal import Node
+internal import Platform
+internal import Primitives
+
+/// Restores the node's state from the data directory at start-up. Each journal is synced and then read from the disk,
+/// not from the page cache that a killed process left (architecture.md, 'Storage rules').
+struct JournalRecovery {
+    let directory: DataDirectory
+    /// Logs a warning for the operator.
+    let warn: (String) -> Void
+
+    struct Found {
+        var ledger: Ledger
+        /// Journals whose files were created here and not deleted since.
+        var made: Set<JournalID> = []
+        var acquainted: [Acquaintance] = []
+        var journals: [(journal: JournalID, file: OpenJournal, length: UInt64)] = []
+    }
+
+    func run(into node: inout Node) throws -> Found {
+        var found = Found(ledger: try directory.loadLedger(), made: try directory.loadMade())
+        try recoverRecords(into: &node)
+        if let acquainted = try directory.loadAcquainted() {
+            found.acquainted = acquainted
+        } else {
+            warn("the file \(DataDirectory.acquaintedName) is damaged; this node will rediscover its peers")
+        }
+        node.recover(acquainted: found.acquainted.map(\.replica))
+        for (journal, disks) in found.ledger.tombstones {
+            node.recover(tombstone: Tombstone(journal: journal, disks: disks, me: directory.replica))
+        }
+        // Delete the temporary files of interrupted compactions.
+        for name in try directoryEntries(directory.journalsPath) where name.hasSuffix(JournalRewrite.suffix) {
+            unlink("\(directory.journalsPath)/\(name)")
+        }
+        // The process may have ended between renaming a compacted file and syncing the directory.
+        try synchronizeDirectory(directory.journalsPath)
+        let files = try directory.journals().filter { found.ledger.tombstones[$0] == nil }
+        for journal in Set(files).union(found.ledger.promises.keys).sorted() {
+            try recover(journal, hasFile: files.contains(journal), &found, into: &node)
+        }
+        return found
+    }
+
+    private func recoverRecords(into node: inout Node) throws {
+        do {
+            try node.recover(records: try directory.loadRecords())
+        } catch let error as RecordsError {
+            directory.setAside(DataDirectory.recordsName)
+            warn(
+                "\(DataDirectory.recordsName): \(error); the file was set aside, and "
+                    + "this node will fetch the records from its peers")
+        }
+    }
+
+    private func recover(_ journal: JournalID, hasFile: Bool, _ found: inout Found, into node: inout Node) throws {
+        node.recover(
+            journal: journal, promise: found.ledger.promises[journal],
+            isMarkedDamaged: found.ledger.damaged.contains(journal), at: Clock.now())
+        guard hasFile else {
+            if found.made.contains(journal), found.ledger.promises[journal] != nil {
+                try missing(journal, &found, into: &node)
+            }
+            let nothing = try scanJournal(
+                journal, length: 0, afterDamage: .stop, read: { _, _ in [] }, frame: { _ in })
+            _ = node.recovered(journal: journal, scan: nothing) { _ in }
+            return
+        }
+        let stored = try OpenFile(directory.journalPath(journal), .readWrite)
+        try stored.synchronize()
+        stored.dropFromCache()
+        var file = try OpenJournal(journal, stored)
+        var length = try file.size
+        func read(_ frame: (ScannedFrame) -> Void) throws -> ScanResult {
+            try scanJournal(
+                journal, length: length, afterDamage: .resynchronize,
+                read: { offset, count in try file.readAround(at: offset, count: count) }, frame: frame)
+        }
+        var scan = try read { node.recover(frame: $0, of: journal) }
+        scan.require(end: file.layout.tail)
+        if case .newerFormat? = scan.damage?.reason {
+            throw DataDirectoryError(
+                "\(directory.journalPath(journal)) contains "
+                    + "\(scan.damage?.description ?? ""); start that version again",
+                isConfiguration: true)
+        }
+        let repair = try node.recovered(journal: journal, scan: scan) { _ = try read($0) }
+        if case .cut(let end, let isMarked) = repair {
+            if isMarked, found.ledger.damaged.insert(journal).inserted {
+                // A full disk must not keep a node from draining.
+                var reserve = Reserve(path: directory.reservePath, total: 0)
+                try reserve.spend { () throws(FileError) in try directory.store(found.ledger) }
+            }
+            if scan.framesAfterDamage { try saveTruncated(journal, file, end..<scan.lastEnd) }
+            var reserve = Reserve(path: directory.reservePath, total: 0)
+            file = try reserve.spend { () throws(FileError) in try file.truncated(journal, to: end, in: directory) }
+            length = end
+        }
+        found.journals.append((journal, file, length))
+    }
+
+    /// Marks a journal whose file has disappeared as damaged, because this node may have acknowledged frames in it.
+    private func missing(_ journal: JournalID, _ found: inout Found, into node: inout Node) throws {
+        warn(
+            "\(directory.journalPath(journal)) is missing: the journal counts as "
+                + "damaged until it is copied from another node")
+        node.recover(
+            journal: journal, promise: found.ledger.promises[journal], isMarkedDamaged: true, at: Clock.now())
+        guard found.ledger.damaged.insert(journal).inserted else { return }
+        var reserve = Reserve(path: directory.reservePath, total: 0)
+        try reserve.spend { () throws(FileError) in try directory.store(found.ledger) }
+    }
+
+    /// Saves the range that will be truncated in `ID.journal.damaged`, at its original offsets. The copy is only for
+    /// the operator, so it is skipped on a full disk.
+    private func saveTruncated(_ journal: JournalID, _ file: OpenJournal, _ range: Range<UInt64>) throws {
+        let path = directory.journalPath(journal) + ".damaged"
+        do throws(FileError) {
+            let copy = try OpenFile(path, .create)
+            try copy.truncate(to: 0)
+            for part in file.layout.stored(range).map(\.range) {
+                for offset in stride(from: part.lowerBound, to: part.upperBound, by: 1 << 20) {
+                    let bytes = try file.readAround(at: offset, count: Int(min(1 << 20, part.upperBound - offset)))
+                    try copy.write(bytes[...], at: offset)
+                }
+            }
+            try copy.synchronize()
+            warn("the data truncated from journal \(journal) is saved in \(path)")
+        } catch {
+            guard error.isDiskFull else { throw error }
+            warn("no space for \(path): the data truncated from journal \(journal) is not saved")
+        }
+    }
+}

@@ -1,0 +1,66 @@
+internal import Journal
+package import Platform
+package import Primitives
+
+/// A journal's file, addressed by the journal's offsets whether it is compacted or not (`JournalLayout`).
+package final class OpenJournal: Sendable {
+    package let file: OpenFile
+    let layout: JournalLayout
+
+    init(_ file: OpenFile, layout: JournalLayout = JournalLayout()) {
+        self.file = file
+        self.layout = layout
+    }
+
+    package convenience init(_ journal: JournalID, _ file: OpenFile) throws(FileError) {
+        let layout = try JournalLayout(of: journal, size: try file.size) { (position, count) throws(FileError) in
+            try file.readAround(at: position, count: count)
+        }
+        self.init(file, layout: layout)
+    }
+
+    var path: String { file.path }
+
+    /// The offset at which the file ends.
+    package var size: UInt64 {
+        get throws(FileError) { layout.end(ofFile: try file.size) }
+    }
+
+    /// Reads up to `count` bytes; fewer at the end of the file. Ranges that compaction has dropped read as zeros.
+    package func read(at offset: UInt64, count: Int) throws(FileError) -> [UInt8] {
+        try gather(offset, count) { (position, count) throws(FileError) in try file.read(at: position, count: count) }
+    }
+
+    /// Like `read`, but unreadable blocks appear as damaged data instead of an error (`OpenFile.readAround`).
+    package func readAround(at offset: UInt64, count: Int) throws(FileError) -> [UInt8] {
+        try gather(offset, count) { (position, count) throws(FileError) in
+            try file.readAround(at: position, count: count)
+        }
+    }
+
+    /// Whether compaction has dropped none of these bytes.
+    func stores(_ offset: UInt64, count: Int) -> Bool {
+        offset >= layout.tail
+            || layout.stored(offset..<offset + UInt64(count)).reduce(0) { $0 + $1.range.count } == count
+    }
+
+    private func gather(
+        _ offset: UInt64, _ count: Int, _ read: (UInt64, Int) throws(FileError) -> [UInt8]
+    ) throws(FileError) -> [UInt8] {
+        guard offset < layout.tail else { return try read(layout.position(of: offset), count) }
+        var bytes: [UInt8] = []
+        bytes.reserveCapacity(count)
+        for extent in layout.stored(offset..<offset + UInt64(count)) {
+            pad(&bytes, to: Int(extent.range.lowerBound - offset))
+            let part = try read(extent.position, extent.range.count)
+            bytes.append(contentsOf: part)
+            if part.count < extent.range.count { return bytes }
+        }
+        pad(&bytes, to: count)
+        return bytes
+    }
+
+    private func pad(_ bytes: inout [UInt8], to count: Int) {
+        while bytes.count < count { bytes.append(contentsOf: zeros.prefix(count - bytes.count)) }
+    }
+}

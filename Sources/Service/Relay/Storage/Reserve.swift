@@ -1,0 +1,70 @@
+internal import CLinux
+internal import Glibc
+internal import Platform
+internal import Primitives
+
+/// A preallocated file that is released piece by piece on a full disk, so that attempts and outcomes can still be
+/// written (architecture.md, 'Storage rules').
+struct Reserve {
+    static let size: UInt64 = 256 << 20
+    static let piece: UInt64 = 1 << 20
+
+    private let path: String
+    private let wanted: UInt64
+    private(set) var held: UInt64 = 0
+
+    /// The reserve takes at most a sixteenth of the disk's `total` bytes.
+    init(path: String, total: UInt64) {
+        self.path = path
+        wanted = min(Reserve.size, total / 16 / Reserve.piece * Reserve.piece)
+        held = (try? OpenFile(path, .read).size) ?? 0
+    }
+
+    /// Grows the reserve towards its full size, but only if the space that stays free exceeds the amount added.
+    mutating func refill(free: UInt64, limit: UInt64 = .max) {
+        guard held < wanted else { return }
+        let more = min(wanted - held, limit)
+        guard free > 2 * more + Reserve.piece, let file = try? OpenFile(path, .create) else { return }
+        if posix_fallocate(file.descriptor, off_t(held), off_t(more)) == 0 {
+            held += more
+            try? file.synchronize()
+        } else {
+            // Undo a partial allocation.
+            try? file.truncate(to: held)
+        }
+    }
+
+    /// Runs `write`, and retries it after releasing a piece each time that the disk is full.
+    mutating func spend<Result>(on write: () throws(FileError) -> Result) throws(FileError) -> Result {
+        while true {
+            do throws(FileError) {
+                return try write()
+            } catch {
+                guard error.isDiskFull, release() else { throw error }
+            }
+        }
+    }
+
+    /// Releases at least `bytes` in whole pieces, or all that is left. Returns false if nothing was released.
+    mutating func release(bytes: UInt64 = 0) -> Bool {
+        guard held > 0, let file = try? OpenFile(path, .readWrite) else { return false }
+        let left = held - min(held, (bytes / Reserve.piece + 1) * Reserve.piece)
+        guard (try? file.truncate(to: left)) != nil else { return false }
+        held = left
+        return true
+    }
+}
+
+struct DiskSpace: Hashable, Sendable {
+    var free: ByteCount
+    var total: ByteCount
+
+    init?(at path: String) {
+        var status = statvfs()
+        guard statvfs(path, &status) == 0 else { return nil }
+        // Cap the sizes to avoid overflow, because some FUSE file systems report the maximum integer.
+        let unit = max(1, UInt64(status.f_frsize))
+        free = ByteCount(bytes: min(UInt64(status.f_bavail), (1 << 56) / unit) * unit)
+        total = ByteCount(bytes: min(UInt64(status.f_blocks), (1 << 56) / unit) * unit)
+    }
+}

@@ -1,0 +1,69 @@
+internal import Primitives
+internal import Store
+
+/// Looks up suppressions and unsubscribes on other nodes, for a node whose store is behind (`store.md`). Confined to the loop.
+final class PeerLookups {
+    /// The first byte of a request and of its response. Those of the admin API begin with a brace.
+    private static let mark: UInt8 = 2
+    /// This many of the longest keys fit into one request.
+    private static let keysPerRequest = 400
+    private static let longestKey = StoreEntry.maximumKey + 32
+    private static let timeout = Duration.seconds(1)
+    private static let retry = Duration.milliseconds(100)
+
+    private unowned let host: NodeHost
+    /// The last peer that was up to date. It is asked first, so that a stalled peer does not delay every lookup.
+    private var preferred: ReplicaID?
+
+    init(_ host: NodeHost) { self.host = host }
+
+    /// Waits until a peer responds or this node has caught up. Stops asking if the node has no majority.
+    func find(_ keys: [String], while isBehind: () -> Bool) async -> [StoreEntry] {
+        let host = host
+        var (rest, found) = (keys.filter { $0.utf8.count <= PeerLookups.longestKey }[...], [StoreEntry]())
+        while !rest.isEmpty, isBehind(), host.hasLiveMajority {
+            if let entries = await ask(Array(rest.prefix(PeerLookups.keysPerRequest))) {
+                found += entries
+                rest = rest.dropFirst(PeerLookups.keysPerRequest)
+            } else if await !host.pause(PeerLookups.retry) {
+                break
+            }
+        }
+        return found
+    }
+
+    /// Asks one peer after another until one is up to date. Nil if none responded.
+    private func ask(_ keys: [String]) async -> [StoreEntry]? {
+        var request = ByteWriter()
+        request.write(PeerLookups.mark)
+        for key in keys { request.writeString(key) }
+        var found: [StoreEntry]?
+        let live = host.livePeers
+        for peer in live.filter({ $0 == preferred }) + live.filter({ $0 != preferred }) {
+            // Older releases respond with an error.
+            guard let response = await host.questions.ask(peer, request.bytes, timeout: PeerLookups.timeout),
+                response.first == PeerLookups.mark, response.count >= 2,
+                let entries = try? StoreExport.decode(Array(response.dropFirst(2)))
+            else { continue }
+            found = (found ?? []) + entries
+            if response[1] == 1 {
+                preferred = peer
+                break
+            }
+        }
+        return found
+    }
+
+    /// The mark, whether this node is up to date, and its entries. Nil for any other request.
+    static func answer(_ request: [UInt8], from store: SuppressionStore?) async -> [UInt8]? {
+        guard request.first == mark else { return nil }
+        var (reader, keys) = (ByteReader(request, in: 1..<request.count), [String]())
+        while !reader.isAtEnd {
+            guard let key = try? reader.readText() else { return nil }
+            keys.append(key)
+        }
+        let isCurrent = store?.isBehind == false
+        let entries = await store?.localEntries(keys)
+        return [mark, isCurrent && entries != nil ? 1 : 0] + StoreExport.encode(entries ?? [])
+    }
+}

@@ -1,0 +1,163 @@
+internal import Cluster
+internal import EventLoop
+internal import EventStore
+internal import Logging
+internal import Node
+internal import Primitives
+internal import Store
+internal import Synchronization
+
+/// Connects the store to the node's peers, log and status, once cluster version 2 is active. Confined to the loop.
+final class StoreHost {
+    static let version: UInt32 = 2
+    static let tickInterval = Duration.milliseconds(500)
+    private static let catchUpTimeout = Duration.seconds(8)
+
+    let store: Store
+    let suppressions: SuppressionStore
+    let trackingKeys: TrackingKeyStore
+    private unowned let host: NodeHost
+
+    init(_ host: NodeHost, directory: String) {
+        self.host = host
+        let (loop, log) = (host.loop, host.log)
+        let environment = Store.Environment(
+            now: { Clock.now() },
+            send: { [weak host] bytes, name in loop.post { [weak host] _ in host?.send(bytes, on: .store, to: name) } },
+            changed: { [weak host] entries in
+                let hashes = entries.compactMap { SuppressionStore.filterHash(of: $0.key, in: $0.collection) }
+                let collections = Set(entries.lazy.map(\.collection))
+                loop.post { [weak host] _ in
+                    host?.feed(.suppressions(.keys(hashes)))
+                    if collections.contains(Unsubscriptions.collection) { host?.feed(.suppressions(.unsubscribed)) }
+                    if collections.contains(TrackingKeyStore.collection) { host?.store?.trackingKeys.load() }
+                }
+            },
+            failed: { log.log("store-failed", .error, [.init("reason", $0)]) })
+        store = Store(directory: directory, peers: host.peerNames, overwrites: true, environment)
+        suppressions = SuppressionStore(store, host)
+        trackingKeys = TrackingKeyStore(store)
+    }
+
+    func start(isNew: Bool) {
+        suppressions.start(isNew: isNew)
+        let (host, store, keys) = (host, store, trackingKeys)
+        host.loop.spawnLocal {
+            repeat {
+                await store.tick(peers: host.peerNames)
+                keys.review(needsKey: host.eventSettings.withLock { $0.isTrackingOn })
+            } while await host.pause(StoreHost.tickInterval)
+        }
+        suppressions.isBehind = !host.hasLiveMajority
+        host.loop.spawnLocal {
+            while await host.pause(StoreHost.tickInterval) { await self.reviewLag() }
+        }
+    }
+
+    /// Whether this node has all changes of its live peers, and forms a majority with them.
+    var isCurrent: Bool { store.status.caughtUp.isSuperset(of: host.livePeers.map(\.node)) && host.hasLiveMajority }
+
+    /// Fetches every change that any node has confirmed so far. Returns false if that fails; the store logs its own failures.
+    func catchUp() async -> Bool {
+        guard host.hasLiveMajority else { return false }
+        // The store must know a peer that has only just been met, or it would count a smaller majority.
+        if !store.status.caughtUp.isSuperset(of: host.peerNames) { await store.tick(peers: host.peerNames) }
+        guard case .success(true) = await store.catchUp(within: StoreHost.catchUpTimeout) else { return false }
+        return true
+    }
+
+    /// A node is behind after a start, without a majority, and while it has a backlog, until it has caught up again.
+    private func reviewLag() async {
+        let status = store.status
+        let hasBacklog = host.livePeers.contains { status.backlog[$0.node] != nil }
+        if hasBacklog || !host.hasLiveMajority { return suppressions.isBehind = true }
+        // New nodes can form a majority among themselves, so a log that was never read counts as well.
+        guard suppressions.isBehind, await catchUp(), store.status.unread.isDisjoint(with: host.livePeers.map(\.node))
+        else { return }
+        // Posted, so that the keys of the fetched entries reach the node's filter first.
+        host.loop.post { [weak host] _ in host?.store?.suppressions.isBehind = false }
+    }
+
+    func describe(in status: inout NodeStatus) {
+        let stored = store.status
+        // Suppressions in cluster records still count until their migration to the store is complete.
+        status.suppressions = max(status.suppressions, stored.counts[SuppressionStore.collection] ?? 0)
+        let live = Set(status.peers.filter { $0.isAlive || $0.isConnected }.map(\.replica.node))
+            .intersection(host.peerNames)
+        status.isStoreCurrent = live.isSubset(of: stored.caughtUp) && stored.readFailure == nil
+        if let backlog = stored.backlog.filter({ live.contains($0.key) }).values.max() {
+            status.problems.append(
+                Problem(
+                    .storeBehind, severity: .warning,
+                    summary: "the store has up to \(backlog) changes left to fetch from other nodes",
+                    effect:
+                        "this node asks another whether a recipient is suppressed or has unsubscribed, which is slower",
+                    baton: "keeps fetching them", you: "before stopping another node: baton wait --for can-lose-one"))
+        }
+        if let failure = stored.readFailure ?? stored.writeFailure {
+            status.problems.append(
+                Problem(
+                    .databaseFailed, severity: .warning, summary: failure.description,
+                    effect: stored.readFailure == nil
+                        ? "this node cannot store changes to the suppression list"
+                        : "this node cannot check the suppression list, and sends mail to addresses on it",
+                    baton: "accepts and delivers mail as usual, and keeps trying",
+                    you: "check the file's permissions and the free space: df -h"))
+        }
+        status.problems += stored.damaged.map(Problem.storeDamaged)
+    }
+}
+
+extension Problem {
+    static func storeDamaged(_ path: String) -> Problem {
+        Problem(
+            .storeDamaged, severity: .warning, summary: "the store's file was damaged, and was moved to \(path)",
+            effect: "entries in the damaged part are lost unless another node has them",
+            baton: "fills a new file from the readable entries and from the other nodes",
+            you: "check the disk: dmesg · once its name ends in .damaged, delete the file")
+    }
+}
+
+extension NodeHost {
+    /// - Parameter isNew: The version was not active when the process started, so there is no file yet.
+    func openStoreIfActive(isNew: Bool) {
+        guard store == nil, borrow({ $0.mayWrite(StoreHost.version) }) else { return }
+        store = StoreHost(self, directory: storePath)
+        store?.start(isNew: isNew)
+        eventHost = mail.map { EventHost(self, directory: eventsPath, erasures: $0.erasures) }
+        eventHost?.start()
+    }
+
+    /// The first byte of a `Store` message between nodes says which store it is for.
+    enum StoreChannel: UInt8 { case store, events }
+
+    func send(_ bytes: [UInt8], on channel: StoreChannel, to name: String) {
+        guard let peer = acquainted.last(where: { $0.replica.node == name }) else { return }
+        peers?.send(.store([channel.rawValue] + bytes), to: peer.replica)
+    }
+
+    func receive(forStore bytes: [UInt8], from name: String) {
+        let receiver = bytes.first == StoreChannel.events.rawValue ? eventHost?.log.store : store?.store
+        receiver?.receive(Array(bytes.dropFirst()), from: name)
+    }
+
+    var peerNames: Set<String> {
+        Set(acquainted.map(\.replica.node)).subtracting([borrow { $0.replica.node }])
+    }
+
+    var livePeers: [ReplicaID] {
+        let names = peerNames
+        return borrow { $0.live(at: Clock.now()) }.filter { names.contains($0.node) }
+    }
+
+    /// A new node knows no peer yet, so the configured number of copies gives the cluster's least size.
+    var hasLiveMajority: Bool {
+        2 * (Set(livePeers.map(\.node)).count + 1) > max(peerNames.count + 1, borrow { $0.wantedCopies })
+    }
+
+    /// Returns false if the node has stopped, which ends the calling task's loop.
+    func pause(_ time: Duration) async -> Bool {
+        do { try await loop.sleep(until: Clock.instant() + time) } catch { return false }
+        return !isStopped
+    }
+}

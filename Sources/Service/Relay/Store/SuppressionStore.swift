@@ -1,0 +1,280 @@
+package import Cluster
+internal import EventLoop
+internal import Logging
+internal import Node
+package import Primitives
+package import SQLiteDatabase
+internal import Store
+
+/// The suppression list in the store (`store.md`). Entries are presented as cluster records, as they were before version 2.
+// Sendable: the mutable state is confined to the loop. The `package` methods, which any task may call, reach it through `perform`.
+package final class SuppressionStore: @unchecked Sendable {
+    static let collection = "suppressions"
+    /// The collections that the node checks recipients against, each with the prefix of its record keys.
+    private static let prefixes = [collection: Suppression.prefix, Unsubscriptions.collection: Unsubscription.prefix]
+    /// The keys or records that one turn of the loop handles.
+    private static let batch = 2000
+    /// While the store cannot be written, this many automatic changes wait in memory.
+    private static let maximumPending = 10_000
+    private static let retry = Duration.seconds(2)
+
+    private let store: Store
+    private unowned let host: NodeHost
+    private let loop: Loop
+    private let replica: ReplicaID
+    private var pending: [SuppressionChange] = []
+    private var isWriting = false
+    private var moveFailure: DatabaseError?
+    private let peers: PeerLookups
+    /// Whether the store may lack confirmed changes, so that lookups must ask other nodes too.
+    var isBehind = false {
+        didSet { if isBehind != oldValue, !host.isStopped { host.feed(.suppressions(.behind(isBehind))) } }
+    }
+
+    init(_ store: Store, _ host: NodeHost) {
+        self.store = store
+        self.host = host
+        loop = host.loop
+        peers = PeerLookups(host)
+        replica = host.borrow { $0.replica }
+    }
+
+    func start(isNew: Bool) {
+        host.feed(.suppressions(.storeOpened))
+        moveRecords()
+        // A new store has no keys to load, and reading it would make every recipient wait for the syncs that create its file.
+        guard !isNew else { return host.feed(.suppressions(.keysLoaded)) }
+        let host = host
+        loop.spawnLocal {
+            for collection in SuppressionStore.prefixes.keys + [ErasedUnsubscriptions.collection] {
+                await self.loadKeys(in: collection, for: host)
+            }
+            host.feed(.suppressions(.keysLoaded))
+        }
+    }
+
+    /// The hash of an entry for the node's Bloom filter; nil if its collection is not filtered.
+    static func filterHash(of key: String, in collection: String) -> KeyFilter.Hash? {
+        guard collection == ErasedUnsubscriptions.collection else {
+            return prefixes[collection].map { KeyFilter.Hash($0 + key) }
+        }
+        return Unsubscription(key: key).map { KeyFilter.Hash(Unsubscription.prefix + $0.listKey) }
+    }
+
+    private func loadKeys(in collection: String, for host: NodeHost) async {
+        var next: String? = ""
+        while let after = next, !host.isStopped {
+            let result = await store.read { file throws(DatabaseError) -> ([KeyFilter.Hash], String?) in
+                let keys = try file.keys(in: collection, after: after, limit: SuppressionStore.batch)
+                return (keys.compactMap { SuppressionStore.filterHash(of: $0, in: collection) }, keys.last)
+            }
+            if case .success(let (hashes, last)) = result {
+                host.feed(.suppressions(.keys(hashes)))
+                next = last
+            } else if await !host.pause(SuppressionStore.retry) {
+                return
+            }
+        }
+    }
+
+    // MARK: The migration
+
+    /// Copies suppressions from the cluster records to the store, and then drops the records. The first pass precedes every other
+    /// operation on the store. Later passes move records that a node wrote before it learned of cluster version 2.
+    private func moveRecords() {
+        let host = host
+        let records = host.borrow { $0.suppressionRecords() }
+        guard !records.isEmpty else { return moveRecords(after: StoreHost.tickInterval) }
+        store.merge {
+            records.map { StoreEntry($0.key, $0.value, $0.expiry, time: $0.version.wall) }
+        } done: { [self] failure in
+            loop.post { [self] _ in
+                moveFailure = failure
+                guard failure == nil else { return moveRecords(after: SuppressionStore.retry) }
+                loop.spawnLocal { await self.drop(records, in: host) }
+            }
+        }
+    }
+
+    private func moveRecords(after delay: Duration) {
+        loop.timer(at: Clock.instant() + delay) { [weak self, weak host] in
+            if host?.isStopped == false { self?.moveRecords() }
+        }
+    }
+
+    private func drop(_ records: [ClusterRecord], in host: NodeHost) async {
+        for start in stride(from: 0, to: records.count, by: SuppressionStore.batch) {
+            host.feed(.suppressions(.moved(Array(records[start...].prefix(SuppressionStore.batch)))))
+            guard await host.pause(.zero) else { return }
+        }
+        host.log("suppressions-moved", .info, [.init("records", String(records.count))])
+        moveRecords(after: StoreHost.tickInterval)
+    }
+
+    // MARK: For the node
+
+    /// Finds nothing if the store cannot be read: mail does not depend on it. The store logs the failure, and `status` shows it.
+    func lookUp(_ keys: [String]) async -> StoredSuppressions {
+        let remote = isBehind ? await peers.find(keys, while: { isBehind }) : []
+        let all = remote + (await localEntries(keys) ?? [])
+        // The last entry of a key counts.
+        return StoredSuppressions(all.sorted { $1.supersedes($0) }.map(record))
+    }
+
+    /// Nil if the store cannot be read.
+    func localEntries(_ keys: [String]) async -> [StoreEntry]? {
+        try? await store.read { [self] file throws(DatabaseError) in try entries(keys, in: file) }.get()
+    }
+
+    /// Includes removed and expired entries.
+    package func records(_ keys: [String]) async -> Result<[ClusterRecord], DatabaseError> {
+        await store.read { [self] file throws(DatabaseError) in try records(keys, in: file) }
+    }
+
+    private func records(_ keys: [String], in file: StoreFile) throws(DatabaseError) -> [ClusterRecord] {
+        try entries(keys, in: file).map(record)
+    }
+
+    private func entries(_ keys: [String], in file: StoreFile) throws(DatabaseError) -> [StoreEntry] {
+        let suppressed = keys.compactMap { $0.removing(prefix: Suppression.prefix) }
+        let unsubscribed = keys.compactMap { $0.removing(prefix: Unsubscription.prefix) }.compactMap(
+            Unsubscription.init)
+        return try (suppressed.isEmpty ? [] : file.entries(suppressed, in: SuppressionStore.collection))
+            + (unsubscribed.isEmpty ? [] : Unsubscriptions.entries(of: unsubscribed, in: file))
+    }
+
+    func carryOut(_ request: SuppressionRequest) {
+        switch request {
+        case .find(let ticket, let keys):
+            let host = host
+            loop.spawnLocal { host.feed(.suppressions(.found(ticket, await self.lookUp(keys)))) }
+        case .change(let change):
+            guard pending.count < SuppressionStore.maximumPending else {
+                let reason = "too many changes wait for the store; dropped that of \(change.keys.first ?? "")"
+                return host.log("store-failed", .error, [.init("reason", reason)])
+            }
+            pending.append(change)
+            if !isWriting { writePending() }
+        }
+    }
+
+    /// The changes that accumulate during one write share the next transaction.
+    private func writePending() {
+        let (changes, host) = (pending, host)
+        isWriting = !changes.isEmpty
+        guard isWriting else { return }
+        store.update { [self] file throws(DatabaseError) in
+            try evaluate(changes, in: file)
+        } done: { [self] (result: Result<[Note], DatabaseError>) in
+            loop.post { [self] _ in
+                guard !host.isStopped else { return }
+                guard case .success(let notes) = result else {
+                    loop.spawnLocal { if await host.pause(SuppressionStore.retry) { self.writePending() } }
+                    return
+                }
+                for note in notes { host.publish(note) }
+                pending.removeFirst(changes.count)
+                writePending()
+            }
+        }
+    }
+
+    private func evaluate(
+        _ changes: [SuppressionChange], in file: StoreFile
+    ) throws(DatabaseError) -> ([StoreEntry], [Note]) {
+        let now = Clock.wall()
+        var inForce: [String: Suppression] = [:]
+        for record in try records(changes.flatMap(\.keys), in: file) where record.isVisible(at: now) {
+            inForce[record.key] = Suppression(record)
+        }
+        var (entries, notes): ([StoreEntry], [Note]) = ([], [])
+        for change in changes {
+            guard let (writes, note) = change.effect(on: { inForce[$0] }) else { continue }
+            notes.append(note)
+            for write in writes {
+                let entry = StoreEntry(write.key, write.value, write.expiry)
+                entries.append(entry)
+                inForce[write.key] = Suppression(record(entry))
+            }
+        }
+        return (entries, notes)
+    }
+
+    private func record(_ entry: StoreEntry) -> ClusterRecord {
+        ClusterRecord(
+            key: (SuppressionStore.prefixes[entry.collection] ?? "") + entry.key, value: entry.value,
+            version: RecordVersion(wall: entry.time, node: replica), expiry: entry.expiry)
+    }
+
+    // MARK: For the admin API
+
+    package func find(_ keys: [String], at now: WallTime) async -> Result<[ClusterRecord], DatabaseError> {
+        await ifComplete(records(keys)).map { $0.filter { $0.isVisible(at: now) } }
+    }
+
+    /// The next page of entries in force, ordered by lowercase address. A page may be empty even if `next` is not nil.
+    package func scan(
+        after: String, containing part: String, at now: WallTime
+    ) async -> Result<(records: [ClusterRecord], next: String?), DatabaseError> {
+        await ifComplete(
+            store.read { [self] file throws(DatabaseError) -> (records: [ClusterRecord], next: String?) in
+                let found = try file.scan(
+                    SuppressionStore.collection, after: after, containing: part, limit: SuppressionStore.batch, at: now)
+                return (found.entries.map(record), found.next)
+            })
+    }
+
+    /// The entries in force that have an expiry and contain the user's name, which includes all entries caused by that user's mail.
+    /// The scan runs in batches, so that it does not delay recipient lookups.
+    package func expiring(mentioning user: String, at now: WallTime) async -> Result<[ClusterRecord], DatabaseError> {
+        var records: [ClusterRecord] = []
+        var next: StoreFile.ExpiryCursor? = .init(after: now)
+        while let cursor = next {
+            let step = await store.read { file throws(DatabaseError) in
+                try file.scanExpiring(
+                    SuppressionStore.collection, after: cursor, containing: Array(user.utf8),
+                    limit: SuppressionStore.batch)
+            }
+            switch step {
+            case .failure(let error): return .failure(error)
+            case .success(let found):
+                records += found.entries.map(record)
+                next = found.next
+            }
+        }
+        return await ifComplete(.success(records))
+    }
+
+    package func count(at now: WallTime) async -> Result<Int, DatabaseError> {
+        await ifComplete(
+            store.read { file throws(DatabaseError) in try file.counts(at: now)[SuppressionStore.collection] ?? 0 })
+    }
+
+    package func write(_ writes: [RecordWrite], by: String) async -> Result<RecordOutcome, DatabaseError> {
+        let entries = writes.map { StoreEntry($0.key, $0.value, $0.expiry) }
+        let result = await store.write(entries, within: RelayHandle.timeout)
+        if case .success = result, let note = Note(suppressionsIn: writes, by: by) {
+            await loop.perform { [self] in host.publish(note) }
+        }
+        return result.map { $0 ? .done : .unanswered }
+    }
+
+    /// Fails the result while the migration is failing, because the store then has only part of the list.
+    private func ifComplete<Value>(_ result: Result<Value, DatabaseError>) async -> Result<Value, DatabaseError> {
+        await loop.perform { [self] in moveFailure }.map { .failure($0) } ?? result
+    }
+}
+
+extension StoreEntry {
+    fileprivate static func key(_ recordKey: String) -> String {
+        String(decoding: recordKey.utf8.dropFirst(Suppression.prefix.utf8.count), as: UTF8.self)
+    }
+
+    fileprivate init(
+        _ recordKey: String, _ value: [UInt8], _ expiry: WallTime?, time: WallTime = WallTime(milliseconds: 0)
+    ) {
+        self.init(
+            collection: SuppressionStore.collection, key: StoreEntry.key(recordKey), value: value, expiry: expiry,
+            time: time)
+    }
+}

@@ -1,0 +1,129 @@
+internal import EventLoop
+internal import Node
+internal import Primitives
+internal import SMTP
+
+/// A client's address and trust level, as known before its first command.
+struct ClientIdentity {
+    enum Trust {
+        /// A load balancer's own connection, such as a health check.
+        case balancer
+        /// A proxy that may name its client with XCLIENT, and has not done so yet.
+        case proxy
+        /// A client in `relayFrom`.
+        case trusted
+        case untrusted
+    }
+
+    /// The peer, or the client that a balancer named.
+    let address: SocketAddress
+    let trust: Trust
+    /// The key for per-client limits; nil for balancers and proxies, which are not counted.
+    let client: ClientBook.Client?
+
+    init(_ address: SocketAddress, _ trust: Trust) {
+        self.address = address
+        self.trust = trust
+        client =
+            switch trust {
+            case .balancer, .proxy: nil
+            case .trusted, .untrusted: address.address.map { .address($0.network) }
+            }
+    }
+}
+
+extension IPAddress {
+    /// The unit that counts as one client: an IPv4 address, or an IPv6 /64, the smallest assignment (RFC 6177 §2).
+    package var network: String {
+        guard case .v6(let high, _, _) = self else { return description }
+        return "\(IPAddress.v6(high: high, low: 0, scope: 0))/64"
+    }
+}
+
+/// Per-client limits, which `ClientBook` enforces across the cluster. Clients in `relayFrom` are exempt from the limits
+/// on errors and new connections, and have reserved connection slots that untrusted clients cannot use.
+extension SMTPServer {
+    /// The share of `maximumConnections` that untrusted clients may use.
+    private var untrustedSlots: Int { maximumConnections - maximumConnections / 10 }
+
+    var isCrowded: Bool { connectionCount > untrustedSlots * 4 / 5 }
+
+    private func connectionLimit(of identity: ClientIdentity) -> Int {
+        let standard = identity.trust == .trusted ? max(1, maximumConnections / 2) : 200
+        return settings.maximumConnectionsPerAddress ?? standard
+    }
+
+    /// The rejection, or nil if the connection is admitted. It is then counted until `leave`.
+    func connectionLimitReply(for identity: ClientIdentity) -> Reply? {
+        connectionLimitReply(for: identity, besides: connectionCount)
+    }
+
+    private func connectionLimitReply(for identity: ClientIdentity, besides connectionCount: Int) -> Reply? {
+        if drainStage == .closed { return .shuttingDown }
+        let places = identity.trust == .untrusted ? untrustedSlots : maximumConnections
+        if connectionCount >= places { return Reply(421, 4, 3, 2, "Too many connections, try again later") }
+        guard let client = identity.client else { return nil }
+        let now = Clock.wall()
+        let address = identity.address.host
+        if identity.trust == .untrusted {
+            if let rate = settings.perAddress.errorRate,
+                node.withClients({ $0.used(.errors, of: client, per: rate.period, at: now) }) >= rate.count
+            {
+                return Reply(421, 4, 7, 0, "Too many errors from \(address) (limit \(rate)), try again later")
+            }
+            let limits = settings.perAddress.connectionRate.map { [$0] } ?? []
+            if let rate = node.withClients({ $0.reserve(.connections, of: client, within: limits, at: now) }) {
+                return Reply(421, 4, 7, 0, "Too many new connections from \(address) (limit \(rate)), try again later")
+            }
+        }
+        let limit = connectionLimit(of: identity)
+        guard node.withClients({ $0.open(by: client, limit: limit) }) else {
+            return Reply(421, 4, 7, 0, "Too many connections from \(address) (limit \(limit)), close some or wait")
+        }
+        return nil
+    }
+
+    func leave(_ identity: ClientIdentity) {
+        if let client = identity.client { node.withClients { $0.close(by: client) } }
+    }
+
+    /// Replaces a session's identity with the client that a proxy named. Returns the rejection if that client is over a limit.
+    func exchange(_ identity: inout ClientIdentity, for address: SocketAddress, isAuthenticated: Bool) -> Reply? {
+        leave(identity)
+        let named = ClientIdentity(address, isAuthenticated || mayRelay(address.address) ? .trusted : .untrusted)
+        let refusal = self.connectionLimitReply(for: named, besides: connectionCount - 1)
+        // A rejected client was not counted, so it gets an identity that `leave` ignores.
+        identity = refusal == nil ? named : ClientIdentity(address, .proxy)
+        return refusal
+    }
+
+    func noteError(of identity: ClientIdentity) {
+        guard identity.trust == .untrusted, let client = identity.client, let rate = settings.perAddress.errorRate
+        else {
+            return
+        }
+        node.withClients { $0.add(.errors, of: client, within: [rate], at: Clock.wall()) }
+    }
+
+    /// At MAIL: the rejection if the sender's domain is not allowed or the client exceeds its message rate.
+    func messageLimitReply(from sender: Address?, by identity: ClientIdentity) -> Reply? {
+        if let sender, let refusal = pipeline.senderDomainReply(for: sender) { return refusal }
+        return rateLimitReply(of: .messages, by: identity)
+    }
+
+    /// At RCPT: the rejection if the client exceeds its recipient rate.
+    func recipientLimitReply(for identity: ClientIdentity) -> Reply? { rateLimitReply(of: .recipients, by: identity) }
+
+    private func rateLimitReply(of measure: ClientBook.Measure, by identity: ClientIdentity) -> Reply? {
+        guard !settings.perAddress.rates.isEmpty, let client = identity.client else { return nil }
+        let counted: Rate.Counted = measure == .messages ? .messages : .recipients
+        let limits = settings.perAddress.rates.filter { $0.counted == counted }
+        guard
+            let rate = node.withClients({ $0.reserve(measure, of: client, within: limits, at: Clock.wall()) }
+            )
+        else {
+            return nil
+        }
+        return Reply(451, 4, 7, 0, "Too many \(measure) from \(identity.address.host) (limit \(rate)), try again later")
+    }
+}

@@ -1,0 +1,71 @@
+internal import Primitives
+
+/// The timeouts for a client. They apply to a whole command or message, so trickling bytes does not extend them. Slow
+/// but genuine clients get the times of RFC 5321 §4.5.3.2.
+///
+/// Only time spent waiting for the client counts, so a slow disk does not use up its time.
+struct ClientPace {
+    /// The timeout for a command, counted from the previous reply (§4.5.3.2.7).
+    static let command = Duration.minutes(5)
+    /// The timeout for each piece of content (§4.5.3.2.5), and the grace period on top of the time that `slowest` allows.
+    static let block = Duration.minutes(3)
+    /// The time that a byte of content may take on average: 500 bytes a second.
+    static let slowest = Duration.milliseconds(2)
+    /// How long after `maximumSessionAge` a transaction that began earlier may continue.
+    static let transaction = Duration.hours(2)
+    /// Replaces `command` and `block` for an untrusted client when connection slots run short.
+    static let whenCrowded = Duration.seconds(10)
+
+    private enum Phase { case command, content }
+
+    private var phase = Phase.command
+    /// The time spent waiting for the client in this phase.
+    private var waited = Duration.zero
+    private var bytes = 0
+    /// When the current wait for the client began; nil if the session is not waiting.
+    private(set) var waitsSince: Instant?
+
+    /// Restarts the timeout after a complete command or message.
+    mutating func commandBegins() { self = ClientPace() }
+
+    mutating func contentBegins() {
+        self = ClientPace()
+        phase = .content
+    }
+
+    /// Starts a wait, and returns its deadline.
+    mutating func wait(from now: Instant) -> Instant {
+        waitsSince = now
+        return now + rest(of: phase == .command ? ClientPace.command : ClientPace.block)
+    }
+
+    mutating func came(_ count: Int, at now: Instant) {
+        bytes += count
+        if let waitsSince { waited += now - waitsSince }
+        waitsSince = nil
+    }
+
+    /// Whether the client has exceeded the shorter timeout `whenCrowded`.
+    func isTooSlowForCrowd(at now: Instant) -> Bool {
+        guard let waitsSince else { return false }
+        return now - waitsSince > rest(of: ClientPace.whenCrowded)
+    }
+
+    private func rest(of timeout: Duration) -> Duration {
+        guard phase == .content else { return max(.zero, timeout - waited) }
+        let earned = ClientPace.slowest * bytes
+        return min(timeout, max(.zero, timeout + earned - waited))
+    }
+}
+
+/// The delay before an error reply: none for the first few errors, then doubling. It costs the server only a timer, and
+/// slows down clients that guess names or passwords.
+enum Tarpit {
+    private static let undelayedErrors = 3
+
+    /// - Parameter errors: Since the last accepted message.
+    static func delay(errors: Int, longest: Duration) -> Duration {
+        guard errors > undelayedErrors else { return .zero }
+        return min(longest, .seconds(Int64(1 << min(errors - undelayedErrors - 1, 16))))
+    }
+}

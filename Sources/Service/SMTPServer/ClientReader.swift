@@ -1,0 +1,67 @@
+internal import Crashes
+internal import EventLoop
+internal import Primitives
+internal import Submission
+
+/// Reads from a session's client, within the client's time limits.
+// Sendable: an I/O thread uses it only during `receive`, while the session is suspended and does not touch it.
+final class ClientReader: @unchecked Sendable {
+    /// Reading pauses while more than this many bytes of replies are waiting to be sent to the client.
+    static let unreadReplies = 4 << 10
+
+    var pace = ClientPace()
+    private(set) var pauses = ClientPauses()
+    var message: ArrivingMessage?
+    /// The bytes of a BDAT chunk that `receive` has yet to read. Nil if the message is sent with DATA.
+    var restOfChunk: UInt64?
+    /// The session's activity for crash records, copied because `receive` may run in a task of another loop.
+    var activity = Activity()
+
+    func read(from connection: Connection, until end: Instant) async throws(ConnectionError) {
+        let start = Clock.instant()
+        let deadline = min(pace.wait(from: start), end)
+        let before = connection.input.count
+        if connection.queuedOutput > ClientReader.unreadReplies {
+            try await connection.flush(until: .empty, deadline: deadline)
+        }
+        guard try await connection.readMore(deadline: deadline) else { throw .closed }
+        let now = Clock.instant()
+        pace.came(connection.input.count - before, at: now)
+        pauses.add(now - start)
+    }
+
+    func readContent(from connection: Connection, until end: Instant, _ pipeline: Pipeline)
+        async throws(ConnectionError)
+    {
+        // Read less while memory is short: the bytes stay in memory until they are spooled, which is slow on a busy disk.
+        if pipeline.isShortOfMemory { connection.limitNextRead() }
+        try await read(from: connection, until: end)
+    }
+
+    /// Feeds content to `message`. Returns true at the final dot or the chunk's end, and false when the message needs room.
+    func receive(
+        from connection: Connection, until end: Instant, _ pipeline: Pipeline
+    ) async throws(ConnectionError) -> Bool {
+        guard let message else { preconditionFailure("no message is arriving") }
+        repeat {
+            if connection.input.isEmpty { try await readContent(from: connection, until: end, pipeline) }
+            let (consumed, isComplete) = connection.input.withUnreadBytes { bytes in
+                activity.run { feed(bytes.prefix(ArrivingMessage.slice), to: message) }
+            }
+            connection.input.consume(consumed)
+            if isComplete { return true }
+        } while message.hasRoom()
+        if pipeline.isShortOfMemory { connection.trimInput() }
+        return false
+    }
+
+    private func feed(
+        _ bytes: Slice<UnsafeRawBufferPointer>, to message: ArrivingMessage
+    ) -> (consumed: Int, isComplete: Bool) {
+        guard let rest = restOfChunk else { return message.feed(UnsafeRawBufferPointer(rebasing: bytes)) }
+        let part = bytes.prefix(Int(clamping: rest))
+        message.feed(chunk: UnsafeRawBufferPointer(rebasing: part))
+        restOfChunk = rest - UInt64(part.count)
+        return (part.count, restOfChunk == 0)
+    }
+}

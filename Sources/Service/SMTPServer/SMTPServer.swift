@@ -1,0 +1,290 @@
+internal import Crashes
+package import Configuration
+package import EventLoop
+internal import Logging
+internal import Node
+package import Platform
+package import Primitives
+internal import SMTP
+package import Submission
+
+/// The SMTP server for clients: listeners, connection limits and sessions.
+// Sendable: everything but `init` is called on the pipeline's loop.
+package final class SMTPServer: @unchecked Sendable {
+    /// The labels of the rejection counters in `/metrics`.
+    package struct RefusalKey: Hashable, Sendable {
+        package var code: Int
+        package var reason: String
+    }
+
+    let pipeline: Pipeline
+    let node: any NodeGateway
+    let pool: LoopPool
+    var log: LogWriter { pipeline.log }
+    var settings: Configuration.SMTP { pipeline.settings }
+    package internal(set) var drainStage = DrainStage.serving
+    package var isDraining: Bool { drainStage > .serving }
+    /// When a client last sent a message.
+    package internal(set) var lastMessage: Instant?
+    package private(set) var tls: ClientTLS?
+    package internal(set) var handshakes = Handshakes()
+    let logins: Logins
+    /// The number of connections that the file descriptor limit allows. More could leave no descriptor for a journal.
+    private var room: Int
+    /// The addresses are bound, but connections are refused until the node is first ready, so that balancers and clients
+    /// use another node.
+    package private(set) var isToOpen = false
+    package private(set) var refusals: [RefusalKey: UInt64] = [:]
+    private var places: [Place] = []
+    /// Listeners that accept PROXY or XCLIENT, by configured address.
+    private var proxied: [SocketAddress: Configuration.Listener]
+    private(set) var sessions: [ObjectIdentifier: SMTPSession] = [:]
+    /// Connections from balancers whose PROXY header has not been read yet.
+    private var arriving: [ObjectIdentifier: Connection] = [:]
+    private var evictionTimer: TimerToken?
+    /// Rejected connections whose reply is still being sent.
+    private var pendingRejections = 0
+    var memory = SessionMemory()
+
+    /// Further rejected connections are closed at once and may miss the reply, so that a flood costs little.
+    private static let maximumPendingRejections = 1000
+    /// A balancer sends its header with the first packet.
+    private static let proxyHeaderTimeout = Duration.seconds(5)
+
+    /// One listening address. A reload changes its settings for later connections.
+    package final class Place {
+        let configured: SocketAddress
+        var settings: Configuration.Listener
+        fileprivate(set) var listener: Listener
+
+        fileprivate init(_ configured: SocketAddress, _ settings: Configuration.Listener, _ listener: Listener) {
+            self.configured = configured
+            self.settings = settings
+            self.listener = listener
+        }
+    }
+
+    /// - Parameter room: How many connections the file descriptor limit allows.
+    package init(
+        _ pipeline: Pipeline, pool: LoopPool, tls: ClientTLS?, room: Int, loginSecret: [UInt8], loginWorker: WorkThread
+    ) {
+        self.pipeline = pipeline
+        self.pool = pool
+        node = pipeline.node
+        self.room = room
+        self.tls = tls
+        proxied = pipeline.settings.proxied
+        logins = Logins(secret: loginSecret, node: node, worker: loginWorker)
+    }
+
+    /// Also affects sessions that have already logged in.
+    package func replaceUsers(with users: [String: User]) { logins.reload(users) }
+
+    /// Binds the addresses that a new configuration adds, for `reload`. If one fails, none stays bound.
+    package func newPlaces(_ settings: Configuration.SMTP) throws(ListenError) -> [Place] {
+        let wanted = SMTPServer.addresses(settings)
+        var new: [Place] = []
+        do throws(ListenError) {
+            for (address, listener) in wanted where !places.contains(where: { $0.configured == address }) {
+                let predecessors = places.filter { place in
+                    place.listener.boundAddress.overlaps(address) && !wanted.contains { $0.address == place.configured }
+                }
+                let socket = try Listener(
+                    address: address, on: pipeline.loop, listens: false, after: predecessors.map(\.listener))
+                new.append(Place(address, listener, socket))
+            }
+        } catch {
+            close(new)
+            throw error
+        }
+        return new
+    }
+
+    /// Undoes `newPlaces`.
+    private func close(_ new: [Place]) {
+        for place in new { place.listener.close() }
+        for place in places { place.listener.sharePort(false) }
+    }
+
+    private static func addresses(
+        _ settings: Configuration.SMTP
+    ) -> [(address: SocketAddress, settings: Configuration.Listener)] {
+        settings.listeners.compactMap { listener in
+            SocketAddress(listener.address.description).map { ($0, listener) }
+        }
+    }
+
+    /// Call it after the pipeline's reload. Open sessions keep the policy that they started with.
+    package func reload(tls: ClientTLS?, room: Int, new: [Place]) {
+        self.room = room
+        let wanted = SMTPServer.addresses(settings)
+        for place in places {
+            if let same = wanted.first(where: { $0.address == place.configured }) {
+                place.settings = same.settings
+            } else {
+                place.listener.close()
+            }
+        }
+        places = places.filter { place in wanted.contains { $0.address == place.configured } } + new
+        if isDraining { close(new) } else if !new.isEmpty { isToOpen = true }
+        self.tls = tls
+        proxied = settings.proxied
+    }
+
+    package var hasUserLimits: Bool { logins.hasLimits }
+
+    /// The bound addresses, with the actual port where port 0 was configured.
+    package var boundAddresses: [SocketAddress] { places.map(\.listener.boundAddress) }
+    package var isAccepting: Bool { !isDraining && !isToOpen && !places.isEmpty }
+    package var connectionCount: Int { sessions.count + arriving.count }
+    var isReadingProxyHeaders: Bool { !arriving.isEmpty }
+    var maximumConnections: Int { min(settings.maximumConnections, room) }
+
+    /// Binds an address; `open` starts listening on it.
+    package func bind(to address: SocketAddress, _ settings: Configuration.Listener) throws(ListenError) {
+        let listener = try Listener(address: address, on: pipeline.loop, listens: false)
+        places.append(Place(address, settings, listener))
+        // A node that starts drained listens only once it is resumed.
+        if isDraining { listener.close() } else { isToOpen = true }
+    }
+
+    /// Starts listening and serving connections on every address that is not listening yet.
+    package func open() throws(ListenError) {
+        isToOpen = false
+        for place in places where !place.listener.isListening {
+            try place.listener.listen()
+            pipeline.loop.spawnLocal {
+                await place.listener.serve { connection in await self.serve(connection, at: place) }
+            }
+        }
+    }
+
+    private func serve(_ connection: Connection, at place: Place) async {
+        guard let identity = await identity(of: connection, at: place) else { return }
+        if let refusal = banReply(for: identity, at: place) ?? connectionLimitReply(for: identity) {
+            return await reject(connection, identity.address, at: place, stage: "connect", refusal)
+        }
+        let session = SMTPSession(connection, from: identity, self, place.settings)
+        sessions[ObjectIdentifier(session)] = session
+        scheduleEviction()
+        await session.quarantine.scope.run { await session.run() }
+        sessions[ObjectIdentifier(session)] = nil
+        leave(session.identity)
+    }
+
+    private func identity(_ address: SocketAddress, at place: Place) -> ClientIdentity {
+        if proxied[place.configured]?.xclient.contains(address.address) == true {
+            return ClientIdentity(address, .proxy)
+        }
+        return ClientIdentity(address, mayRelay(address.address) ? .trusted : .untrusted)
+    }
+
+    /// The peer, or the client that a balancer names; nil if the connection closed or was rejected.
+    private func identity(of connection: Connection, at place: Place) async -> ClientIdentity? {
+        let peer = connection.peer
+        guard let address = peer.address,
+            proxied[place.configured]?.proxyProtocol.contains(address) == true,
+            // At the connection limit, do not wait for the PROXY header: the connection is refused under the balancer's address.
+            connectionCount < maximumConnections
+        else { return identity(peer, at: place) }
+        arriving[ObjectIdentifier(connection)] = connection
+        defer { arriving[ObjectIdentifier(connection)] = nil }
+        switch await connection.readProxyHeader(deadline: Clock.instant() + SMTPServer.proxyHeaderTimeout) {
+        case .client(let client):
+            log.log("connected", .debug, [.init("client", client.description), .init("via", peer.description)])
+            return identity(client, at: place)
+        case .balancerItself: return ClientIdentity(peer, .balancer)
+        case .refused(let reply):
+            await reject(connection, peer, at: place, stage: "proxy", reply)
+            return nil
+        case .gone: return nil
+        }
+    }
+
+    private func reject(
+        _ connection: Connection, _ client: SocketAddress, at place: Place, stage: StaticString, _ reply: Reply
+    ) async {
+        note(Rejection(client: client.host, stage: stage, reply), reply)
+        // A client that expects a TLS handshake cannot read a reply.
+        if place.settings.tls == .implicit { return connection.close() }
+        var bytes: [UInt8] = []
+        reply.append(to: &bytes)
+        connection.write(bytes)
+        guard pendingRejections < SMTPServer.maximumPendingRejections else { return connection.close() }
+        pendingRejections += 1
+        defer { pendingRejections -= 1 }
+        // Drain input that the client sent early. Closing with unread input would reset the connection and lose the reply.
+        await connection.finish(deadline: Clock.instant() + .seconds(1))
+    }
+
+    /// Near the connection limit, closes idle untrusted sessions once a second.
+    private func scheduleEviction() {
+        guard isCrowded, evictionTimer == nil else { return }
+        evictionTimer = pipeline.loop.timer(at: Clock.instant() + .seconds(1)) { [weak self] in
+            guard let self else { return }
+            evictionTimer = nil
+            let now = Clock.instant()
+            for session in sessions.values { session.endIfTooSlowForCrowd(at: now) }
+            scheduleEviction()
+        }
+    }
+
+    /// Where a login is required, a banned client is rejected before the TLS handshake.
+    private func banReply(for identity: ClientIdentity, at place: Place) -> Reply? {
+        guard place.settings.authentication == .required, let address = identity.address.address else { return nil }
+        return logins.banReply(for: address)
+    }
+
+    func mayRelay(_ address: IPAddress?) -> Bool {
+        guard let address else { return false }
+        return settings.relayFrom.contains { $0.contains(address) }
+    }
+
+    func note(_ rejection: Rejection, _ reply: Reply) {
+        // The label is the enhanced code and never the text, which keeps the number of metrics bounded.
+        let reason = reply.enhanced?.description ?? "none"
+        refusals[RefusalKey(code: reply.code, reason: reason), default: 0] += 1
+        log.log(.refused(rejection, Clock.wall()))
+    }
+
+    // MARK: Draining
+
+    /// Refuses new connections until `resume`.
+    package func stopListening() {
+        isToOpen = false
+        for place in places { place.listener.close() }
+    }
+
+    /// Undoes `drain`. Throws, and stays drained, if another process has bound one of the addresses.
+    package func resume() throws(ListenError) {
+        guard isDraining else { return }
+        let closed = places.filter(\.listener.isClosed)
+        var bound: [Listener] = []
+        do throws(ListenError) {
+            for place in closed {
+                bound.append(try Listener(address: place.listener.boundAddress, on: pipeline.loop, listens: false))
+            }
+        } catch {
+            for listener in bound { listener.close() }
+            throw error
+        }
+        (drainStage, pipeline.isDraining) = (.serving, false)
+        for (place, listener) in zip(closed, bound) { place.listener = listener }
+        isToOpen = !places.isEmpty
+    }
+
+    package func closeAll() {
+        for session in sessions.values { session.abort() }
+        for connection in arriving.values { connection.close() }
+    }
+}
+
+extension Configuration.SMTP {
+    fileprivate var proxied: [SocketAddress: Configuration.Listener] {
+        var result: [SocketAddress: Configuration.Listener] = [:]
+        for listener in listeners where !listener.proxyProtocol.isEmpty || !listener.xclient.isEmpty {
+            if let address = SocketAddress(listener.address.description) { result[address] = listener }
+        }
+        return result
+    }
+}

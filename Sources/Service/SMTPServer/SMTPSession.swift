@@ -1,0 +1,399 @@
+internal import Configuration
+internal import EventLoop
+internal import Logging
+internal import Node
+internal import Primitives
+internal import SMTP
+internal import Submission
+
+/// One client's connection. It reads commands, answers pipelined ones in one write, receives messages and submits them
+/// to the node. Confined to its loop.
+final class SMTPSession {
+    /// The defaults of `maximumMessagesPerSession` and `maximumSessionAge` for clients that may not relay. Relaying clients have no
+    /// limit by default, because Django's `send_mass_mail` does not reconnect and would lose the remaining messages.
+    private static let untrustedLimits = (messages: 1000, age: Duration.minutes(10))
+
+    enum End: Error { case closed }
+
+    let connection: Connection
+    /// The peer, or the client that a balancer or proxy named.
+    private(set) var identity: ClientIdentity { didSet { clientName = identity.address.description } }
+    /// The client's address as text, cached because every message records it.
+    private(set) var clientName: String
+    /// The user name with which the client authenticated, here or at a proxy; empty for none.
+    var user = ""
+    /// The local user whose limits and permitted senders apply to this session; nil for none.
+    var login: String?
+    /// The listener's AUTH policy, which applies unless a proxy has already authenticated the client.
+    private let authentication: ServerPolicy.Authentication?
+    var client: SocketAddress { identity.address }
+    let server: SMTPServer
+    let openedAt = Clock.instant()
+    var session: ServerSession
+    let reader = ClientReader()
+    var quarantine: SessionQuarantine
+    /// Resumes the session when the tarpit delay of a reply ends.
+    var pause: UnsafeContinuation<Void, Never>?
+    /// The recipients of this transaction that are counted in `server.memory`.
+    private var recipients = 0
+    /// A RCPT command stays in the input while these keys are looked up in the store, and is then handled with the result.
+    private var keysToLookUp: [String] = []
+    private var lookedUp: StoredSuppressions?
+    let listener: Configuration.Listener
+    /// The peer has used XCLIENT, so its TLS certificate is the proxy's and gives the client no rights.
+    var isProxy = false
+    var scanner: CommandLineScanner
+    private(set) var isWaitingForCommand = false
+    /// The last reply accepted a message.
+    private(set) var followsAcceptedMessage = false
+    /// The partly received message between two BDAT chunks.
+    var chunked: ArrivingMessage?
+    /// The current command, for the log.
+    var stage: StaticString = "command"
+    /// For the log: the address in the command that was just rejected, and the sender of the last rejected MAIL.
+    var rejectedPath: Address?
+    var rejectedSender: String?
+
+    init(
+        _ connection: Connection, from identity: ClientIdentity, _ server: SMTPServer,
+        _ listener: Configuration.Listener
+    ) {
+        self.connection = connection
+        self.identity = identity
+        clientName = identity.address.description
+        quarantine = SessionQuarantine(client: identity.address.host, server.pipeline.quarantine)
+        connection.heedsCancellation = false
+        connection.pool = server.pool
+        self.listener = listener
+        self.server = server
+        let settings = server.settings
+        var policy = ServerPolicy(
+            hostname: settings.hostname, maximumMessageSize: settings.maximumMessageSize.bytes,
+            maximumRecipients: settings.maximumRecipients,
+            maximumMessagesPerSession: settings.maximumMessagesPerSession ?? .max,
+            offersStartTLS: listener.tls != .off && server.tls != nil, requiresTLS: listener.tls == .required,
+            mayRelay: server.mayRelay(identity.address.address), reportDomain: server.node.reportDomain,
+            maximumNullSenderRecipients: identity.trust == .trusted ? .max : 1,
+            refusesEarlyTalkers: settings.earlyTalkers == .refuse && identity.client != nil)
+        policy.domain = Array(settings.domain.utf8)
+        policy.malformed = listener.malformed
+        policy.allowsXClient = identity.trust == .proxy
+        policy.sendsReports = server.node.sendsReports
+        policy.hold = settings.maximumHold.map { HoldLimit($0, now: Clock.wall()) }
+        if listener.authentication != .off {
+            policy.authentication = ServerPolicy.Authentication(
+                isRequired: listener.authentication == .required,
+                isOfferedWithoutTLS: listener.authenticationWithoutTLS, mechanisms: Logins.mechanisms)
+        }
+        authentication = policy.authentication
+        session = ServerSession(policy: policy, client: ClientInfo(address: identity.address.host))
+        scanner = CommandLineScanner(maximumLength: policy.maximumLineLength)
+    }
+
+    func run() async {
+        defer { forgetRecipients() }
+        do {
+            if listener.tls == .implicit { try await beginTLS() }
+            try await rejectEarlyTalker()
+            write(session.greeting)
+            while true {
+                let errors = session.errors
+                guard let action = answerBufferedCommands() else {
+                    try await readCommand()
+                    continue
+                }
+                if session.errors > errors { await tarpit() }
+                try await perform(action)
+                if session.isIdle { forgetRecipients() }
+            }
+        } catch {
+            abandonChunks()
+            await connection.finish(deadline: Clock.instant() + .seconds(2))
+        }
+    }
+
+    func abort() {
+        connection.close()
+        endPause()
+    }
+
+    /// The client may not relay, whether by address, certificate or login.
+    var isUntrusted: Bool { identity.trust == .untrusted && !session.mayRelay }
+
+    /// Near the connection limit, closes a slow untrusted session to free its slot.
+    func endIfTooSlowForCrowd(at now: Instant) {
+        guard isUntrusted, session.messages == 0, reader.pace.isTooSlowForCrowd(at: now) else { return }
+        refuse(.crowded, at: stage)
+        connection.close()
+    }
+
+    // MARK: Commands
+
+    /// Answers the buffered commands synchronously, and returns the first action that may suspend. Resuming a task
+    /// costs more than handling a command.
+    private func answerBufferedCommands() -> ServerSession.Action? {
+        let errors = session.errors
+        while let action = bufferedAction() {
+            guard case .reply(let reply, _) = action, session.errors == errors else { return action }
+            answer(reply)
+            if session.isIdle { forgetRecipients() }
+        }
+        return nil
+    }
+
+    /// The action for the next command line, which is read first if necessary.
+    func nextAction() async throws -> ServerSession.Action {
+        while true {
+            if let action = bufferedAction() { return action }
+            try await readCommand()
+        }
+    }
+
+    /// The action for the next buffered line; nil if more input or a lookup is needed.
+    private func bufferedAction() -> ServerSession.Action? {
+        let found = connection.input.withUnreadBytes { scanner.next(in: $0, from: 0) }
+        guard let action = action(found) else { return nil }
+        // Do not restart the timeout between BDAT chunks: it applies to the whole message.
+        if chunked == nil { reader.pace.commandBegins() }
+        return action
+    }
+
+    private func answer(_ reply: Reply) {
+        // The reply is flushed at the latest when the next read has to wait.
+        write(reply)
+        if reply.code >= 400 { note(reply, stage) }
+    }
+
+    private func action(_ found: CommandLineScanner.Found) -> ServerSession.Action? {
+        switch found {
+        case .line(let range, let next):
+            if server.drainStage >= .endingAtChecks, endsAtCheck(range, next: next) { return nil }
+            followsAcceptedMessage = false
+            stage = connection.input.withUnreadBytes { SMTPSession.stage(of: $0, from: range.lowerBound) }
+            if let refusal = quarantineReply(for: range) { return .close(refusal) }
+            let age = maximumAge
+            let action = connection.input.withUnreadBytes { bytes in
+                session.receive(
+                    line: UnsafeRawBufferPointer(rebasing: bytes[range]), isFollowed: next < bytes.count,
+                    mailRefusal: { expiry(after: age) ?? senderReply(for: $0) },
+                    recipientRefusal: { recipientReply(for: $0) },
+                    reportRefusal: { server.node.reportAddressReply(for: $0) })
+            }
+            guard keysToLookUp.isEmpty else { return nil }
+            lookedUp = nil
+            if action.isRejection {
+                rejectedPath = connection.input.withUnreadBytes { SMTPSession.path(in: $0[range]) }
+            }
+            connection.input.consume(next)
+            if chunked != nil, !session.awaitsChunk { abandonChunks() }
+            return action
+        case .overlong(let next):
+            connection.input.consume(next)
+            return session.refuse(.overlong)
+        case .bareLineFeed(let next):
+            connection.input.consume(next)
+            return session.refuse(.bareLineFeed)
+        case .incomplete(let next):
+            connection.input.consume(next)
+            return nil
+        }
+    }
+
+    private func quarantineReply(for line: Range<Int>) -> Reply? {
+        // A command is handled again after its suppression lookup, and the quarantine must see it only once.
+        guard lookedUp == nil else { return nil }
+        return connection.input.withUnreadBytes { quarantine.refusal(of: .init(rebasing: $0[line]), in: session) }
+    }
+
+    /// Must not access `session`, because it is called while that is being mutated.
+    private func senderReply(for sender: Address?) -> Reply? {
+        if let refusal = server.node.admission() { return refusal }
+        if let login, let refusal = server.logins.senderReply(for: sender, from: login) { return refusal }
+        return server.node.suspensionReply(forSender: sender, user: user)
+            ?? server.messageLimitReply(from: sender, by: identity)
+    }
+
+    private func recipientReply(for address: Address) -> Reply? {
+        guard server.memory.recipients < SessionMemory.maximumRecipients else { return .tooManyPendingRecipients }
+        if lookedUp == nil {
+            keysToLookUp = server.node.suppressionKeys(of: address)
+            if !keysToLookUp.isEmpty { return ServerSession.undecided }
+        }
+        if let refusal = server.node.blockedRecipientReply(for: address, stored: lookedUp ?? StoredSuppressions())
+            ?? server.pipeline.policyReply(for: address) ?? server.recipientLimitReply(for: identity)
+        {
+            return refusal
+        }
+        recipients += 1
+        server.memory.recipients += 1
+        return nil
+    }
+
+    private func forgetRecipients() {
+        server.memory.recipients -= recipients
+        recipients = 0
+    }
+
+    /// Waits until `bufferedAction` can make progress.
+    private func readCommand() async throws {
+        if !keysToLookUp.isEmpty {
+            lookedUp = await server.node.lookUpSuppressions(keysToLookUp)
+            keysToLookUp = []
+            return
+        }
+        if session.isIdle, let ending { try close(ending) }
+        isWaitingForCommand = true
+        defer { isWaitingForCommand = false }
+        do throws(ConnectionError) {
+            return try await reader.read(from: connection, until: readLimit)
+        } catch {
+            guard error == .timedOut else { throw error }
+        }
+        if !connection.input.isEmpty { try refuseSlowness(at: "command") }
+        try close(session.isIdle ? ending ?? .silent : .silent)
+    }
+
+    func refuseSlowness(at stage: StaticString) throws {
+        note(.tooSlow, stage)
+        try close(.tooSlow)
+    }
+
+    /// The deadline for reads that follows from the session's maximum age, however fast the client is.
+    var readLimit: Instant {
+        maximumAge.map { openedAt + $0 + (session.isIdle ? .zero : ClientPace.transaction) } ?? .distantFuture
+    }
+
+    /// Why no further transaction may begin. The current one is always completed first.
+    private var ending: Reply? {
+        if let expiry = expiry(after: maximumAge) { return expiry }
+        if followsAcceptedMessage, server.drainStage >= .endingAfterMessages { return .shuttingDown }
+        let limit =
+            server.settings.maximumMessagesPerSession ?? (session.mayRelay ? .max : Self.untrustedLimits.messages)
+        return session.messages >= limit ? .tooManyMessages : nil
+    }
+
+    private var maximumAge: Duration? {
+        server.settings.maximumSessionAge ?? (session.mayRelay ? nil : Self.untrustedLimits.age)
+    }
+
+    /// Does not access `session`, so it can be called while that handles a command.
+    private func expiry(after age: Duration?) -> Reply? {
+        if server.drainStage == .closed { return .shuttingDown }
+        return age.flatMap { Clock.instant() - openedAt >= $0 ? .sessionTooOld : nil }
+    }
+
+    func perform(_ action: ServerSession.Action) async throws {
+        switch action {
+        case .reply(let reply, _): answer(reply)
+        case .collectMessage(let envelope, let reply):
+            write(reply)
+            reader.pace.contentBegins()
+            let answer = try await collect(envelope)
+            messageEnded(answer)
+            reader.pace.commandBegins()
+            write(answer)
+            if answer.code >= 400 { note(answer, "content", envelope) }
+        case .collectChunk(let envelope, let chunk):
+            if chunked == nil { reader.pace.contentBegins() }
+            let answer = try await collect(chunk, envelope)
+            if chunk.isLast, let answer { messageEnded(answer) } else { session.chunkEnded(refusal: answer) }
+            if chunked == nil { reader.pace.commandBegins() }
+            write(answer ?? .chunkOk(chunk.count))
+            if let answer, answer.code >= 400 { note(answer, "content", envelope) }
+        case .skipChunk(let count, let reply):
+            reader.pace.contentBegins()
+            try await skip(count)
+            reader.pace.commandBegins()
+            write(reply)
+            note(reply, stage)
+        case .startOver(let override): try startOver(override)
+        case .startTLS(let reply): try await startTLS(reply)
+        case .authenticate(let mechanism, let initial): try await logIn(by: mechanism, initial: initial)
+        // Only the login exchange gets this action, and handles it itself.
+        case .respond: break
+        case .close(let reply):
+            if reply.code >= 400 { note(reply, stage) }
+            try close(reply)
+        }
+    }
+
+    private func messageEnded(_ reply: Reply) {
+        session.messageEnded(reply)
+        followsAcceptedMessage = reply.code < 400
+        server.lastMessage = Clock.instant()
+    }
+
+    /// The command's name for the log. Two letters are enough to distinguish the commands that matter.
+    private static func stage(of line: UnsafeRawBufferPointer, from start: Int) -> StaticString {
+        guard line.count - start >= 2 else { return "command" }
+        switch (line[start] & 0xdf, line[start + 1] & 0xdf) {
+        case (0x4d, 0x41): return "mail"
+        case (0x52, 0x43): return "rcpt"
+        case (0x44, 0x41): return "data"
+        case (0x42, 0x44): return "bdat"
+        case (0x45, 0x48), (0x48, 0x45): return "ehlo"
+        case (0x53, 0x54): return "starttls"
+        case (0x41, 0x55): return "auth"
+        default: return "command"
+        }
+    }
+
+    /// Handles XCLIENT: the named client gets the rights and limits that it would have on a direct connection.
+    private func startOver(_ override: ClientOverride) throws {
+        user = override.login.value.map { String(decoding: $0, as: UTF8.self) } ?? ""
+        // A client that the proxy authenticated gets the limits of the local user with that name, if there is one.
+        login = server.logins.users[user]?.name
+        if let named = override.client {
+            var fields: [LogWriter.Field] = [
+                .init("client", named.description), .init("via", connection.peer.description),
+            ]
+            if let destination = override.destination { fields.append(.init("to", destination)) }
+            server.log.log("connected", .debug, fields)
+            if let refusal = server.exchange(&identity, for: named, isAuthenticated: !user.isEmpty) {
+                refuse(refusal, at: "connect")
+                throw End.closed
+            }
+        }
+        quarantine.rename(client.host)
+        var policy = session.policy
+        // The proxy may now forward the client's own commands, so XCLIENT stays allowed only if that client is itself a
+        // listed proxy and has no login.
+        if override.address != .absent || override.login != .absent {
+            policy.allowsXClient =
+                override.login.value == nil && listener.xclient.contains(override.client?.address)
+        }
+        policy.authentication = user.isEmpty ? authentication : nil
+        policy.mayRelay = !user.isEmpty || server.mayRelay(client.address)
+        policy.maximumNullSenderRecipients = identity.trust == .trusted ? .max : 1
+        isProxy = true
+        var tls = session.client.tls
+        tls?.mayRelay = false
+        session.startOver(policy, ClientInfo(address: client.host, name: override.name.value ?? [], tls: tls))
+        write(session.greeting)
+    }
+
+    func write(_ reply: Reply) {
+        reply.writeLines { connection.write($0) }
+    }
+
+    /// Logs and sends a rejection that does not come from `ServerSession`.
+    func refuse(_ reply: Reply, at stage: StaticString) {
+        note(reply, stage)
+        write(reply)
+    }
+
+    func close(_ reply: Reply) throws {
+        write(reply)
+        throw End.closed
+    }
+}
+
+extension Reply {
+    fileprivate static let sessionTooOld = Reply(421, 4, 3, 2, "Maximum session time reached; connect again")
+    fileprivate static let silent = Reply(421, 4, 4, 2, "Idle timeout; closing connection")
+    fileprivate static let tooSlow = Reply(421, 4, 4, 2, "Data is arriving too slowly; closing connection")
+    fileprivate static let crowded = Reply(
+        421, 4, 3, 2, "Server is busy; closing idle connection")
+    fileprivate static let tooManyPendingRecipients = Reply(
+        452, 4, 3, 1, "Too many recipients pending on this server; try again later")
+}

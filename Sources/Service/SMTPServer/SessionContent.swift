@@ -1,0 +1,221 @@
+internal import Crashes
+internal import Configuration
+internal import EventLoop
+internal import Node
+internal import Primitives
+internal import Routing
+internal import SMTP
+internal import Submission
+internal import Synchronization
+
+/// Receives a message, from the first byte of its content to the reply.
+extension SMTPSession {
+    private func arriving(_ envelope: Envelope) -> ArrivingMessage {
+        let isReport = session.isForReports(envelope)
+        var collector = ContentCollector(
+            maximumSize: session.maximumMessageSize, headerFields: isReport ? [] : server.pipeline.headerFields,
+            body: envelope.body, malformed: session.mayRelay ? listener.malformed : .reject)
+        // GMX sends bounces with overlong header lines.
+        if isReport, listener.malformed == .repair { collector.tolerateLongHeaderLines() }
+        return ArrivingMessage(
+            isReport ? .report : .mail, collector, envelope, in: server.pipeline,
+            rewrite: isReport ? nil : rewrite(envelope))
+    }
+
+    private func rewrite(_ envelope: Envelope) -> Configuration.Rewrite? {
+        server.pipeline.rewrites.matching(
+            user: user, sender: envelope.reversePath, client: clientName, recipients: envelope.recipients)
+    }
+
+    /// Receives the message after DATA.
+    func collect(_ envelope: Envelope) async throws -> Reply {
+        let message = arriving(envelope)
+        defer { message.release() }
+        try await receive(message, chunk: nil)
+        return await accept(message, envelope)
+    }
+
+    /// Receives one BDAT chunk. Returns nil if it was accepted and more follow.
+    func collect(_ chunk: Chunk, _ envelope: Envelope) async throws -> Reply? {
+        let message = chunked.take() ?? arriving(envelope)
+        let answer: Reply?
+        do {
+            if chunk.count > 0 {
+                try await receive(message, chunk: chunk.count)
+                await message.makeRoom()
+            }
+            if chunk.isLast { message.endChunks() }
+            answer = chunk.isLast ? await accept(message, envelope) : message.refusal
+        } catch {
+            message.release()
+            throw error
+        }
+        if chunk.isLast || answer != nil {
+            message.release()
+        } else {
+            chunked = message
+        }
+        return answer
+    }
+
+    /// Reads a BDAT chunk of this size or, without one, the content after DATA.
+    private func receive(_ message: ArrivingMessage, chunk: UInt64?) async throws {
+        let (reader, end, pipeline) = (reader, readLimit, server.pipeline)
+        (reader.message, reader.restOfChunk) = (message, chunk)
+        reader.activity = quarantine.scope.activity
+        defer { reader.message = nil }
+        @Sendable func receive(_ connection: Connection) async throws(ConnectionError) -> Bool {
+            try await reader.receive(from: connection, until: end, pipeline)
+        }
+        do throws(ConnectionError) {
+            // Untrusted clients are read on this loop, because `endIfTooSlowForCrowd` checks their data rate from here.
+            while try await !(isUntrusted ? receive(connection) : connection.withSocket(receive)) {
+                await message.makeRoom()
+            }
+        } catch {
+            try endContent(after: error)
+        }
+    }
+
+    /// Discards a message whose last chunk will not arrive.
+    func abandonChunks() {
+        chunked.take()?.release()
+    }
+
+    func skip(_ count: UInt64) async throws {
+        var rest = count
+        while rest > 0 {
+            if connection.input.isEmpty { try await readContent() }
+            let consumed = Int(min(rest, UInt64(connection.input.count)))
+            connection.input.consume(consumed)
+            rest -= UInt64(consumed)
+        }
+    }
+
+    private func readContent() async throws {
+        do throws(ConnectionError) {
+            try await reader.readContent(from: connection, until: readLimit, server.pipeline)
+        } catch {
+            try endContent(after: error)
+        }
+    }
+
+    private func endContent(after error: ConnectionError) throws {
+        if error == .timedOut { try refuseSlowness(at: "content") }
+        throw error
+    }
+
+    private func accept(_ message: ArrivingMessage, _ envelope: Envelope) async -> Reply {
+        if let refusal = quarantine.refusal(ofMessageWithSize: message.receivedSize) { return refusal }
+        let account = login.flatMap { server.logins.users[$0] }
+        if login != nil, account == nil { return .userRemoved }
+        let senders = account.map { PermittedSenders($0.senders) }
+        let content: Submission.Content
+        do throws(ArrivingMessage.Refusal) {
+            try await message.validate(envelope)
+            if account?.obeysProviderHeaders == true || needsRequest(message, envelope),
+                !session.isForReports(envelope),
+                let reply = try await obeyControlHeaders(of: message, envelope, account)
+            {
+                return reply
+            }
+            content = try await message.end(envelope, user: user, senders: senders)
+        } catch {
+            return error.reply
+        }
+        if case .inline(let report) = content, session.isForReports(envelope) {
+            return await server.node.receive(report: report, envelope)
+        }
+        let time = Clock.wall()
+        let quota = account.flatMap { Quota(user: $0.name, $0.limits) }
+        let incoming = incoming(message, envelope, content, quota, at: time)
+        switch await incoming.submit(to: server.pipeline, at: time, from: connection) {
+        case .queued(let id): return .queued(id)
+        case .refused(let reply): return reply
+        }
+    }
+
+    /// Whether the message must go through the sending API, for tracking or Baton's options. Never for bounces or untrusted mail.
+    private func needsRequest(_ message: ArrivingMessage, _ envelope: Envelope) -> Bool {
+        let isTracked = server.pipeline.isTracked(user: user)
+        return (isTracked || message.hasOptionFields) && envelope.reversePath != nil && session.mayRelay
+    }
+
+    /// Nil if the message needs no special handling.
+    private func obeyControlHeaders(
+        of message: ArrivingMessage, _ envelope: Envelope, _ account: User?
+    ) async throws(ArrivingMessage.Refusal) -> Reply? {
+        guard let handler = server.pipeline.controlHeaders else { return Reply(451, 4, 3, 2, "Starting, try again") }
+        let names =
+            needsRequest(message, envelope) ? nil : handler.fieldNames(isTracking: server.pipeline.tracking.url != nil)
+        guard let content = try await message.content(ifHeaderHas: names, envelope) else { return nil }
+        var envelope = envelope
+        server.addressPostmaster(in: &envelope)
+        let mail = ControlledMail(
+            content, headerSize: message.summary.headerSize, envelope, by: account, client: clientName,
+            trace: ReceivedField(session: session, envelope: envelope, id: ULID(high: 0, low: 0), time: Clock.wall()),
+            maximumSize: Int(clamping: session.maximumMessageSize),
+            keyField: server.settings.idempotencyHeader.lowercased())
+        let client = ClientPresence()
+        connection.whenPeerEnds = { client.isGone.store(true, ordering: .relaxed) }
+        defer { connection.whenPeerEnds = nil }
+        switch await handler.submit(mail, isClientGone: { client.isGone.load(ordering: .relaxed) }) {
+        case .queued(let id): return .queued(id)
+        case .refused(let reply): return reply
+        }
+    }
+
+    private func incoming(
+        _ message: ArrivingMessage, _ envelope: Envelope, _ content: Submission.Content, _ quota: Quota?,
+        at time: WallTime
+    ) -> IncomingMessage {
+        var summary = message.summary
+        if !server.settings.addMissingHeaders {
+            summary.hasDate = true
+            summary.hasMessageID = true
+        }
+        let id = server.node.allotMessageID()
+        let trace = ReceivedField(session: session, envelope: envelope, id: id.ulid, time: time)
+        var prefix: [UInt8] = []
+        trace.appendPrefix(for: summary, to: &prefix)
+        summary.name(by: trace)
+        var envelope = envelope
+        server.addressPostmaster(in: &envelope)
+        if let sender = rewrite(envelope)?.envelopeSender {
+            envelope.reversePath = envelope.reversePath.map(sender.completed)
+        }
+        // Many clients declare SMTPUTF8 for every message. The flag is kept only for a header that needs it.
+        envelope.smtputf8 =
+            summary.hasInternationalizedField
+            && (envelope.smtputf8 || envelope.reversePath?.isInternationalized == true
+                || envelope.recipients.contains(where: \.isInternationalized))
+        if summary.isTLSOptional, envelope.options.tls == nil { envelope.options.tls = .optional }
+        return IncomingMessage(
+            id: id, envelope: envelope, content: content, prefix: prefix, summary: summary, digest: message.digest,
+            fingerprint: message.fingerprint, client: clientName, helo: session.hello?.name ?? [],
+            tls: connection.tls?.protocolVersion ?? "", user: user, quota: quota)
+    }
+}
+
+private final class ClientPresence: Sendable {
+    let isGone = Atomic(false)
+}
+
+extension SMTPServer {
+    /// Replaces a bare `postmaster` recipient with the configured address (RFC 5321 §4.5.1).
+    fileprivate func addressPostmaster(in envelope: inout Envelope) {
+        guard !envelope.recipients.allSatisfy(\.hasDomain), !settings.postmaster.isEmpty else { return }
+        let postmaster = Address(parsed: Array(settings.postmaster.utf8))
+        envelope.recipients = envelope.recipients.map { $0.hasDomain ? $0 : postmaster }
+    }
+}
+
+extension Reply {
+    fileprivate static func queued(_ id: MessageID) -> Reply {
+        var text: [UInt8] = []
+        text.reserveCapacity(40)
+        text.append(contentsOf: "Ok: queued as ".utf8)
+        id.ulid.append(to: &text)
+        return Reply(250, EnhancedCode(2, 0, 0), text: text)
+    }
+}

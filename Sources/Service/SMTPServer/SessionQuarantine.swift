@@ -1,0 +1,45 @@
+internal import Crashes
+internal import Primitives
+internal import SMTP
+
+/// Names an SMTP transaction in the crash record, and recognises its retry.
+///
+/// A submission is identified by the client's address, the transaction's commands so far and, once the message is complete,
+/// its size. The content is left out, because many clients retry with a new `Date` and `Message-ID`.
+struct SessionQuarantine {
+    let scope: ActivityScope
+    private let quarantine: QuarantinedItems
+    private var digest: ItemDigest
+
+    init(client: String, _ quarantine: QuarantinedItems) {
+        (scope, digest) = (ActivityScope(client: client), ItemDigest(client: client))
+        self.quarantine = quarantine
+    }
+
+    /// A proxy has named the real client.
+    mutating func rename(_ client: String) {
+        scope.name(client)
+        digest = ItemDigest(client: client)
+    }
+
+    /// Nil if the command may be handled.
+    mutating func refusal(of line: UnsafeRawBufferPointer, in session: borrowing ServerSession) -> Reply? {
+        if session.isIdle { digest.reset() }
+        // The digest is shown as the quarantine id, so keep passwords out of it. AUTH is the only command that begins with A.
+        let isSecret = session.isAuthenticating || line.first.map { $0 & 0xdf } == UInt8(ascii: "A")
+        if isSecret { digest.add(length: UInt64(line.count)) } else { digest.add(line) }
+        return refusal(421, "commands")
+    }
+
+    mutating func refusal(ofMessageWithSize size: UInt64) -> Reply? {
+        digest.add(length: size)
+        return refusal(451, "acceptance")
+    }
+
+    private func refusal(_ code: Int, _ stage: StaticString) -> Reply? {
+        let id = digest.id
+        scope.activity = Activity(.submission, id, stage)
+        guard quarantine.contains(id) else { return nil }
+        return Reply(code, 4, 3, 0, "An identical submission crashed a node and is quarantined as \(id)")
+    }
+}

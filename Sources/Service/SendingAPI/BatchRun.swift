@@ -1,0 +1,36 @@
+internal import EventLoop
+internal import MailHistory
+internal import Primitives
+
+/// One attempt at a large request without an idempotency key.
+///
+/// The journals deduplicate an unkeyed message only if it was accepted seconds before a failure, and a large request can take
+/// longer. Its copies therefore use the run's token as their idempotency key. The token changes when a run completes, so a retry
+/// adds only the missing copies, while an identical request after a success sends them all again. Tokens are stored as numbered
+/// entries of the idempotency log, and the last entry is current.
+struct BatchRun: Sendable {
+    private(set) var token = ""
+    private var number = 0
+    private let name: String
+    private let log: IdempotencyLog
+    private let cluster: any SendingCluster
+
+    /// - Parameter name: Identifies the API key and the request's content.
+    init(_ name: String, _ log: IdempotencyLog, _ cluster: any SendingCluster) async {
+        (self.name, self.log, self.cluster) = (name, log, cluster)
+        while let entry = await cluster.findEntry(entryName(number)) { (token, number) = (entry.digest, number + 1) }
+    }
+
+    func complete() async { await record(String(UInt64.random(in: 0 ... .max)), at: number) }
+
+    /// Undoes `complete` when the client missed the response, so that the next request continues this run.
+    func reopen() async { await record(token, at: number + 1) }
+
+    private func entryName(_ number: Int) -> String { hexadecimal(SHA256.hash(Array("run \(number)\n\(name)".utf8))) }
+
+    private func record(_ token: String, at number: Int) async {
+        let entry = RequestLog.Entry(name: entryName(number), digest: token, answer: "", at: Clock.wall())
+        await log.add([entry])
+        await cluster.replicate(entry)
+    }
+}

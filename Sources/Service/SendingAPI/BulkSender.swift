@@ -1,0 +1,135 @@
+internal import Crashes
+package import MailAPI
+package import Node
+package import Platform
+package import Primitives
+internal import SMTP
+package import Submission
+package import Templates
+
+/// Composes the messages of a broadcast, and runs them through the pipeline like those of a request.
+package struct BulkSender: Sendable {
+    package struct Recipient: Sendable {
+        let address: String
+        let values: [(name: String, value: TemplateValue)]
+
+        package init(_ address: String, _ values: [(name: String, value: TemplateValue)]) {
+            (self.address, self.values) = (address, values)
+        }
+    }
+
+    package enum Outcome: Sendable {
+        /// The message is ready to be written to the broadcast's journal.
+        case prepared(Submission)
+        case suppressed
+        case failed(reason: String)
+        /// The recipient can be retried later. This is always the last outcome of a batch.
+        case deferred(reason: String)
+    }
+
+    /// A batch ends once its messages have this many bytes.
+    private static let batchBytes = 1 << 20
+    /// The client address used in the `Received` header and for routing.
+    private static let client = "127.0.0.1"
+
+    private let mail: BulkMail
+    private let key: SendingKey
+    private let tracking: TrackingContext
+    private let maximumSize: Int
+    private let pipeline: Pipeline
+    private let thread: WorkThread
+
+    /// Throws if unsubscribe links cannot be generated.
+    ///
+    /// - Parameter thread: Renders the messages.
+    package init(_ mail: BulkMail, key: SendingKey, maximumSize: Int, _ pipeline: Pipeline, _ thread: WorkThread)
+        async throws(RequestError)
+    {
+        guard let tracking = await pipeline.trackingContext() else {
+            throw RequestError(.malformed, "a broadcast needs unsubscribe links: set tracking.url in the configuration")
+        }
+        guard !tracking.keys.isEmpty else {
+            throw RequestError(.notNow, "the key for unsubscribe links is not available yet; try again")
+        }
+        (self.mail, self.key, self.tracking, self.maximumSize) = (mail, key, tracking, maximumSize)
+        (self.pipeline, self.thread) = (pipeline, thread)
+    }
+
+    /// Prepares one batch of at least one recipient from the start of the list. The messages count against the key's limits.
+    ///
+    /// Throws if the message would be rejected for every recipient, so that a wrong setting does not fail the whole audience.
+    package func prepare(_ recipients: [Recipient]) async throws(RequestError) -> [Outcome] {
+        injectTrap(at: "rendering", ifNamedIn: recipients.map { Array($0.address.utf8) })
+        let composed = await compose(recipients)
+        let mails = composed.compactMap { try? $0.get() }
+        if let first = mails.first { try await checkSender(of: first, ignoringTransient: false) }
+        var answers = await pipeline.prepare(mails)[...]
+        var outcomes: [Outcome] = []
+        for result in composed {
+            if case .failure(let error) = result {
+                outcomes.append(.failed(reason: error.sentence))
+                continue
+            }
+            guard let answer = answers.popFirst() else { break }
+            if let submission = answer.produced {
+                outcomes.append(.prepared(submission))
+            } else if case .refused(let reply) = answer.answer {
+                let reason = String(decoding: reply.text, as: UTF8.self)
+                if reply.isTransient { return outcomes + [.deferred(reason: reason)] }
+                outcomes.append(answer.suppressed.isEmpty ? .failed(reason: reason) : .suppressed)
+            }
+        }
+        return outcomes
+    }
+
+    /// Throws unless a message can be composed for one of these recipients, and the key may send it.
+    ///
+    /// - Returns: The template variables for which some of the recipients have no value.
+    package func check(_ recipients: [Recipient]) async throws(RequestError) -> [String] {
+        let composed = await compose(recipients)
+        if let first = composed.first(where: { (try? $0.get()) != nil }) ?? composed.first {
+            try await checkSender(of: first.get(), ignoringTransient: true)
+        }
+        // Ignore rendering errors here. Such a recipient is counted as failed when the broadcast reaches it.
+        return await thread.run { Set(recipients.flatMap { (try? mail.missingNames(in: $0.values)) ?? [] }).sorted() }
+    }
+
+    /// Queues a test message as ordinary mail, outside the broadcast.
+    package func sendTest(to recipient: Recipient) async throws(RequestError) -> MessageID {
+        var mail = try await compose([recipient])[0].get()
+        mail.identity = .digest(randomBytes(16))
+        switch await pipeline.submit(mail).answer {
+        case .queued(let id): return id
+        case .refused(let reply): throw RequestError(reply)
+        }
+    }
+
+    private func checkSender(of mail: RequestedMail, ignoringTransient: Bool) async throws(RequestError) {
+        var mail = mail
+        (mail.envelope.recipients, mail.needsUnsuppressedRecipient) = ([], false)
+        guard let refusal = await pipeline.preview(mail).refusal, !(ignoringTransient && refusal.isTransient) else {
+            return
+        }
+        throw RequestError(refusal)
+    }
+
+    private func compose(_ recipients: [Recipient]) async -> [Result<RequestedMail, RequestError>] {
+        let ids = await pipeline.allotMessageIDs(recipients.count)
+        return await thread.run {
+            var (results, bytes) = ([Result<RequestedMail, RequestError>](), 0)
+            for (recipient, id) in zip(recipients, ids) where bytes < BulkSender.batchBytes {
+                results.append(
+                    Result { () throws(RequestError) in
+                        let call = try mail.call(to: recipient.address, recipient.values, maximumSize: maximumSize)
+                        bytes += call.size
+                        let order = try MailSender.Order(
+                            call, key, client: BulkSender.client, at: id.ulid.time, tracking: tracking)
+                        var composed = try MessageCopy.all(of: order, identity: nil)[0].tracked(as: id, tracking).get()
+                        composed.identity = .produced
+                        return composed
+                    })
+            }
+            return results
+        }
+    }
+}

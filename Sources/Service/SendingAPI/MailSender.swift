@@ -1,0 +1,329 @@
+internal import Configuration
+package import MailAPI
+internal import MailEvents
+internal import MailHistory
+internal import Node
+internal import Platform
+internal import Primitives
+internal import SMTP
+internal import Submission
+internal import Tracking
+
+/// Submits the messages of a parsed request, and answers retries with the first result.
+struct MailSender: Sendable {
+    typealias Results = [Result<AcceptedMail, RequestError>]
+
+    /// An authenticated, parsed request.
+    struct Order: Sendable {
+        let call: MailCall
+        let key: SendingKey
+        let client: String
+        let time: WallTime
+        /// Nil if tracking is disabled.
+        let tracking: TrackingContext?
+        /// The content digest of each message.
+        var digests: [[UInt8]]
+        /// The client's socket; nil for mail from SMTP.
+        var socket: Int32?
+        var idempotencyKey: String?
+        /// Whether the application chose the key, and may therefore reuse it for other content.
+        var isKeyChosen = false
+        /// The envelope of mail from SMTP, whose options apply to every message.
+        var envelope: Envelope?
+        var trace: ReceivedField?
+        /// The lower-case names of the header fields to remove.
+        var removedFields: [String] = []
+        var followsSMTPAuthorRule = false
+
+        /// Hashes all content, so it is slow for a large request.
+        init(
+            _ call: MailCall, _ key: SendingKey, client: String, at time: WallTime, tracking: TrackingContext?
+        ) throws(RequestError) {
+            var call = call
+            let defaults = tracking?.settings.defaults(for: key.name)
+            try call.planTracking(defaults.map { TrackingDefaults(opens: $0.opens, clicks: $0.clicks) })
+            if tracking?.keys.isEmpty == true, call.messages.contains(where: { (try? $0.get().plan) != nil }) {
+                throw RequestError(.notNow, "the key for tracking links is not available yet; try again")
+            }
+            (self.call, self.key, self.client, self.time, self.tracking) = (call, key, client, time, tracking)
+            // Give test messages a different digest, so that a later real send is not answered with the test's stored response.
+            digests = zip(call.digests, call.messages).map {
+                $0 + ((try? $1.get().isTest) == true ? Array("test".utf8) : [])
+            }
+        }
+
+        /// The number of messages submitted at once. It is lower for large messages, so that other keys' mail is not held up.
+        fileprivate var concurrency: Int { min(32, max(1, (4 << 20) / max(1, call.size / max(1, call.copies)))) }
+    }
+
+    struct Outcome: Sendable {
+        /// The result of each message.
+        var results: Results
+        /// Every message that was queued, including all tracked copies.
+        var queued: [MessageID] = []
+        fileprivate var run: BatchRun?
+    }
+
+    private static let conflict = RequestError(
+        .otherContent, "this Idempotency-Key was already used for a request with different content")
+
+    let pipeline: Pipeline
+    let cluster: any SendingCluster
+    let idempotencyLog: IdempotencyLog
+    let threads: KeyThreads
+    let inFlight = InFlightIdempotencyKeys()
+
+    /// Submits the request's messages. Throws only if the request fails as a whole.
+    func send(_ order: Order) async throws(RequestError) -> Outcome {
+        guard !order.call.isTest else { return try await submit(order, identity: nil) }
+        let digest = hexadecimal(SHA256.hash(order.digests.flatMap(\.self)))
+        if let key = order.idempotencyKey { return Outcome(results: try await submit(order, key: key, digest: digest)) }
+        guard order.call.copies > order.concurrency else {
+            return try await submit(order, identity: nil)
+        }
+        let run = await BatchRun("\(order.key.name)\n\(digest)", idempotencyLog, cluster)
+        var outcome = try await submit(order, identity: "run \(run.token)")
+        guard !outcome.results.contains(where: { $0.failure?.isTransient == true }) else { return outcome }
+        await run.complete()
+        outcome.run = run
+        return outcome
+    }
+
+    /// Records that the client did not get the response, so that an identical request is treated as a retry.
+    func responseWasLost(_ outcome: Outcome) async {
+        await outcome.run?.reopen()
+        await pipeline.responseWasLost(for: outcome.queued)
+    }
+
+    private func submit(_ order: Order, key: String, digest: String) async throws(RequestError) -> Results {
+        let name = hexadecimal(SHA256.hash(Array("\(order.key.name)\n\(key)".utf8)))
+        switch await inFlight.begin(name, digest) {
+        case .conflict: throw MailSender.conflict
+        case .duplicate(let outcome): return try replay(outcome.get(), to: order)
+        case .first: break
+        }
+        let outcome: InFlightIdempotencyKeys.Outcome
+        do throws(RequestError) {
+            outcome = .success(try await submitOnce(order, name: name, digest: digest))
+        } catch {
+            outcome = .failure(error)
+        }
+        inFlight.end(name, outcome)
+        return try outcome.get()
+    }
+
+    /// - Parameters:
+    ///   - name: The hash of the API key's name and the idempotency key.
+    ///   - digest: The hash of the request's content.
+    private func submitOnce(_ order: Order, name: String, digest: String) async throws(RequestError) -> Results {
+        if let entry = await cluster.findEntry(name) {
+            guard entry.digest == digest else { throw MailSender.conflict }
+            if let results = StoredAnswer.results(entry.answer) { return try replay(results, to: order) }
+        }
+        let results = try await submit(order, identity: order.idempotencyKey).results
+        guard !results.contains(where: { $0.failure?.isTransient == true }) else { return results }
+        let entry = RequestLog.Entry(
+            name: name, digest: digest, answer: StoredAnswer.text(results), at: order.time)
+        await idempotencyLog.add([entry])
+        // Wait for replication only if the application chose the key, and so might reuse it for other content, which only this
+        // entry can detect. The journals already recognise a plain retry on any node.
+        let replication = Task(executorPreference: TaskPool.shared) { [cluster] in await cluster.replicate(entry) }
+        if order.isKeyChosen { await replication.value }
+        return results
+    }
+
+    /// Answers a request with the results of an earlier one that had the same key and digest.
+    ///
+    /// The digest, which must stay the same across versions, covers neither the route nor the invalid entries of a batch. So the
+    /// results may belong to a request with other entries, or to a batch although this request is all-or-nothing.
+    private func replay(_ results: Results, to order: Order) throws(RequestError) -> Results {
+        // Over SMTP, the content is not compared.
+        guard order.envelope == nil else { return results }
+        guard results.count == order.call.messages.count else { throw MailSender.conflict }
+        let replayed = try zip(results, order.call.messages).map { result, message throws(RequestError) in
+            switch (result, message) {
+            case (.success(var accepted), .success(let mail)):
+                accepted.to = mail.toText
+                return Results.Element.success(accepted)
+            case (.failure(let first), .failure(let error)) where first.kind == error.kind: return result
+            // The earlier failure stands, unless it was a parse error: this entry parsed, so the two requests must differ.
+            case (.failure(let first), .success) where ![.malformed, .unknownTemplate].contains(first.kind):
+                return result
+            default: throw MailSender.conflict
+            }
+        }
+        let errors = replayed.compactMap(\.failure)
+        guard order.call.isWhole, let error = errors.first else { return replayed }
+        // If some messages were accepted, report a conflict, because the error would imply that nothing was sent.
+        throw errors.count == replayed.count ? error : MailSender.conflict
+    }
+
+    /// - Parameter identity: The key by which the journals deduplicate each message; nil to use only its content.
+    private func submit(_ order: Order, identity: String?) async throws(RequestError) -> Outcome {
+        let call = order.call
+        var failures = call.messages.map(\.failure)
+        var copies = try await admit(MessageCopy.all(of: order, identity: identity), of: order, &failures)
+        var accepted = [Results.Element?](repeating: nil, count: copies.count)
+        // Submit in rank order, because later copies store the ids that were assigned to their predecessors.
+        for rank in MessageCopy.Rank.allCases {
+            let due = copies.indices.filter { copies[$0].rank == rank && failures[copies[$0].entry] == nil }
+            for index in due { copies[index].follow { try? accepted[$0]?.get() } }
+            for (index, result) in zip(due, await submit(due.map { copies[$0] }, of: order)) {
+                accepted[index] = result
+                if let failure = result.failure { failures[copies[index].entry] = failure }
+            }
+            if call.isWhole, failures.contains(where: { $0 != nil }) { break }
+        }
+        var results: Results = failures.map { .failure($0 ?? RequestError(.notNow, "the message was not submitted")) }
+        var partial: RequestError?
+        var suppressed = [[String]](repeating: [], count: results.count)
+        for (copy, result) in zip(copies, accepted) { suppressed[copy.entry] += (try? result?.get())?.suppressed ?? [] }
+        for case (let copy, .success(let mail)?) in zip(copies, accepted) {
+            if let failure = failures[copy.entry] {
+                if failure.isTransient { partial = failure }
+            } else if case .failure = results[copy.entry] {
+                // The result of an entry is that of its first copy.
+                results[copy.entry] = .success(
+                    AcceptedMail(
+                        id: mail.id, messageID: mail.messageID, to: copy.request.toText,
+                        suppressed: suppressed[copy.entry]))
+            }
+        }
+        let outcome = Outcome(results: results, queued: accepted.compactMap { $0?.messageID })
+        let errors = failures.compactMap(\.self)
+        // A batch reports a result per entry, unless all entries failed transiently or one entry was only partly accepted.
+        guard let failure = partial ?? errors.first,
+            call.isWhole || partial != nil || errors.count(where: \.isTransient) == results.count
+        else { return outcome }
+        // A retry of the request must not duplicate the messages that were accepted.
+        await pipeline.responseWasLost(for: outcome.queued)
+        throw failure
+    }
+
+    /// Checks all-or-nothing groups of copies and counts them against the quota. A single message is checked on submission.
+    private func admit(
+        _ copies: [MessageCopy], of order: Order, _ failures: inout [RequestError?]
+    ) async throws(RequestError) -> [MessageCopy] {
+        guard copies.count > 1 else { return copies }
+        var copies = copies
+        let entries = Dictionary(grouping: copies.indices.filter { !copies[$0].request.isTest }) { copies[$0].entry }
+            .sorted { $0.key < $1.key }.map(\.value)
+        for indices in entries where indices.count > 1 && copies[indices[0]].request.needsUnsuppressedRecipient {
+            var whole = copies[indices[0]].mail
+            (whole.envelope.recipients, whole.needsUnsuppressedRecipient) = (
+                copies[indices[0]].request.recipients, true
+            )
+            let preview = await pipeline.preview(whole)
+            guard let refusal = preview.refusal, preview.suppressed.count == indices.count else { continue }
+            let error = await error(refusal, order.key, suppressed: preview.suppressed.map(\.address))
+            if order.call.isWhole { throw error }
+            failures[copies[indices[0]].entry] = error
+        }
+        let groups = order.call.isWhole ? [entries.flatMap(\.self)] : entries
+        for indices in groups where indices.count > 1 && failures[copies[indices[0]].entry] == nil {
+            var mails = indices.map { copies[$0].mail }
+            if let (refusal, delay) = await pipeline.admit(&mails) {
+                let error = await error(refusal, order.key, delay: delay)
+                if order.call.isWhole { throw error }
+                failures[copies[indices[0]].entry] = error
+            }
+            for (index, mail) in zip(indices, mails) { copies[index].mail = mail }
+        }
+        return copies
+    }
+
+    /// Submits the copies concurrently, and returns the results in the same order.
+    private func submit(_ copies: [MessageCopy], of order: Order) async -> Results {
+        if copies.count <= 1 { return copies.isEmpty ? [] : [await submit(copies[0], of: order)] }
+        var results: Results = copies.map { _ in .failure(RequestError(.notNow, "the message was not submitted")) }
+        await withTaskGroup(of: (Int, Results.Element).self) { [concurrency = order.concurrency] group in
+            for (index, copy) in copies.enumerated() {
+                if index >= concurrency, let (done, result) = await group.next() { results[done] = result }
+                group.addTask { (index, await submit(copy, of: order)) }
+            }
+            for await (done, result) in group { results[done] = result }
+        }
+        return results
+    }
+
+    private func submit(_ copy: MessageCopy, of order: Order) async -> Results.Element {
+        do throws(RequestError) {
+            var mail = copy.mail
+            guard !copy.request.isTest else {
+                let preview = await pipeline.preview(mail)
+                let suppressed = preview.suppressed.map(\.address)
+                if let refusal = preview.refusal { throw await error(refusal, order.key, suppressed: suppressed) }
+                var accepted = AcceptedMail(testOf: copy.request, suppressed: suppressed.map(\.description))
+                // Mail from SMTP gets no test events, because its reply cannot return their `Message-ID`.
+                if copy.request.hasTestEvents, order.envelope == nil {
+                    let events = copy.request.testEvents(id: await pipeline.allotMessageID(), user: order.key.name)
+                    accepted.messageID = events.first?.message.messageID ?? accepted.messageID
+                    await cluster.record(events)
+                }
+                return .success(accepted)
+            }
+            if copy.request.plan != nil, let context = order.tracking {
+                let id = await pipeline.allotMessageID()
+                mail = try await threads.run(for: order.key.name) {
+                    copy.tracked(as: id, context, in: pipeline.spoolDirectory)
+                }.get()
+            }
+            let result = await pipeline.submit(mail)
+            switch result.answer {
+            case .queued(let id):
+                return .success(
+                    AcceptedMail(
+                        id: id.description, messageID: result.messageID, to: "",
+                        suppressed: result.suppressed.map(\.description)))
+            case .refused(let reply): throw await error(reply, order.key, suppressed: result.suppressed)
+            }
+        } catch {
+            return .failure(error)
+        }
+    }
+
+    /// Converts the pipeline's SMTP reply to an HTTP error, and adds the retry delay if the key's quota is exhausted.
+    private func error(_ reply: Reply, _ key: SendingKey, delay: Duration? = nil, suppressed: [Address] = []) async
+        -> RequestError
+    {
+        var (error, delay) = (RequestError(reply), delay)
+        if case .tooFast = error.kind, delay == nil { delay = await pipeline.quotaDelay(of: key) }
+        if error.kind == .suppressedRecipient, !suppressed.isEmpty { error.addresses = suppressed.map(\.description) }
+        if case .tooFast = error.kind, let delay {
+            error.kind = .tooFast(retryAfter: max(1, Int(delay.inSeconds.rounded(.up))))
+        }
+        return error
+    }
+}
+
+extension Result<AcceptedMail, RequestError> {
+    var messageID: MessageID? { (try? get()).flatMap { ULID(text: $0.id) }.map { MessageID($0) } }
+}
+
+extension Result where Failure == RequestError {
+    fileprivate var failure: RequestError? { if case .failure(let error) = self { error } else { nil } }
+}
+
+extension RequestError {
+    /// Whether the same request may succeed later.
+    package var isTransient: Bool {
+        switch kind {
+        case .notNow, .tooFast: true
+        default: false
+        }
+    }
+
+    init(_ reply: Reply) {
+        let enhanced = reply.enhanced.map { ($0.subject, $0.detail) } ?? (0, 0)
+        let kind: Kind =
+            switch (reply.code, enhanced.0, enhanced.1) {
+            case (450, 7, 1): .tooFast(retryAfter: 60)
+            case (400..<500, _, _): .notNow
+            case (552, _, _), (_, 3, 4): .tooLarge
+            case (553, _, _): .foreignSender
+            case (_, 1, _), (_, 2, 1): .suppressedRecipient
+            default: .refusedContent
+            }
+        self.init(kind, String(decoding: reply.text, as: UTF8.self).replacing(bytes: "\n", with: " "))
+    }
+}

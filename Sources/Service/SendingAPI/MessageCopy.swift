@@ -1,0 +1,156 @@
+internal import Journal
+internal import MailAPI
+internal import Node
+internal import Platform
+internal import Primitives
+internal import SMTP
+internal import Submission
+internal import Tracking
+
+/// One message to queue: an entry of a request, or one recipient's copy of a tracked entry.
+struct MessageCopy: Sendable {
+    /// The order of submission.
+    enum Rank: CaseIterable {
+        /// The copy whose id is returned in the response.
+        case answered
+        /// The first copy of an entry whose id is not in the response.
+        case firstOfEntry
+        case other
+    }
+
+    /// The system's MIME types, loaded on first use. Without the file, only the built-in types are known.
+    private static let mediaTypes = MediaTypes(
+        table: String(decoding: SmallFile.read("/etc/mime.types") ?? [], as: UTF8.self))
+
+    /// The index of the copy's entry in `MailCall.messages`.
+    let entry: Int
+    let request: MailRequest
+    var mail: RequestedMail
+    private(set) var rank = Rank.answered
+    /// Indexes of two earlier copies: the one whose id the response returns, and the first copy of the same entry.
+    private var predecessors: (answered: Int, first: Int) = (0, 0)
+    /// All copies of an entry share one `Message-ID`, as they would without tracking.
+    private var messageID: String?
+
+    /// Returns the copies of all valid entries, in order.
+    static func all(of order: MailSender.Order, identity: String?) -> [MessageCopy] {
+        let attempt = identity ?? String(UInt64.random(in: 0 ... .max))
+        var copies: [MessageCopy] = []
+        let positions = Dictionary(zip(order.envelope?.recipients ?? [], 0...)) { first, _ in first }
+        for case (let entry, .success(var request)) in order.call.messages.enumerated() {
+            request.guessAttachmentTypes(from: MessageCopy.mediaTypes)
+            let labels: [(field: StoredField, value: String)] =
+                request.labels.map { (.label, "\($0.name)=\($0.value)") } + request.tags.map { (.tag, $0) }
+            let sharesID = order.call.isWhole && request.isCopy
+            let isSplit = request.plan != nil && !request.isTest
+            let groups = isSplit ? request.recipients.map { [$0] } : [request.recipients]
+            let predecessors = (answered: sharesID ? 0 : copies.count, first: copies.count)
+            for recipients in groups {
+                let options = order.envelope?.options.choosing(recipients.lazy.map { positions[$0] ?? .max })
+                var copy = MessageCopy(request, at: entry, to: recipients, options, of: order, identity: identity)
+                copy.mail.stored = labels + copy.mail.stored
+                copy.predecessors = predecessors
+                copy.rank =
+                    copies.count == predecessors.answered
+                    ? .answered : copies.count == predecessors.first ? .firstOfEntry : .other
+                copy.mail.needsUnsuppressedRecipient = request.needsUnsuppressedRecipient && groups.count == 1
+                // The response has one id for all copies. A shared batch name lets a cancellation of that id find the others.
+                if groups.count > 1 || sharesID && copy.mail.envelope.options.hold != nil {
+                    let seed =
+                        Array(attempt.utf8) + (sharesID ? order.digests[0] : order.digests[entry] + String(entry).utf8)
+                    let name = MailRequest.copiesBatchPrefix + hexadecimal(SHA256.hash(seed)).prefix(32)
+                    // The name is stored twice, because the queue reads the batch field and the history reads the label.
+                    copy.mail.stored += [(.batch, name), (.label, "batch_id=\(name)")]
+                }
+                copies.append(copy)
+            }
+        }
+        return copies
+    }
+
+    private init(
+        _ request: MailRequest, at entry: Int, to recipients: [Address], _ options: EnvelopeOptions?,
+        of order: MailSender.Order, identity: String?
+    ) {
+        (self.entry, self.request) = (entry, request)
+        var envelope = Envelope(reversePath: request.sender, recipients: recipients, body: .eightBit)
+        if let options { envelope.options = options }
+        if let time = request.sendAt, time > order.time { envelope.options.hold = .until(time) }
+        if let delay = request.delay { envelope.options.hold = .interval(UInt32(clamping: Int(delay.inSeconds))) }
+        if request.requiresTLS { envelope.options.tls = .required }
+        envelope.options.priority = order.key.priority(requested: request.priority ?? envelope.options.priority)
+        var digest = order.digests[entry] + withUnsafeBytes(of: UInt32(entry).littleEndian) { Array($0) }
+        if request.plan != nil { digest += recipients[0].bytes }
+        let writer = LazyWriter(request)
+        mail = RequestedMail(
+            envelope, key: order.key, originators: request.originators, client: order.client,
+            identity: identity.map { .idempotencyKey(Array($0.utf8), digest: digest) } ?? .digest(digest),
+            next: { writer.next() })
+        if let list = request.list { mail.stored.append((.list, list)) }
+        // Record events for API mail, because a key can poll for them, and for tagged and tracked mail, which reports need.
+        if order.envelope == nil || request.plan != nil || request.list != nil || !request.tags.isEmpty {
+            let words = [
+                (request.plan?.opens, "opens"), (request.plan.map { $0.clicksInHTML || $0.clicksInText }, "clicks"),
+            ]
+            mail.stored.append((.events, words.filter { $0.0 == true }.map(\.1).joined(separator: " ")))
+        }
+        mail.trace = order.trace
+        (mail.socket, mail.followsSMTPAuthorRule) = (order.socket, order.followsSMTPAuthorRule)
+        mail.removedFields = request.removedFields + order.removedFields
+        if request.bypass.bounces { mail.bypassed.insert(.bounce) }
+        if request.bypass.complaints { mail.bypassed.insert(.complaint) }
+    }
+
+    /// Copies the request id and `Message-ID` from earlier copies. `accepted` returns the result of the copy at an index.
+    mutating func follow(_ accepted: (Int) -> AcceptedMail?) {
+        guard rank != .answered, !request.isTest else { return }
+        if let id = accepted(predecessors.answered)?.id { mail.stored.append((.request, id)) }
+        if rank == .other { messageID = accepted(predecessors.first)?.messageID }
+    }
+
+    /// Composes the whole copy, with tracking links that contain this id. This function blocks.
+    ///
+    /// - Parameter directory: The directory in which a large copy is spooled; nil keeps it in memory.
+    func tracked(as id: MessageID, _ context: TrackingContext, in directory: String? = nil)
+        -> Result<RequestedMail, RequestError>
+    {
+        func collect(_ write: (@escaping EditableMessage.Output) -> Void) throws(RequestError) -> RequestBody {
+            let buffer = BodyBuffer(in: directory)
+            write { buffer.append($0) }
+            do { return try buffer.finish() } catch {
+                throw RequestError(.notNow, "the message cannot be written to disk; try again: \(error)")
+            }
+        }
+        func link(_ kind: TrackingToken.Kind, _ detail: String) -> String {
+            let recipient = mail.envelope.recipients[0].description
+            let token = TrackingToken(kind, message: id, user: mail.key.name, recipient: recipient, detail: detail)
+            return context.url + context.keys.path(for: token)
+        }
+        return Result { () throws(RequestError) in
+            let source = try MessageWriter(request, boundary: LazyWriter.newBoundary())
+            var message = try collect { write in while let piece = source.next() { write(piece) } }
+            if request.mayNeedRepair {
+                message = try collect {
+                    MessageRepair.repair(RawMessage(message), defaults: .init(domain: "", author: nil), write: $0)
+                }
+            }
+            if let plan = request.plan {
+                message = try collect {
+                    plan.apply(
+                        to: RawMessage(message), messageID: messageID, origin: context.url, link: link, output: $0)
+                }
+            }
+            let writer = LazyWriter(composed: message)
+            var tracked = mail
+            (tracked.id, tracked.next) = (id, { writer.next() })
+            return tracked
+        }
+    }
+}
+
+extension RawMessage {
+    fileprivate convenience init(_ body: RequestBody) {
+        let size = 128 << 10
+        self.init(pieceCount: body.count / size + 1) { body[$0 * size..<($0 + 1) * size] }
+    }
+}

@@ -1,0 +1,34 @@
+internal import Logging
+internal import MailAPI
+internal import Primitives
+internal import SMTP
+
+/// Logs the rejections of one send request, with the details that are known about the request so far.
+struct RejectionLog {
+    let log: LogWriter
+    let api: any MailAPI
+    let request: MailAPIRequest
+    var user = ""
+    var messages: [Result<MailRequest, RequestError>] = []
+
+    /// Logs the rejection of the whole request.
+    func add(_ error: RequestError) {
+        if messages.isEmpty { add(error, of: nil) }
+        for message in messages { add(error, of: try? message.get()) }
+    }
+
+    /// Logs the rejected messages. `results` has one element per message.
+    func add(_ results: [Result<AcceptedMail, RequestError>]) {
+        for case (.failure(let error), let message) in zip(results, messages) { add(error, of: try? message.get()) }
+    }
+
+    private func add(_ error: RequestError, of mail: MailRequest?) {
+        // Truncate the reason, because an error can quote a field of any length.
+        let reason = String(decoding: error.sentence.utf8.characterSafePrefix(512), as: UTF8.self)
+        var rejection = Rejection(client: request.client, stage: "http", code: api.answer(error).status, reason: reason)
+        rejection.user = user
+        rejection.sender = mail?.sender?.description
+        rejection.recipients = mail?.recipients ?? []
+        log.log(.refused(rejection, request.time))
+    }
+}

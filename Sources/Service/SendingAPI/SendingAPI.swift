@@ -1,0 +1,225 @@
+internal import EventLoop
+internal import HTTP
+internal import Logging
+internal import MailAPI
+internal import Platform
+internal import Primitives
+internal import Submission
+internal import Synchronization
+internal import Templates
+
+/// The HTTP service for applications. It authenticates a request and parses it in its provider's format; `MailSender`
+/// submits the messages.
+struct SendingAPI: HTTPService {
+    /// Bodies above this size are parsed on their API key's thread, so that other requests, including `/readyz`, do not wait.
+    private static let largeBody = 16 << 10
+    /// The body size limit in bytes for Postmark's test token, which anyone can use.
+    private static let maximumTestBody = 10 << 20
+
+    let sender: MailSender
+    let keys: SendingKeys
+    let maximumMessageSize: MessageSizeLimit
+
+    private var log: LogWriter { sender.pipeline.log }
+
+    /// Authenticates before the body is read.
+    func refusal(of head: HTTPRequest) -> HTTPResponse? {
+        let request = MailAPIRequest(head)
+        if request.isForOpenAPI { return nil }
+        let (api, isKnown) = MailAPIs.api(for: request)
+        do throws(RequestError) {
+            guard isKnown else {
+                throw RequestError(
+                    .notFound, "no such route: \(request.path) (only this API's routes for sending mail are supported)")
+            }
+            let method = request.isForStatus ? "GET" : "POST"
+            guard request.method == method else {
+                throw RequestError(.wrongMethod(allowed: method), "expected \(method), got \(request.method)")
+            }
+            _ = try key(Credentials(request), for: request)
+            return nil
+        } catch {
+            if isKnown, !request.isForStatus { RejectionLog(log: log, api: api, request: request).add(error) }
+            return HTTPResponse(api.answer(error, now: request.time))
+        }
+    }
+
+    func response(for error: BadRequest, to request: HTTPRequest) -> HTTPResponse {
+        let request = MailAPIRequest(request)
+        let api = MailAPIs.api(for: request).api
+        let error = RequestError(error)
+        RejectionLog(log: log, api: api, request: request).add(error)
+        return HTTPResponse(api.answer(error, now: request.time))
+    }
+
+    func answer(_ http: HTTPRequest) async -> HTTPResponse {
+        var request = MailAPIRequest(http)
+        request.maximumMessageSize = maximumMessageSize.bytes.load(ordering: .relaxed)
+        if request.isForOpenAPI { return HTTPResponse(OpenAPI.answer) }
+        let api = MailAPIs.api(for: request).api
+        var rejections = RejectionLog(log: log, api: api, request: request)
+        do throws(RequestError) {
+            let credentials = try Credentials(request)
+            let key = try key(credentials, for: request)
+            if request.isForStatus {
+                try credentials.verify(request, key)
+                return .json(try await status(request, key))
+            }
+            rejections.user = key.name
+            let order = try await parse(request, as: api, credentials, key, socket: http.socket)
+            // The public test token must not reveal the suppression list or the state of the node.
+            guard key.name != postmarkTestToken || !key.senders.isEmpty else {
+                let results = order.call.messages.map { $0.map { AcceptedMail(testOf: $0) } }
+                return HTTPResponse(api.answer(results, to: order.call, request))
+            }
+            rejections.messages = order.call.messages
+            let outcome = try await sender.send(order)
+            rejections.add(outcome.results)
+            var response = HTTPResponse(api.answer(outcome.results, to: order.call, request))
+            if outcome.results.contains(where: { $0.messageID != nil }) {
+                response.whenLost = {
+                    Task(executorPreference: TaskPool.shared) { await sender.responseWasLost(outcome) }
+                }
+            }
+            return response
+        } catch {
+            if !request.isForStatus { rejections.add(error) }
+            return HTTPResponse(api.answer(error, now: request.time))
+        }
+    }
+
+    /// Looks up the API key of a request. On the sending routes, Postmark's test token works without being added as a key.
+    private func key(_ credentials: Credentials, for request: MailAPIRequest) throws(RequestError) -> SendingKey {
+        guard request.header("X-Postmark-Server-Token") == postmarkTestToken,
+            request.path.split(bytes: "/").first == "email",
+            keys.key(secret: Array(postmarkTestToken.utf8)) == nil
+        else { return try key(credentials) }
+        guard request.header("Content-Encoding") == nil, request.header("Transfer-Encoding") == nil,
+            request.header("Content-Length").flatMap({ Int($0) }) ?? 0 <= SendingAPI.maximumTestBody
+        else {
+            throw RequestError(
+                .tooLarge,
+                "the test token needs an uncompressed body with a Content-Length of at most \(SendingAPI.maximumTestBody)"
+            )
+        }
+        return SendingKey(name: postmarkTestToken, secret: "", accessKeyID: nil, senders: [], by: "", at: request.time)
+    }
+
+    func key(_ credentials: Credentials) throws(RequestError) -> SendingKey {
+        switch credentials {
+        case .none:
+            throw RequestError(.missingKey, "expected an API key: Authorization: Bearer KEY (baton key add NAME)")
+        case .secret(let secret):
+            if let key = keys.key(secret: secret) { return key }
+            throw RequestError(.wrongKey, "unknown API key (baton key list)")
+        case .signature(let signature):
+            if let key = keys.key(id: signature.keyID) { return key }
+            throw RequestError(.wrongKey, "unknown access key \(signature.keyID) (baton key add NAME --ses)")
+        }
+    }
+
+    private func parse(
+        _ request: MailAPIRequest, as api: any MailAPI, _ credentials: Credentials, _ key: SendingKey, socket: Int32?
+    ) async throws(RequestError) -> MailSender.Order {
+        try TestFlag.rejectInQuery(of: request)
+        let encoding = request.header("Content-Encoding")?.lowercased() ?? ""
+        guard ["gzip", "identity", ""].contains(encoding) else {
+            throw RequestError(.malformed, "Content-Encoding", "expected gzip or none, got \"\(encoding)\"")
+        }
+        let tracking = await sender.pipeline.trackingContext()
+        let parse: @Sendable (TemplateLibrary?) -> Result<MailSender.Order, RequestError> = { templates in
+            Result { () throws(RequestError) in
+                var request = request
+                request.templates = templates
+                try credentials.verify(request, key)
+                var order = try MailSender.Order(
+                    api.read(request), key, client: request.client, at: request.time, tracking: tracking)
+                order.socket = socket
+                order.idempotencyKey = try request.repeatKey(credentials)
+                order.isKeyChosen = request.hasChosenName
+                return order
+            }
+        }
+        // Postmark's public test token has no senders, and must not see the shared templates.
+        let isPublic = key.senders.isEmpty
+        if request.body.count <= SendingAPI.largeBody {
+            // Loading a template blocks, so a request that turns out to need one is parsed again on its API key's thread.
+            let probe = TemplateLibrary { _, _ in nil }
+            let result = parse(isPublic ? nil : probe)
+            if !probe.isUsed { return try result.get() }
+        }
+        let templates = isPublic ? nil : TemplateLibrary(of: sender.cluster.account(of: key, client: request.client))
+        return try await sender.threads.run(for: key.name) { parse(templates) }.get()
+    }
+
+    private func status(_ request: MailAPIRequest, _ key: SendingKey) async throws(RequestError) -> DeliveryStatus {
+        let text = request.path.split(bytes: "/").last ?? ""
+        do {
+            if let id = ULID(text: text),
+                let status = try await sender.cluster.deliveryStatus(of: MessageID(id), user: key.name)
+            {
+                return status
+            }
+        } catch {
+            throw RequestError(.notNow, "\(error)")
+        }
+        throw RequestError(.notFound, "this key has no message with the id \(text)")
+    }
+}
+
+/// `smtp.maximumMessageSize`, which a reload can change.
+final class MessageSizeLimit: Sendable {
+    let bytes = Atomic(0)
+}
+
+extension TemplateLibrary {
+    /// Creates a library of the account's templates. Its lookups block, so use it only on a dedicated thread.
+    fileprivate convenience init(of account: any Account) {
+        self.init { name, version throws(RequestError) in
+            let results = Platform.Mailbox<Result<TemplateContent?, RequestError>>()
+            Task(executorPreference: TaskPool.shared) {
+                do { results.put(.success(try await account.template(name, version: version))) } catch {
+                    results.put(.failure(error as? RequestError ?? RequestError(.notNow, "\(error)")))
+                }
+            }
+            var received: [Result<TemplateContent?, RequestError>] = []
+            _ = results.receive(into: &received, within: 20)
+            guard let result = received.first else {
+                throw RequestError(.notNow, "the template store does not respond")
+            }
+            return try result.get()
+        }
+    }
+}
+
+extension Credentials {
+    /// Verifies the request's signature, if it has one. The signature covers the body, so the body must have arrived.
+    func verify(_ request: MailAPIRequest, _ key: SendingKey) throws(RequestError) {
+        if case .signature(let signature) = self { try signature.check(request, secret: key.secret ?? "") }
+    }
+}
+
+extension HTTPResponse {
+    init(_ answer: MailAPIAnswer) {
+        self.init(status: answer.status, contentType: answer.contentType, body: answer.body)
+        headers = answer.headers
+    }
+}
+
+extension MailAPIRequest {
+    init(_ request: HTTPRequest) {
+        self.init(
+            method: request.method, path: request.path, query: request.query, headers: request.headers,
+            body: request.spooled ?? RequestBody([]), time: Clock.wall())
+        client = request.client
+        compressedBodyHash = request.compressedBodyHash
+    }
+
+    fileprivate var isForOpenAPI: Bool { method == "GET" && path == "/api/v1/openapi.json" }
+
+    /// Whether the path is `/api/v1/messages/ID`.
+    fileprivate var isForStatus: Bool {
+        let parts = path.split(bytes: "/")
+        return parts.count == 4 && parts.starts(with: ["api", "v1", "messages"]) && parts[3] != "batch"
+    }
+}

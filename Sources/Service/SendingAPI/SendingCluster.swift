@@ -1,0 +1,50 @@
+package import MailAPI
+package import MailEvents
+package import MailHistory
+package import Primitives
+package import Submission
+
+/// The cluster operations that the sending API depends on.
+package protocol SendingCluster: Sendable {
+    /// Sends the entry to the other nodes, so that any of them answers a retry the same way.
+    func replicate(_ entry: RequestLog.Entry) async
+    /// Looks up an entry of the idempotency log, on this node or on the nodes that store it.
+    func findEntry(_ name: String) async -> RequestLog.Entry?
+    /// Adds events that do not come from a journal to the event log, if the cluster has one.
+    func record(_ events: [MailEvent]) async
+    /// Nil if no node knows the message, or it belongs to another user. Throws if the history cannot be read.
+    func deliveryStatus(of id: MessageID, user: String) async throws -> DeliveryStatus?
+    /// - Parameter client: The address that the audit log records.
+    func account(of key: SendingKey, client: String) -> any Account
+    var requestCounts: RequestCounts { get }
+}
+
+/// The response to `GET /api/v1/messages/ID`.
+package struct DeliveryStatus: Encodable, Sendable {
+    package struct Recipient: Encodable, Sendable {
+        var address: String
+        var state: String
+        var changed: String?
+        var reply: String?
+
+        package init(address: String, state: String, changed: String? = nil, reply: String) {
+            self.address = address
+            self.state = state
+            self.changed = changed
+            self.reply = reply.isEmpty ? nil : reply
+        }
+    }
+
+    var id: String
+    var accepted: String
+    var messageId: String
+    var recipients: [Recipient]
+    package var labels: [String]?
+
+    package init(id: String, accepted: String, messageId: String, recipients: [Recipient]) {
+        self.id = id
+        self.accepted = accepted
+        self.messageId = messageId
+        self.recipients = recipients
+    }
+}

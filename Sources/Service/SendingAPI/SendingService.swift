@@ -1,0 +1,88 @@
+internal import HTTP
+internal import MailAPI
+internal import Primitives
+internal import Submission
+
+/// The service on `api.listen`. It answers the calls that send no mail and passes all other requests to `SendingAPI`.
+struct SendingService: HTTPService {
+    let sending: SendingAPI
+    let cluster: any SendingCluster
+
+    /// The quarantine identifies a client by its API key instead of its IP address, because a retry may come from another host.
+    var guarded: some HTTPService {
+        QuarantineGuard(self, sending.sender.pipeline.quarantine, stage: "api") { request in
+            // Without a valid key the request is rejected anyway.
+            (try? sending.key(Credentials(MailAPIRequest(request))))?.name ?? request.client
+        }
+    }
+
+    func refusal(of head: HTTPRequest) -> HTTPResponse? {
+        let request = MailAPIRequest(head)
+        guard let call = AccountCall(request) else { return sending.refusal(of: head).map { finish($0, request) } }
+        do throws(RequestError) {
+            _ = try sending.key(Credentials(request))
+            return nil
+        } catch {
+            return finish(HTTPResponse(call.api.answer(error, now: request.time)), request, call)
+        }
+    }
+
+    /// Only a secret key authenticates at this point, because an SES signature cannot be verified without the body.
+    func isAuthenticated(_ head: HTTPRequest) -> Bool {
+        guard case .secret(let secret)? = try? Credentials(MailAPIRequest(head)) else { return false }
+        return sending.keys.key(secret: secret) != nil
+    }
+
+    func response(for error: BadRequest, to http: HTTPRequest) -> HTTPResponse {
+        let request = MailAPIRequest(http)
+        guard let call = AccountCall(request) else { return finish(sending.response(for: error, to: http), request) }
+        return finish(HTTPResponse(call.api.answer(RequestError(error), now: request.time)), request, call)
+    }
+
+    func answer(_ http: HTTPRequest) async -> HTTPResponse {
+        let request = MailAPIRequest(http)
+        guard let call = AccountCall(request) else { return finish(await sending.answer(http), request) }
+        let id = ULID.random()
+        let answer: MailAPIAnswer
+        do throws(RequestError) {
+            let credentials = try Credentials(request)
+            let key = try sending.key(credentials)
+            try credentials.verify(request, key)
+            let account = cluster.account(of: key, client: request.client)
+            answer = await call.answer(request, id: id, origin: http.origin, account)
+        } catch {
+            answer = call.api.answer(error, now: request.time)
+        }
+        return finish(HTTPResponse(answer), request, call, id: id)
+    }
+
+    /// Counts the response, and adds the request id that clients of SES read.
+    private func finish(
+        _ response: HTTPResponse, _ request: MailAPIRequest, _ call: AccountCall? = nil, id: ULID? = nil
+    ) -> HTTPResponse {
+        let api = call?.api ?? MailAPIs.api(for: request).api
+        cluster.requestCounts.count(api: api.metricsName, status: response.status)
+        var response = response
+        if api.isSES { response.headers.append(("x-amzn-RequestId", (id ?? .random()).uuid)) }
+        return response
+    }
+}
+
+extension RequestError {
+    /// Converts an error that the HTTP server detected.
+    init(_ error: BadRequest) {
+        self.init(error.status == 413 ? .tooLarge : error.status == 503 ? .notNow : .malformed, error.text)
+    }
+}
+
+extension HTTPRequest {
+    /// The scheme and host of the URL that the client used.
+    fileprivate var origin: String {
+        let isSecure = isTLS || header("X-Forwarded-Proto")?.lowercased() == "https"
+        return "\(isSecure ? "https" : "http")://\(header("Host") ?? "")"
+    }
+}
+
+extension ULID {
+    fileprivate static func random() -> ULID { ULID(high: .random(in: 0 ... .max), low: .random(in: 0 ... .max)) }
+}

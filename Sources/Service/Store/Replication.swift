@@ -1,0 +1,169 @@
+internal import Primitives
+
+/// What a file records about its own change log and about those of its peers.
+struct LogState: Sendable {
+    var head = LogMark()
+    /// The last log position written by each session. A session is one opening of the file.
+    var sessions: [Int64: Int64] = [:]
+    /// How far the log of each peer has been applied, by node name.
+    var cursors: [String: LogMark] = [:]
+
+    /// How much of this log a peer with this mark has seen. That is less than the mark claims if the file was replaced,
+    /// or restored from an older copy.
+    func position(of mark: LogMark) -> Int64 { min(mark.position, sessions[mark.session] ?? 0) }
+}
+
+/// Decides what a store fetches, serves and acknowledges (`store.md`). It does no I/O.
+struct Replication: Sendable {
+    enum Action {
+        case send(StoreMessage, to: String)
+        /// Fill the page with the changes after this position, and send it.
+        case serve(StorePage, after: Int64, to: String)
+        /// Merge the entries and move the peer's cursor in one transaction, then call `applied`.
+        case apply(StorePage, from: String)
+    }
+
+    private struct Peer {
+        var head: LogMark?
+        /// The latest head of the peer's log that this node has fully reached. Only this is acknowledged: a cursor short of the
+        /// head may have skipped an entry that was replaced by a later one, which is not fetched yet.
+        var held = LogMark()
+        /// How far the peer has durably applied this node's log.
+        var acknowledged: Int64 = 0
+        var requestedAt: Instant?
+        var behindSince: Instant?
+        /// The ends of the peer's log that barriers have found and this node has not reached: the oldest and the newest.
+        var targets: [(barrier: Int64, head: LogMark)] = []
+        /// The latest barrier whose target this node has reached.
+        var passed: Int64 = 0
+
+        mutating func passBarriers() {
+            for (barrier, head) in targets where head.session == held.session && head.position <= held.position {
+                passed = max(passed, barrier)
+            }
+            targets.removeAll { [passed] in $0.barrier <= passed }
+        }
+    }
+
+    /// A request without a response is repeated after this time.
+    static let retry = Duration.seconds(2)
+
+    let session: Int64
+    /// The state of the log, including only changes that are synced to disk.
+    private(set) var log: LogState
+    /// The other known nodes, alive or not.
+    private var peers: [String: Peer] = [:]
+    /// The number of the latest read barrier.
+    private(set) var barrier: Int64 = 0
+
+    init(session: Int64, log: LogState) {
+        self.session = session
+        self.log = log
+    }
+
+    /// Updates the set of peers and announces this node's status to them. Periodic calls make up for lost messages.
+    mutating func tick(peers names: Set<String>) -> [Action] {
+        peers = peers.filter { names.contains($0.key) }
+        for name in names where peers[name] == nil { peers[name] = Peer() }
+        return announcements
+    }
+
+    /// Adopts the log's state after a local transaction, and announces it if the log has grown.
+    mutating func committed(_ new: LogState) -> [Action] {
+        let isUnchanged = new.head == log.head
+        log = new
+        return isUnchanged ? [] : announcements
+    }
+
+    mutating func received(_ message: StoreMessage, from name: String, at now: Instant) -> [Action] {
+        guard let peer = peers[name] else { return [] }
+        switch message {
+        case .status(let head, let held):
+            peers[name]?.acknowledged = max(peer.acknowledged, log.position(of: held))
+            return follow(name, to: head, at: now)
+        case .fetch(let after, let requester):
+            let page = StorePage(
+                after: after, requester: requester, sender: session, through: log.head.position, head: log.head,
+                entries: [])
+            return [.serve(page, after: log.position(of: after), to: name)]
+        case .page(let page) where (1..<barrier + 1).contains(page.requester &- session):
+            peers[name]?.targets = peer.targets.prefix(1) + [(page.requester &- session, page.head)]
+            peers[name]?.passBarriers()
+            return follow(name, to: page.head, at: now)
+        case .page(let page):
+            // A page omits the entries that came from the requesting session, so no other session may apply it.
+            return page.requester == session && page.after == cursor(name) ? [.apply(page, from: name)] : []
+        }
+    }
+
+    mutating func applied(_ page: StorePage, from name: String, _ new: LogState, at now: Instant) -> [Action] {
+        let isUnchanged = new.head == log.head
+        log = new
+        peers[name]?.requestedAt = nil
+        if page.end == page.head { peers[name]?.held = page.head }
+        peers[name]?.passBarriers()
+        let request = follow(name, to: page.head, at: now)
+        return request + (isUnchanged ? [announcement(to: name)] : announcements)
+    }
+
+    /// Whether a majority of the known nodes has durably applied this node's log up to this position.
+    func isHeldByMajority(_ position: Int64) -> Bool { isMajority { $0.acknowledged >= position } }
+
+    /// Starts a read barrier, which asks each peer for the end of its log.
+    ///
+    /// The request is a `fetch` from beyond that end. Every release echoes its session, which here carries the barrier's number.
+    mutating func beginBarrier() -> [Action] {
+        barrier += 1
+        return peers.sorted { $0.key < $1.key }.map { name, peer in
+            let end = LogMark(session: (peer.head ?? cursor(name)).session, position: .max)
+            return .send(.fetch(after: end, session: session &+ barrier), to: name)
+        }
+    }
+
+    /// Whether this node has all that a majority had when this barrier began, and thus every write acknowledged until then.
+    func hasPassed(_ barrier: Int64) -> Bool { isMajority { $0.passed >= barrier } }
+
+    private func isMajority(_ agrees: (Peer) -> Bool) -> Bool {
+        1 + peers.values.count(where: agrees) > (peers.count + 1) / 2
+    }
+
+    /// The peers that have announced changes, but whose log this node has never read to its end.
+    var unread: Set<String> { Set(peers.filter { $0.value.behindSince != nil && $0.value.held == LogMark() }.keys) }
+
+    /// The peers whose announced changes this node has applied completely.
+    var caughtUp: Set<String> { Set(peers.filter { $0.value.head == $0.value.held }.keys) }
+
+    /// An upper bound on the changes still to fetch from each peer that has been ahead of this node since `limit` or earlier.
+    func backlog(since limit: Instant) -> [String: Int] {
+        var backlog: [String: Int] = [:]
+        for (name, peer) in peers {
+            guard let since = peer.behindSince, since <= limit, let head = peer.head else { continue }
+            let fetched = cursor(name).position
+            backlog[name] = Int(head.position - (fetched <= head.position ? fetched : 0))
+        }
+        return backlog
+    }
+
+    private func cursor(_ name: String) -> LogMark { log.cursors[name] ?? LogMark() }
+
+    private var announcements: [Action] { peers.keys.sorted().map(announcement) }
+
+    private func announcement(to name: String) -> Action {
+        .send(.status(head: log.head, held: peers[name]?.held ?? LogMark()), to: name)
+    }
+
+    /// Requests the next page, unless the peer's log has been read to its end or a request is in flight.
+    private mutating func follow(_ name: String, to head: LogMark, at now: Instant) -> [Action] {
+        guard var peer = peers[name] else { return [] }
+        defer { peers[name] = peer }
+        peer.head = head
+        guard head != peer.held else {
+            peer.behindSince = nil
+            return []
+        }
+        peer.behindSince = peer.behindSince ?? now
+        if let requested = peer.requestedAt, now - requested < Replication.retry { return [] }
+        peer.requestedAt = now
+        return [.send(.fetch(after: cursor(name), session: session), to: name)]
+    }
+}

@@ -1,0 +1,370 @@
+internal import Glibc
+internal import Platform
+package import Primitives
+package import SQLiteDatabase
+internal import Synchronization
+
+/// Named collections of keys and values, on the disk of every node (`store.md`).
+///
+/// All work runs on one thread, in the order of the calls. The callbacks run there too, and must not block.
+// Sendable: the mutable state is confined to `thread`, except for `published`, which has a lock.
+package final class Store: @unchecked Sendable {
+    package struct Environment: Sendable {
+        package var now: @Sendable () -> Now
+        /// Sends a message to a node's `receive`. It may be lost.
+        package var send: @Sendable ([UInt8], String) -> Void
+        /// Called with the entries that changed, before the change is acknowledged to anyone.
+        package var changed: @Sendable ([StoreEntry]) -> Void
+        /// Called with a failure to log. Consecutive identical failures are reported once.
+        package var failed: @Sendable (String) -> Void
+
+        package init(
+            now: @escaping @Sendable () -> Now, send: @escaping @Sendable ([UInt8], String) -> Void,
+            changed: @escaping @Sendable ([StoreEntry]) -> Void, failed: @escaping @Sendable (String) -> Void
+        ) {
+            self.now = now
+            self.send = send
+            self.changed = changed
+            self.failed = failed
+        }
+    }
+
+    package struct Status: Sendable {
+        /// The number of visible entries in each collection. It reflects expiries within a minute.
+        package var counts: [String: Int] = [:]
+        /// The peers whose changes this node has applied completely.
+        package var caughtUp: Set<String> = []
+        /// The peers whose logs this node is still reading for the first time since it opened its file.
+        package var unread: Set<String> = []
+        /// An upper bound on the changes still to fetch, for each peer that has been ahead for `backlogDelay`.
+        package var backlog: [String: Int] = [:]
+        /// The last read and write errors. Each is cleared when the next operation of its kind succeeds.
+        package var readFailure: DatabaseError?
+        package var writeFailure: DatabaseError?
+        /// The paths of damaged files that were renamed. They are listed until the operator deletes them.
+        package var damaged: [String] = []
+    }
+
+    private struct Waiter {
+        enum Goal { case held(position: Int64), passed(barrier: Int64) }
+
+        let goal: Goal
+        let deadline: Instant
+        let resume: @Sendable (Bool) -> Void
+    }
+
+    private static let fileName = "store.db"
+    private static let backlogDelay = Duration.seconds(10)
+
+    private let directory: String
+    private let overwrites: Bool
+    private let environment: Environment
+    private let thread = WorkThread("store")
+    private let snapshotThread = WorkThread("store-snapshot")
+    private let published = Mutex(Status())
+    /// Nil until the first use, and while the file cannot be opened.
+    private var replica: StoreReplica?
+    private var peers: Set<String>
+    private var waiters: [Waiter] = []
+    private var salvage: Salvage?
+    private var nextReview = Instant(nanoseconds: .min)
+    private var lastComplaint = ""
+
+    /// - Parameter peers: The names of the other known nodes, alive or not.
+    /// - Parameter overwrites: Whether replaced and discarded values are overwritten in the file.
+    package init(directory: String, peers: Set<String>, overwrites: Bool = false, _ environment: Environment) {
+        self.overwrites = overwrites
+        self.directory = directory
+        self.peers = peers
+        self.environment = environment
+    }
+
+    /// The last published status. Reading it never waits for the store's thread.
+    package var status: Status { published.withLock { $0 } }
+
+    package func stop() {
+        thread.begin { [self] in
+            abandonWaiters()
+            (replica, salvage) = (nil, nil)
+        }
+        thread.stop()
+        snapshotThread.abandon()
+    }
+
+    // MARK: Reading and writing
+
+    package func read<Value: Sendable>(
+        _ body: @escaping @Sendable (StoreFile) throws(DatabaseError) -> Value
+    ) async -> Result<Value, DatabaseError> {
+        await thread.run { [self] in attempt { replica throws(DatabaseError) in try body(replica.file) } }
+    }
+
+    /// Reads one consistent state of the store. Snapshots run one after another, on a second thread.
+    package func snapshot<Value: Sendable>(
+        _ body: @escaping @Sendable (StoreSnapshot) throws(DatabaseError) -> Value
+    ) async throws(DatabaseError) -> Value {
+        let path = try await read { file throws(DatabaseError) in file.path }.get()
+        return try await snapshotThread.run {
+            Result { () throws(DatabaseError) in
+                let database = try Database(path, .read)
+                return try database.transaction(writing: false) { () throws(DatabaseError) in
+                    try body(StoreSnapshot(database: database))
+                }
+            }
+        }.get()
+    }
+
+    /// Empties the write-ahead log, which still holds replaced values. It waits for running snapshots, which block truncation.
+    package func truncateLog() async throws(DatabaseError) {
+        try await snapshotThread.run { [self] () -> Result<Void, DatabaseError> in
+            let results = Mailbox<Result<Void, DatabaseError>>()
+            thread.begin { [self] in
+                results.put(
+                    attempt { replica throws(DatabaseError) in
+                        try replica.file.database.run("PRAGMA wal_checkpoint(TRUNCATE)")
+                    })
+            }
+            var received: [Result<Void, DatabaseError>] = []
+            _ = results.receive(into: &received, within: 60)
+            return received.first ?? .failure(.invalid("\(directory) does not respond"))
+        }.get()
+    }
+
+    /// Writes the entries that `decide` returns, all or none; nothing changes between its reads and the write. An empty
+    /// value removes a key. `done` is called once they are on this node's disk.
+    package func update<Value: Sendable>(
+        _ decide: @escaping @Sendable (StoreFile) throws(DatabaseError) -> ([StoreEntry], Value),
+        done: @escaping @Sendable (Result<Value, DatabaseError>) -> Void
+    ) {
+        thread.begin { [self] in
+            done(
+                attempt(writing: true) { replica throws(DatabaseError) in
+                    let (entries, value) = try decide(replica.file)
+                    try replica.commit(entries, .write, at: environment.now())
+                    return value
+                })
+        }
+    }
+
+    /// Writes the entries atomically, and returns whether a majority of the nodes stored them in time. Replication
+    /// continues after a timeout.
+    package func write(_ entries: [StoreEntry], within timeout: Duration) async -> Result<Bool, DatabaseError> {
+        await wait(within: timeout, writing: true) { replica, now throws(DatabaseError) in
+            .held(position: try replica.commit(entries, .write, at: now))
+        }
+    }
+
+    /// Fetches every write that any node has acknowledged so far. Returns false if no majority responded in time.
+    package func catchUp(within timeout: Duration) async -> Result<Bool, DatabaseError> {
+        await wait(within: timeout, writing: false) { replica, now throws(DatabaseError) in
+            .passed(barrier: try replica.beginBarrier(at: now))
+        }
+    }
+
+    private func wait(
+        within timeout: Duration, writing: Bool,
+        for begin: @escaping @Sendable (inout StoreReplica, Now) throws(DatabaseError) -> Waiter.Goal
+    ) async -> Result<Bool, DatabaseError> {
+        await withCheckedContinuation { continuation in
+            thread.begin { [self] in
+                let result = attempt(writing: writing) { replica throws(DatabaseError) in
+                    try begin(&replica, environment.now())
+                }
+                switch result {
+                case .failure(let error): continuation.resume(returning: .failure(error))
+                case .success(let goal):
+                    waiters.append(
+                        Waiter(goal: goal, deadline: environment.now().instant + timeout) {
+                            continuation.resume(returning: .success($0))
+                        })
+                    resumeWaiters()
+                }
+            }
+        }
+    }
+
+    /// Adds entries that were written elsewhere. They keep their times and replace only older ones, so a repetition is harmless.
+    package func merge(
+        _ entries: @escaping @Sendable () -> [StoreEntry], done: @escaping @Sendable (DatabaseError?) -> Void
+    ) {
+        thread.begin { [self] in
+            let result = attempt(writing: true) { replica throws(DatabaseError) in
+                try replica.commit(entries(), .merge, at: environment.now())
+            }
+            if case .failure(let error) = result { done(error) } else { done(nil) }
+        }
+    }
+
+    package func merge(_ entries: [StoreEntry]) async throws(DatabaseError) {
+        let failure = await withCheckedContinuation { continuation in
+            merge({ entries }, done: { continuation.resume(returning: $0) })
+        }
+        if let failure { throw failure }
+    }
+
+    // MARK: Replication
+
+    package func receive(_ bytes: [UInt8], from peer: String) {
+        thread.begin { [self] in
+            do throws(MalformedBytes) {
+                let message = try StoreMessage(bytes)
+                // The response to a barrier writes nothing, so it must not clear a write failure.
+                let session = replica?.replication.session
+                let isWrite = if case .page(let page) = message { page.requester == session } else { false }
+                attempt(writing: isWrite) { replica throws(DatabaseError) in
+                    try replica.receive(message, from: peer, at: environment.now())
+                }
+            } catch {
+                complain("invalid store message from \(peer): \(error.reason)")
+            }
+        }
+    }
+
+    /// Drives replication and housekeeping. Call it about twice a second.
+    package func tick(peers names: Set<String>) async {
+        await thread.run { [self] in
+            peers = names
+            let now = environment.now()
+            attempt { replica throws(DatabaseError) in
+                try replica.tick(peers: names, at: now)
+                // A barrier's messages may have been lost. A later barrier serves as well.
+                if waiters.contains(where: { if case .passed = $0.goal { true } else { false } }) {
+                    try replica.beginBarrier(at: now)
+                }
+                if now.instant >= nextReview || !status.damaged.isEmpty { try review(replica, at: now) }
+            }
+        }
+    }
+
+    private func resumeWaiters() {
+        let now = environment.now().instant
+        waiters.removeAll { waiter in
+            let isReached =
+                switch waiter.goal {
+                case .held(let position): replica?.replication.isHeldByMajority(position) == true
+                case .passed(let barrier): replica?.replication.hasPassed(barrier) == true
+                }
+            guard isReached || now >= waiter.deadline else { return false }
+            waiter.resume(isReached)
+            return true
+        }
+    }
+
+    private func abandonWaiters() {
+        for waiter in waiters { waiter.resume(false) }
+        waiters = []
+    }
+
+    // MARK: The file
+
+    /// Runs one operation, opening the file if necessary. It then publishes the resulting changes and messages, and handles
+    /// failure.
+    @discardableResult
+    private func attempt<Value>(
+        writing: Bool = false, _ work: (inout StoreReplica) throws(DatabaseError) -> Value
+    ) -> Result<Value, DatabaseError> {
+        let result = Result { () throws(DatabaseError) -> Value in
+            var current = if let opened = replica.take() { opened } else { try open() }
+            defer {
+                publish(&current)
+                replica = current
+            }
+            return try work(&current)
+        }
+        var failure: DatabaseError?
+        if case .failure(let error) = result {
+            failure = error
+            complain(error.description)
+            if error.isDamaged { setFileAside() }
+        }
+        published.withLock { if writing { $0.writeFailure = failure } else { $0.readFailure = failure } }
+        resumeWaiters()
+        return result
+    }
+
+    private func open() throws(DatabaseError) -> StoreReplica {
+        try onFiles { () throws(FileError) in try makeDirectory(directory) }
+        let session = Int64(truncatingIfNeeded: randomBits()) | 1
+        var replica = StoreReplica(
+            try StoreFile(directory + "/" + Store.fileName, overwrites: overwrites), session: session)
+        let now = environment.now()
+        try replica.tick(peers: peers, at: now)
+        try review(replica, at: now)
+        return replica
+    }
+
+    private func publish(_ replica: inout StoreReplica) {
+        let now = environment.now()
+        if !replica.changed.isEmpty {
+            environment.changed(replica.changed)
+            let counts = replica.file.countsAtLastChange
+            published.withLock { $0.counts = counts }
+        }
+        for (message, peer) in replica.outbox { environment.send(message.encoded, peer) }
+        (replica.changed, replica.outbox) = ([], [])
+        let (caughtUp, unread) = (replica.replication.caughtUp, replica.replication.unread)
+        let backlog = replica.replication.backlog(since: now.instant + (.zero - Store.backlogDelay))
+        published.withLock { ($0.caughtUp, $0.unread, $0.backlog) = (caughtUp, unread, backlog) }
+    }
+
+    /// Recounts the entries, lists the damaged files, and starts salvaging one if any is waiting.
+    private func review(_ replica: StoreReplica, at now: Now) throws(DatabaseError) {
+        nextReview = now.instant + .minutes(1)
+        let counts = try replica.file.counts(at: now.wall)
+        let paths = try onFiles { () throws(FileError) in try directoryEntries(directory) }
+            .sorted().map { directory + "/" + $0 }
+        let damaged = paths.filter { $0.hasSuffix(".salvage") || $0.hasSuffix(".damaged") }
+        published.withLock { ($0.counts, $0.damaged) = (counts, damaged) }
+        guard salvage == nil, let path = damaged.first(where: { $0.hasSuffix(".salvage") }) else { return }
+        salvage = Salvage(path)
+        thread.begin { [self] in continueSalvage() }
+    }
+
+    private func complain(_ text: String) {
+        guard text != lastComplaint else { return }
+        lastComplaint = text
+        environment.failed(text)
+    }
+
+    private func onFiles<Value>(_ work: () throws(FileError) -> Value) throws(DatabaseError) -> Value {
+        do { return try work() } catch { throw .invalid(error.description) }
+    }
+
+    // MARK: Damage
+
+    /// Renames the damaged file. The next operation creates an empty one, which is filled from the peers and from the
+    /// damaged file's intact rows.
+    private func setFileAside() {
+        replica = nil
+        abandonWaiters()
+        published.withLock { $0.caughtUp = [] }
+        let path = directory + "/" + Store.fileName
+        let aside = "\(directory)/\(environment.now().wall.milliseconds).salvage"
+        // Rename the database file last, so that a new database can never be opened with the old write-ahead log.
+        for suffix in ["-shm", "-wal", ""] where rename(path + suffix, aside + suffix) != 0 && errno != ENOENT {
+            return complain(FileError("rename", path + suffix).description)
+        }
+    }
+
+    /// Salvages one batch of entries per call, so that lookups are served in between. After a failure or a crash,
+    /// `review` restarts the salvage.
+    private func continueSalvage() {
+        guard var current = salvage.take() else { return }
+        let result = attempt(writing: true) { replica throws(DatabaseError) -> Bool in
+            guard let entries = try current.next() else { return false }
+            try replica.commit(entries, .merge, at: environment.now())
+            return true
+        }
+        guard case .success(let hasMore) = result else { return }
+        if hasMore {
+            salvage = current
+            return thread.begin { [self] in continueSalvage() }
+        }
+        let path = current.path
+        // Replacing the reader closes the damaged file, which removes its write-ahead log.
+        current = Salvage(path)
+        if rename(path, path.dropLast("salvage".count) + "damaged") != 0 {
+            complain(FileError("rename", path).description)
+        }
+    }
+}

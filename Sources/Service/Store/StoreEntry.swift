@@ -1,0 +1,78 @@
+package import Primitives
+
+/// The value of one key in one collection, or the marker of its removal.
+package struct StoreEntry: Hashable, Sendable {
+    /// The maximum length in bytes of a key or a collection name.
+    package static let maximumKey = 512
+    package static let maximumValue = 1 << 20
+    /// The valid times in milliseconds. The limit is far beyond any real clock, and leaves room against overflow.
+    private static let times: ClosedRange<Int64> = 0...1 << 60
+
+    package var collection: String
+    package var key: String
+    /// Empty in a removal marker.
+    package var value: [UInt8]
+    package var expiry: WallTime?
+    /// When the entry was written. It is always later than the entry that it replaced on its writer's node.
+    package var time: WallTime
+
+    package init(
+        collection: String, key: String, value: [UInt8], expiry: WallTime? = nil,
+        time: WallTime = WallTime(milliseconds: 0)
+    ) {
+        self.collection = collection
+        self.key = key
+        self.value = value
+        self.expiry = expiry
+        self.time = time
+    }
+
+    package func isVisible(at now: WallTime) -> Bool { !value.isEmpty && expiry.map { now < $0 } ?? true }
+
+    /// A total order, so that all nodes pick the same winner of two concurrent writes. At equal times a removal wins.
+    package func supersedes(_ other: StoreEntry) -> Bool {
+        if time != other.time { return time > other.time }
+        if value != other.value { return value.lexicographicallyPrecedes(other.value) }
+        return expiry?.milliseconds ?? .max > other.expiry?.milliseconds ?? .max
+    }
+
+    /// Why the entry cannot be stored; nil if it can.
+    var defect: String? {
+        for name in [collection, key] where name.isEmpty || name.utf8.count > StoreEntry.maximumKey {
+            return "a key or collection name must have 1 to \(StoreEntry.maximumKey) bytes, got \(name.utf8.count)"
+        }
+        if value.count > StoreEntry.maximumValue {
+            return "a value can have at most \(StoreEntry.maximumValue) bytes, got \(value.count)"
+        }
+        let isInRange = StoreEntry.times.contains(time.milliseconds) && expiry?.milliseconds ?? 1 > 0
+        return isInRange ? nil : "the time or expiry of \(key) is out of range"
+    }
+
+    /// Detects corrupt row content, which would otherwise be replicated. SQLite detects only damage to its own structure.
+    var checksum: Int64 {
+        var writer = ByteWriter(reserving: value.count + 128)
+        write(to: &writer)
+        var checksum = CRC32C()
+        // The span does not outlive the closure.
+        writer.bytes.withUnsafeBytes { checksum.update($0.bytes) }
+        return Int64(checksum.value)
+    }
+
+    func write(to writer: inout ByteWriter) {
+        writer.writeString(Array(collection.utf8))
+        writer.writeString(Array(key.utf8))
+        writer.writeString(value)
+        writer.writeVariable(UInt64(bitPattern: expiry?.milliseconds ?? 0))
+        writer.writeVariable(UInt64(bitPattern: time.milliseconds))
+    }
+
+    init(from reader: inout ByteReader) throws(MalformedBytes) {
+        collection = try reader.readText()
+        key = try reader.readText()
+        value = try reader.readBytes()
+        let end = Int64(bitPattern: try reader.readVariable())
+        expiry = end == 0 ? nil : WallTime(milliseconds: end)
+        time = WallTime(milliseconds: Int64(bitPattern: try reader.readVariable()))
+        if let defect { throw MalformedBytes(defect) }
+    }
+}

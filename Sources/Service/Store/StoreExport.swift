@@ -1,0 +1,58 @@
+package import Primitives
+package import SQLiteDatabase
+
+/// A page of the change log, for a backup. Merging all pages, in any order, gives the store as it was at the last one.
+package struct StoreExport: Sendable {
+    /// Where a page starts. Like a peer's cursor, it stays valid if the file is replaced.
+    package struct Cursor: Hashable, Sendable {
+        package var session: Int64
+        package var position: Int64
+
+        package init(session: Int64, position: Int64) {
+            self.session = session
+            self.position = position
+        }
+    }
+
+    /// The entries in the replication encoding, including removal markers.
+    package var entries: [UInt8]
+    /// Where the next page starts; nil after the last page.
+    package var next: Cursor?
+
+    package static func encode(_ entries: [StoreEntry]) -> [UInt8] {
+        var writer = ByteWriter()
+        for entry in entries { entry.write(to: &writer) }
+        return writer.bytes
+    }
+
+    package static func decode(_ bytes: [UInt8]) throws(MalformedBytes) -> [StoreEntry] {
+        var reader = ByteReader(bytes)
+        var entries: [StoreEntry] = []
+        while !reader.isAtEnd { entries.append(try StoreEntry(from: &reader)) }
+        return entries
+    }
+}
+
+extension StoreFile {
+    package var head: Int64 { log.head.position }
+
+    /// How far the log of each peer has been applied.
+    package var applied: [String: Int64] { log.cursors.mapValues(\.position) }
+
+    package func export(after cursor: StoreExport.Cursor, bytes: Int) throws(DatabaseError) -> StoreExport {
+        let page = try changes(after: cursor, bytes: bytes)
+        return StoreExport(entries: StoreExport.encode(page.entries), next: page.isLast ? nil : page.end)
+    }
+
+    /// The next page of this node's log.
+    package func changes(
+        after cursor: StoreExport.Cursor, bytes: Int
+    ) throws(DatabaseError) -> (entries: [StoreEntry], end: StoreExport.Cursor, isLast: Bool) {
+        let after = LogMark(session: cursor.session, position: cursor.position)
+        // A page omits the entries that came from the requester. Use an id that matches none: sessions are odd, local writes are 0.
+        let nobody: Int64 = 2
+        var page = StorePage(after: after, requester: nobody, sender: 0, through: head, head: log.head, entries: [])
+        try fill(&page, after: log.position(of: after), bytes: bytes)
+        return (page.entries, .init(session: page.end.session, position: page.end.position), page.end == page.head)
+    }
+}

@@ -1,0 +1,77 @@
+package import Primitives
+package import SQLiteDatabase
+
+/// Ordered reading and local deletion (`store.md`).
+extension StoreFile {
+    /// The entries whose keys lie strictly between `after` and `before`.
+    package func entries(
+        in collection: String, after: String, before: String, descending: Bool, limit: Int
+    ) throws(DatabaseError) -> [StoreEntry] {
+        try select(
+            "collection = ? AND key > ? AND key < ? ORDER BY key \(descending ? "DESC" : "") LIMIT ?",
+            [.text(collection), .text(after), .text(before), .integer(Int64(limit))])
+    }
+
+    /// The entries that expire after the cursor and before the given time, earliest first. `next` is nil at the end.
+    package func entries(
+        in collection: String, after cursor: ExpiryCursor, expiringBefore end: WallTime, limit: Int
+    ) throws(DatabaseError) -> (entries: [StoreEntry], next: ExpiryCursor?) {
+        let found = try scanExpiring(collection, after: cursor, containing: nil, limit: limit)
+        let entries = found.entries.filter { $0.expiry ?? end < end }
+        return (entries, entries.count == limit ? found.next : nil)
+    }
+
+    /// The size of the database in bytes, without its free pages.
+    package func size() throws(DatabaseError) -> UInt64 {
+        var size: Int64 = 0
+        try database.run(
+            "SELECT (page_count - freelist_count) * page_size FROM pragma_page_count, pragma_freelist_count, pragma_page_size"
+        ) { size = $0.integer(0) }
+        return UInt64(clamping: size)
+    }
+
+    /// Deletes up to `limit` entries from this node's file, earliest expiry first, without removal markers. Returns
+    /// their number.
+    package func discard(in collection: String, expiringBefore end: WallTime, limit: Int) throws(DatabaseError) -> Int {
+        try database.run(
+            """
+            DELETE FROM entries WHERE position IN (
+                SELECT position FROM entries WHERE collection = ? AND expiry < ? ORDER BY expiry LIMIT ?)
+            """, [.text(collection), .integer(end.milliseconds), .integer(Int64(limit))])
+        return database.changes
+    }
+
+    /// Deletes the removal markers that precede, in the log, the first entry written at or after `time`. Returns their number.
+    package func discardMarkers(before time: WallTime, limit: Int) throws(DatabaseError) -> Int {
+        try database.run(
+            """
+            DELETE FROM entries WHERE position IN (
+                SELECT position FROM entries WHERE length(value) = 0 AND position < coalesce(
+                    (SELECT position FROM entries WHERE time >= ?1 ORDER BY position LIMIT 1), ?2) LIMIT ?3)
+            """, [.integer(time.milliseconds), .integer(.max), .integer(Int64(limit))])
+        return database.changes
+    }
+
+    /// Deletes entries from this node's file, without removal markers, unless they have changed since they were read.
+    package func discard(_ entries: [StoreEntry], at now: WallTime) throws(DatabaseError) {
+        try database.transaction { () throws(DatabaseError) in
+            for entry in entries where try self.entry(entry.key, in: entry.collection) == entry {
+                let collection = Database.Value.text(entry.collection)
+                try database.run(
+                    "DELETE FROM entries WHERE collection = ? AND key = ?", [collection, .text(entry.key)])
+                guard entry.isVisible(at: now) else { continue }
+                try database.run("UPDATE counts SET count = count - 1 WHERE collection = ?", [collection])
+            }
+        }
+    }
+
+    /// Deletes up to `limit` entries of an obsolete collection from this node's file. Returns whether more may remain.
+    package func discard(collection: String, limit: Int) throws(DatabaseError) -> Bool {
+        try database.run(
+            "DELETE FROM entries WHERE position IN (SELECT position FROM entries WHERE collection = ? LIMIT ?)",
+            [.text(collection), .integer(Int64(limit))])
+        guard database.changes < limit else { return true }
+        try database.run("DELETE FROM counts WHERE collection = ?", [.text(collection)])
+        return false
+    }
+}

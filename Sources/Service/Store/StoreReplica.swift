@@ -1,0 +1,60 @@
+internal import Primitives
+internal import SQLiteDatabase
+
+/// Carries out the decisions of `Replication` on a file. It has no thread, clock or network of its own.
+struct StoreReplica {
+    let file: StoreFile
+    private(set) var replication: Replication
+    /// The size of a replication page: small enough not to delay the journals' frames on the same connection.
+    var pageBytes = 256 << 10
+    /// The messages to send and the entries that changed. The caller drains both.
+    var outbox: [(message: StoreMessage, peer: String)] = []
+    var changed: [StoreEntry] = []
+
+    /// - Parameter session: A random, nonzero id for this opening of the file.
+    init(_ file: StoreFile, session: Int64) {
+        self.file = file
+        replication = Replication(session: session, log: file.log)
+    }
+
+    mutating func tick(peers: Set<String>, at now: Now) throws(DatabaseError) {
+        try perform(replication.tick(peers: peers), now)
+    }
+
+    mutating func receive(_ message: StoreMessage, from peer: String, at now: Now) throws(DatabaseError) {
+        try perform(replication.received(message, from: peer, at: now.instant), now)
+    }
+
+    /// Commits the entries, and returns the log position to pass to `Replication.isHeldByMajority`.
+    @discardableResult
+    mutating func commit(_ entries: [StoreEntry], _ origin: StoreFile.Origin, at now: Now) throws(DatabaseError)
+        -> Int64
+    {
+        changed += try file.commit(entries, origin, session: replication.session, at: now.wall)
+        try perform(replication.committed(file.log), now)
+        return file.log.head.position
+    }
+
+    /// Returns the number to pass to `Replication.hasPassed`.
+    @discardableResult
+    mutating func beginBarrier(at now: Now) throws(DatabaseError) -> Int64 {
+        try perform(replication.beginBarrier(), now)
+        return replication.barrier
+    }
+
+    private mutating func perform(_ actions: [Replication.Action], _ now: Now) throws(DatabaseError) {
+        for action in actions {
+            switch action {
+            case .send(let message, let peer): outbox.append((message, peer))
+            case .serve(var page, let after, let peer):
+                try file.fill(&page, after: after, bytes: pageBytes)
+                outbox.append((.page(page), peer))
+            case .apply(let page, let peer):
+                changed += try file.commit(
+                    page.entries, .peer(peer, session: page.sender, cursor: page.end), session: replication.session,
+                    at: now.wall)
+                try perform(replication.applied(page, from: peer, file.log, at: now.instant), now)
+            }
+        }
+    }
+}

@@ -1,0 +1,295 @@
+package import Configuration
+package import Journal
+package import Node
+internal import Platform
+package import Primitives
+package import SMTP
+internal import Synchronization
+
+/// One message from its first byte until it is ready for the queue. Every input path uses it.
+///
+///     receive (memory, then the spool) → repair → authorize → rewrite → encode and hash for DKIM → journal
+///
+/// The steps after the first start when the message is complete. The owner calls `release` on every path.
+package final class ArrivingMessage {
+    /// The most bytes to pass to `feed` at once, so that pieces stay below the size limit of a journal frame.
+    package static let slice = 64 << 10
+    /// Larger messages go to the spool while they arrive.
+    static let spoolThreshold = Node.inlineLimit - slice
+    /// The part of a report that is kept, in bytes. The machine-readable part precedes the returned message.
+    static let reportLimit = 1 << 20
+
+    package enum Purpose {
+        case mail, report
+        /// Submitted over HTTP: Bcc is removed regardless of `keepBcc`.
+        case request
+        /// Already signed and fingerprinted when it was first accepted.
+        case imported
+    }
+
+    package struct Refusal: Error { package var reply: Reply }
+
+    private let pipeline: Pipeline
+    private let purpose: Purpose
+    /// For tracked SMTP mail that is submitted as a request: `smtp.foreignFrom` decides about a foreign author.
+    var followsSMTPAuthorRule = false
+    /// The content is returned inline whatever its size, because a producer writes it to its own journal.
+    var staysInMemory = false
+    private let rewrite: Configuration.Rewrite?
+    private var collector: ContentCollector
+    private var framing: ContentFraming
+    private var content = SpooledContent()
+    private var loss: Reply?
+    private var isRepaired = false
+    private var recognition: Recognition
+    /// Signed mail is made 7-bit first, so that no later server has to change it (RFC 6376 §5.3).
+    private var sevenBit: SevenBitContent?
+    private var stream: StreamID?
+    /// The buffer capacity that is counted in `Pipeline.contentInMemory`.
+    private var held = 0
+    /// Nil if the message is not to be signed.
+    package private(set) var digest: MessageDigest?
+    // Valid after `end`.
+    package private(set) var summary = ContentSummary()
+    package private(set) var fingerprint: Fingerprint?
+
+    /// - Parameter fields: The lower-case names of further header fields to remove.
+    package init(
+        _ purpose: Purpose, _ collector: consuming ContentCollector, _ envelope: Envelope, in pipeline: Pipeline,
+        rewrite: Configuration.Rewrite? = nil, removing fields: [[UInt8]] = []
+    ) {
+        self.pipeline = pipeline
+        self.purpose = purpose
+        self.rewrite = rewrite
+        self.collector = collector
+        framing = .data(declaredSize: envelope.declaredSize)
+        let removed = purpose == .mail ? pipeline.removedFields : purpose == .request ? Recognition.blindCopies : []
+        recognition = Recognition(keyField: purpose == .mail ? pipeline.keyField : [], removing: removed, and: fields)
+        digest = purpose == .mail || purpose == .request ? pipeline.signer.digest : nil
+        content.tail.reserveCapacity(min(Int(clamping: envelope.declaredSize ?? 0), pipeline.contentShare) + 4096)
+        hold(content.tail.capacity)
+    }
+
+    /// Frees the spool, and the journal's frames unless the message was submitted.
+    package func release() {
+        if let begun = stream.take() { pipeline.node.abortStream(begun) }
+        pipeline.spool.release(content.extents)
+        content = SpooledContent()
+        hold(0)
+    }
+
+    // MARK: Receiving
+
+    /// Consumes what follows DATA, up to the end of the message.
+    package func feed(_ bytes: UnsafeRawBufferPointer) -> (consumed: Int, isComplete: Bool) {
+        collector.feed(bytes, into: &content.tail)
+    }
+
+    package func feed(chunk: UnsafeRawBufferPointer) { collector.feed(chunk: chunk, into: &content.tail) }
+
+    /// Receives part of a message that is not dot-stuffed. Call `endChunks` after the last part.
+    func receive(_ bytes: [UInt8]) async {
+        for start in stride(from: 0, to: bytes.count, by: ArrivingMessage.slice) {
+            bytes[start...].prefix(ArrivingMessage.slice).withUnsafeBytes { feed(chunk: $0) }
+            await makeRoom()
+        }
+    }
+
+    package func endChunks() {
+        framing = .chunks
+        collector.finish(into: &content.tail)
+    }
+
+    /// Once the message is complete: its size as the client sent it.
+    package var receivedSize: UInt64 { collector.result.size }
+
+    /// Why the message will be rejected, if that is known already.
+    package var refusal: Reply? { loss ?? collector.refusal }
+
+    /// Updates `Pipeline.contentInMemory`, and returns whether more content can be fed before `makeRoom` must be called.
+    ///
+    /// This and `feed` may run on another thread, while the owner waits.
+    package func hasRoom() -> Bool {
+        hold(content.tail.capacity)
+        return !collector.isRefused && loss == nil && content.tail.count <= pipeline.contentShare
+    }
+
+    /// Keeps memory bounded while more content arrives.
+    package func makeRoom() async {
+        if collector.isRefused || loss != nil { return release() }
+        hold(content.tail.capacity)
+        if purpose == .report {
+            content.tail.removeLast(max(0, content.tail.count - ArrivingMessage.reportLimit))
+        } else if content.tail.count > pipeline.contentShare, !staysInMemory {
+            // Do not spool while the disk is low (452): the remaining space is kept for the journals.
+            if let reply = pipeline.node.admission(), reply.code == 452 { return loss = reply }
+            content = await pipeline.spool.thread.run { [content, spool = pipeline.spool] in
+                var content = content
+                content.spill(to: spool)
+                return content
+            }
+            content.tail.reserveCapacity(pipeline.contentShare)
+            loss = content.failure.map { pipeline.refusal(for: $0).reply }
+        }
+    }
+
+    private func hold(_ count: Int) {
+        if count != held { pipeline.contentInMemory.add(count - held, ordering: .relaxed) }
+        held = count
+    }
+
+    // MARK: Processing
+
+    /// Rejects or repairs the complete message. Its header can be trusted only afterwards.
+    package func validate(_ envelope: Envelope) async throws(Refusal) {
+        if let refusal { throw Refusal(reply: refusal) }
+        guard purpose != .report, !isRepaired else { return }
+        isRepaired = true
+        summary = collector.result
+        if summary.needsRepair { try await repair(envelope) }
+    }
+
+    /// Processes the complete message, and returns where its content is.
+    ///
+    /// - Parameter senders: The addresses that the user may send as; nil for any.
+    package func end(
+        _ envelope: Envelope, user: String, senders: PermittedSenders? = nil
+    ) async throws(Refusal) -> Submission.Content {
+        try await validate(envelope)
+        if purpose == .report { return .inline(content.tail) }
+        var piece: [UInt8] = []
+        var hasHeader = true
+        for extent in content.extents {
+            piece += try await read(extent)
+            guard !hasHeader || piece.count >= summary.headerSize else { continue }
+            recognition.consume(&piece)
+            if hasHeader { try processHeader(in: &piece, isWhole: false, user: user, senders) }
+            piece = sevenBit?.append(piece[...]) ?? piece
+            digest?.append(piece)
+            try await send(piece)
+            (piece, hasHeader) = ([], false)
+        }
+        if piece.isEmpty { swap(&piece, &content.tail) } else { piece += content.tail }
+        if purpose != .imported { fingerprint = recognition.finish(&piece, envelope, &summary, user: user) }
+        if hasHeader { try processHeader(in: &piece, isWhole: true, user: user, senders) }
+        finish(&piece)
+        guard stream != nil || piece.count > Node.inlineLimit && !staysInMemory else { return .inline(piece) }
+        return .streamed(try await send(piece))
+    }
+
+    /// After `validate`: whether the header has one of `Pipeline.optionFields`.
+    package var hasOptionFields: Bool {
+        summary.headerFields.contains {
+            $0.starts(with: "x-baton-".utf8) && Pipeline.optionFields.contains(Array($0.prefix { $0 != 0x3a }))
+        }
+    }
+
+    /// Returns the repaired message without dot-stuffing and releases it here, if its header has one of these fields or `names` is
+    /// nil. Call it before `end`.
+    package func content(ifHeaderHas names: [[UInt8]]?, _ envelope: Envelope) async throws(Refusal) -> RequestBody? {
+        try await validate(envelope)
+        var (bytes, extents) = ([UInt8](), content.extents[...])
+        while bytes.count < summary.headerSize, let extent = extents.popFirst() { bytes += try await read(extent) }
+        if extents.isEmpty { bytes += content.tail }
+        guard names?.contains(where: { !HeaderSection.places(of: $0, inStuffed: bytes).isEmpty }) != false else {
+            return nil
+        }
+        defer { release() }
+        let unstuff = { @Sendable [content, spool = pipeline.spool, directory = pipeline.spoolDirectory] in
+            Result { () throws(FileError) in try content.unstuffed(from: spool, in: directory) }
+        }
+        let result = content.extents.isEmpty ? unstuff() : await pipeline.spool.repairThread.run(unstuff)
+        return try result.mapError { pipeline.refusal(for: $0) }.get()
+    }
+
+    private func repair(_ envelope: Envelope) async throws(Refusal) {
+        let settings = pipeline.settings
+        let domain = settings.domain.isEmpty ? envelope.reversePath?.domainKey ?? settings.hostname : settings.domain
+        let author = envelope.reversePath ?? Address(parsed: Array("MAILER-DAEMON@\(domain)".utf8))
+        let addsFrom = (settings.addMissingHeaders || purpose == .request) && rewrite?.setsFrom != true
+        let defaults = MessageRepair.Defaults(domain: domain, author: addsFrom ? author : nil)
+        let (original, spool) = (content, pipeline.spool)
+        defer { spool.release(original.extents) }
+        let repair = { @Sendable [framing, fields = pipeline.headerFields] in
+            original.repaired(framing, defaults, headerFields: fields, spool: spool)
+        }
+        let originalAuthor = summary.author
+        (content, summary) = original.extents.isEmpty ? repair() : await spool.repairThread.run(repair)
+        // Do not take a From added by the repair for the author: it is the envelope sender, which may vary by recipient (VERP).
+        summary.author = originalAuthor
+        if let failure = content.failure { throw pipeline.refusal(for: failure) }
+        if let reply = summary.refusal { throw Refusal(reply: reply) }
+    }
+
+    /// - Parameter piece: The start of the message, including the whole header.
+    private func processHeader(
+        in piece: inout [UInt8], isWhole: Bool, user: String, _ senders: PermittedSenders?
+    ) throws(Refusal) {
+        if let senders { try authorize(Originators(ofStuffed: piece), user: user, senders) }
+        if let rewrite {
+            summary.size = UInt64(max(0, Int64(summary.size) + Int64(rewrite.apply(to: &piece))))
+            summary.beginsWithHeader = true
+        }
+        if summary.hasEightBit, digest?.isWanted(for: piece) == true {
+            sevenBit = SevenBitContent(signing: piece, isWhole: isWhole)
+        }
+    }
+
+    /// Over SMTP a foreign author is accepted by default, because forwarders and mailing lists keep the original From.
+    private func authorize(
+        _ originators: Originators, user: String, _ senders: PermittedSenders
+    ) throws(Refusal) {
+        let isKey = purpose == .request && !followsSMTPAuthorRule
+        if isKey || pipeline.settings.foreignFrom == .reject {
+            let name = isKey ? "The key \(user)" : "The user \(user)"
+            if let reply = senders.rejection(of: originators, by: name) { throw Refusal(reply: reply) }
+        }
+        guard rewrite?.replacesAuthors(of: originators) != true else { return }
+        digest?.restrict(to: originators)
+        if let author = originators.authors.first(where: senders.isForeignDomain) {
+            digest = nil
+            pipeline.noteForeignAuthor(author, user: user)
+        }
+    }
+
+    private func finish(_ piece: inout [UInt8]) {
+        rewrite?.apply(to: &summary.headerFields, wanted: pipeline.headerFields)
+        if sevenBit != nil, var encoding = sevenBit.take() {
+            piece = encoding.append(piece[...]) + encoding.finish()
+            summary.hasEightBit = encoding.hasEightBit
+            summary.hasInternationalizedField = encoding.hasInternationalizedField
+        }
+        digest?.appendLast(piece)
+    }
+
+    private func read(_ extent: ContentSpool.Extent) async throws(Refusal) -> [UInt8] {
+        let spool = pipeline.spool
+        let result = await spool.thread.run { Result { () throws(FileError) in try spool.read(extent) } }
+        return try result.mapError { pipeline.refusal(for: $0) }.get()
+    }
+
+    /// Appends to the message's stream in the journal.
+    @discardableResult
+    private func send(_ piece: [UInt8]) async throws(Refusal) -> StreamID {
+        let node = pipeline.node
+        stream = stream ?? node.beginStream()
+        guard let stream else { throw Refusal(reply: node.admission() ?? .messageLost) }
+        for start in stride(from: 0, to: piece.count, by: Node.inlineLimit) {
+            let frame = piece.count > Node.inlineLimit ? Array(piece[start...].prefix(Node.inlineLimit)) : piece
+            guard await node.append(frame, to: stream) else { throw Refusal(reply: node.admission() ?? .messageLost) }
+        }
+        return stream
+    }
+}
+
+extension Pipeline {
+    fileprivate func refusal(for failure: FileError) -> ArrivingMessage.Refusal {
+        log.log("spool-failed", .error, [.init("reason", failure.description)])
+        return .init(
+            reply: failure.isDiskFull ? Reply(452, 4, 3, 1, "Disk space is low, try again later") : .messageLost)
+    }
+}
+
+extension Reply {
+    fileprivate static let messageLost = Reply(451, 4, 3, 0, "The message could not be written to disk; send it again")
+}

@@ -1,0 +1,97 @@
+internal import Glibc
+internal import Platform
+internal import Synchronization
+
+/// Temporary storage for large messages until their last byte has arrived: only then is it known whether they need repair,
+/// which can change their first lines.
+///
+/// All sessions share one unlinked file in the data directory, divided into slots, so a message costs no descriptor and a crash
+/// leaves nothing behind. Nothing is synced, since no message in it has been acknowledged. `write` and `read` block.
+final class ContentSpool: Sendable {
+    private static let largestSlot = 256 << 10
+    /// Slots are multiples of a block, so the file has no holes. On a file system mounted with `discard`, deleting a file with
+    /// 10,000 holes blocked the spool's thread for over 30 s.
+    private static let block = 4 << 10
+
+    struct Extent: Sendable {
+        fileprivate let offset: UInt64
+        fileprivate let slotSize: Int
+        let count: Int
+    }
+
+    private struct Slots {
+        var file: OpenFile?
+        /// The offsets of free slots, by their size.
+        var free: [Int: [UInt64]] = [:]
+        var used = 0
+        var end: UInt64 = 0
+    }
+
+    /// For reads and writes.
+    let thread = WorkThread("spool")
+    /// Repairs have their own thread, so that a long repair does not delay messages that need none.
+    let repairThread = WorkThread("repair")
+    fileprivate let directory: String
+    private var path: String { directory + "/incoming" }
+    private let slots = Mutex(Slots())
+
+    init(directory: String) { self.directory = directory }
+
+    /// The caller releases the extents, also after an error.
+    func write(_ bytes: [UInt8], to extents: inout [Extent]) throws(FileError) {
+        for start in stride(from: 0, to: bytes.count, by: Self.largestSlot) {
+            let piece = bytes[start...].prefix(Self.largestSlot)
+            let extent = allocate(piece.count)
+            extents.append(extent)
+            try file().write(piece, at: extent.offset)
+        }
+    }
+
+    func read(_ extent: Extent) throws(FileError) -> [UInt8] {
+        let bytes = try file().read(at: extent.offset, count: extent.count)
+        guard bytes.count == extent.count else { throw FileError("read", path, code: EIO) }
+        return bytes
+    }
+
+    /// Frees the extents' slots. When none is left in use, the file is closed, which frees its disk space.
+    func release(_ extents: [Extent]) {
+        guard !extents.isEmpty else { return }
+        thread.begin { [self] in
+            slots.withLock { slots in
+                for extent in extents { slots.free[extent.slotSize, default: []].append(extent.offset) }
+                slots.used -= extents.count
+                if slots.used == 0 { slots = Slots() }
+            }
+        }
+    }
+
+    /// Takes the smallest free slot that fits, or adds one at the end of the file.
+    private func allocate(_ count: Int) -> Extent {
+        let needed = (count + Self.block - 1) / Self.block * Self.block
+        return slots.withLock { slots in
+            slots.used += 1
+            for size in stride(from: needed, through: Self.largestSlot, by: Self.block) {
+                if let offset = slots.free[size]?.popLast() {
+                    return Extent(offset: offset, slotSize: size, count: count)
+                }
+            }
+            defer { slots.end += UInt64(needed) }
+            return Extent(offset: slots.end, slotSize: needed, count: count)
+        }
+    }
+
+    private func file() throws(FileError) -> OpenFile {
+        try slots.withLock { slots throws(FileError) in
+            if let file = slots.file { return file }
+            let file = try OpenFile(path, .create)
+            guard unlink(path) == 0 else { throw FileError("remove", path) }
+            slots.file = file
+            return file
+        }
+    }
+}
+
+extension Pipeline {
+    /// For temporary files.
+    package var spoolDirectory: String { spool.directory }
+}

@@ -1,0 +1,42 @@
+package import Configuration
+package import Node
+package import Primitives
+package import SMTP
+
+/// Submits SMTP mail through the sending API, as if it were an HTTP request. This applies to mail that is tracked, has `X-Baton-`
+/// options, or has providers' control headers such as `X-SMTPAPI` and comes from a user with `providerHeaders`.
+package protocol ControlHeaderHandler: Sendable {
+    /// The lower-case names of the providers' control header fields.
+    func fieldNames(isTracking: Bool) -> [[UInt8]]
+
+    /// Returns the id of the first copy; a test message gets a 250 without being queued.
+    ///
+    /// - Parameter isClientGone: Called after submission. If true, the client missed the reply, and a repeat counts as a retry.
+    func submit(_ mail: ControlledMail, isClientGone: @escaping @Sendable () -> Bool) async -> SubmissionAnswer
+}
+
+package struct ControlledMail: Sendable {
+    /// Not dot-stuffed. A large message is mapped from a file.
+    package var content: RequestBody
+    /// The header lies within this many bytes.
+    package var headerSize: Int
+    package var envelope: Envelope
+    /// Nil for a trusted client that did not log in.
+    package var user: User?
+    package var client: String
+    /// The session's `Received` field. Each copy sets its own id, recipient and time.
+    package var trace: ReceivedField
+    package var maximumSize: Int
+    /// The lower-case name of the field with the client's idempotency key; empty for none.
+    package var keyField: String
+
+    package init(
+        _ content: RequestBody, headerSize: Int, _ envelope: Envelope, by user: User?, client: String,
+        trace: ReceivedField,
+        maximumSize: Int, keyField: String
+    ) {
+        (self.content, self.envelope, self.user) = (content, envelope, user)
+        (self.headerSize, self.trace) = (headerSize, trace)
+        (self.client, self.maximumSize, self.keyField) = (client, maximumSize, keyField)
+    }
+}

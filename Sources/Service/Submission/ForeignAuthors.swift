@@ -1,0 +1,34 @@
+internal import EventLoop
+internal import Node
+internal import Primitives
+internal import SMTP
+
+/// The users who recently sent mail with a From outside their domains, for `status`.
+struct ForeignAuthors {
+    private static let reportedFor = Duration.hours(1)
+    /// `status` lists at most this many users; the log names all of them.
+    private static let maximumUsers = 20
+
+    private var latest: [(user: String, author: String, at: Instant)] = []
+
+    mutating func add(_ author: String, user: String, at now: Instant) {
+        latest = latest.filter { $0.user != user }.suffix(Self.maximumUsers - 1) + [(user, author, now)]
+    }
+
+    func problems(at now: Instant) -> [Problem] {
+        latest.filter { now - $0.at < Self.reportedFor }.map { user, author, _ in
+            Problem(
+                .foreignFrom, severity: .warning, subject: user,
+                summary: "user \(user) sent mail with From \(author), outside the domains of its senders",
+                effect: "such mail has no DKIM signature from Baton and may fail DMARC", baton: "relays it unsigned",
+                you: "add the domain to the user's senders, or set smtp.foreignFrom to \"reject\"")
+        }
+    }
+}
+
+extension Pipeline {
+    func noteForeignAuthor(_ author: Address, user: String) {
+        foreignAuthors.add(author.abbreviated, user: user, at: Clock.instant())
+        log.log("foreign-from", .info, [.init("user", user), .init("author", author.abbreviated)])
+    }
+}

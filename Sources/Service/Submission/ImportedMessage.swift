@@ -1,0 +1,83 @@
+internal import Journal
+internal import EventLoop
+internal import Node
+package import Primitives
+package import SMTP
+
+/// An unfinished message from another data directory (`baton journal import`) or from a backup.
+package struct ImportedMessage: Sendable {
+    /// The message's id at its source. A message that is imported twice is queued once.
+    package var id: String
+    /// Empty for the null reverse-path.
+    package var sender: String
+    package var recipients: [String]
+    package var user: String
+    /// With its header, as an `.eml` file.
+    package var content: [UInt8]
+    /// Why it is to be held; nil to deliver it at once.
+    package var holdReason: String?
+    /// Marks a held message as possibly delivered.
+    package var isUncertain = false
+    package var options = EnvelopeOptions()
+    /// As `StoredField.exported` returns them.
+    package var fields: [String] = []
+    /// Recorded in place of a client's address.
+    package var client = "import"
+    /// Its id in this cluster, if the caller has allotted one.
+    package var newID: MessageID?
+
+    package init(
+        id: String, sender: String, recipients: [String], user: String, content: [UInt8], holdReason: String?
+    ) {
+        self.id = id
+        self.sender = sender
+        self.recipients = recipients
+        self.user = user
+        self.content = content
+        self.holdReason = holdReason
+    }
+}
+
+package enum ImportOutcome: Sendable {
+    /// `isRepeat` means that the message was imported before, and was not queued again.
+    case queued(MessageID, isRepeat: Bool)
+    case refused(Reply)
+}
+
+extension Pipeline {
+    /// Queues the message unchanged: it was signed and given its header fields when it was first accepted.
+    package func submit(_ imported: ImportedMessage) async -> ImportOutcome {
+        if let refusal = node.admission() { return .refused(refusal) }
+        var envelope = Envelope(
+            reversePath: imported.sender.isEmpty ? nil : Address(parsed: Array(imported.sender.utf8)),
+            recipients: imported.recipients.map { Address(parsed: Array($0.utf8)) }, body: .eightBit)
+        envelope.options = imported.options
+        let collector = ContentCollector(maximumSize: settings.maximumMessageSize.bytes, headerFields: headerFields)
+        let message = ArrivingMessage(.imported, collector, envelope, in: self)
+        defer { message.release() }
+        await message.receive(imported.content)
+        message.endChunks()
+        let content: Submission.Content
+        do throws(ArrivingMessage.Refusal) {
+            content = try await message.end(envelope, user: imported.user)
+        } catch {
+            return .refused(error.reply)
+        }
+        envelope.smtputf8 = message.summary.hasInternationalizedField
+        let id = imported.newID ?? node.allotMessageID()
+        var summary = message.summary
+        summary.headerFields += StoredField.imported(imported.fields).filter {
+            node.recordsEvents || StoredField.events.values(in: [$0]).isEmpty
+        }
+        let incoming = IncomingMessage(
+            id: id, envelope: envelope, content: content, summary: summary,
+            fingerprint: Fingerprint(envelope, key: Array("import \(imported.id)".utf8), user: imported.user),
+            client: imported.client, user: imported.user,
+            hold: imported.holdReason.map { Submission.Hold(reason: $0, isUncertain: imported.isUncertain) },
+            origin: .import)
+        switch await incoming.submit(to: self, at: Clock.wall()) {
+        case .queued(let queued): return .queued(queued, isRepeat: queued != id)
+        case .refused(let reply): return .refused(reply)
+        }
+    }
+}

@@ -1,0 +1,123 @@
+internal import Crashes
+package import EventLoop
+package import Journal
+package import Node
+package import Primitives
+internal import Routing
+package import SMTP
+
+/// A complete message in the last steps of the pipeline: it is readdressed, counted against its user's quota, signed and enqueued.
+package struct IncomingMessage {
+    /// Decides which of the `recipients` settings apply.
+    package enum Origin { case client, report, `import` }
+
+    private let origin: Origin
+    private let submission: Submission
+    @Rare private var digest: MessageDigest?
+    private let quota: Quota?
+
+    /// - Parameters:
+    ///   - prefix: The `Received` field, and any missing fields that were added.
+    ///   - digest: The content's DKIM digest; nil if it is not to be signed.
+    ///   - user: The authenticated user, or empty.
+    ///   - quota: Nil if the user has no limits, or the message is already counted.
+    package init(
+        id: MessageID, envelope: Envelope, content: Submission.Content, prefix: [UInt8] = [],
+        summary: borrowing ContentSummary,
+        digest: MessageDigest? = nil, fingerprint: Fingerprint? = nil, client: String, helo: [UInt8] = [],
+        tls: String = "", user: String = "", quota: Quota? = nil, suppressedRecipients: [Address: Reply]? = nil,
+        hold: Submission.Hold? = nil, origin: Origin = .client
+    ) {
+        submission = Submission(
+            id: id, envelope: envelope, prefix: prefix, content: content, size: summary.size,
+            hasEightBit: summary.hasEightBit,
+            messageIDField: summary.messageID, headerFields: summary.headerFields, fingerprint: fingerprint,
+            clientAddress: client, helo: helo, user: user, tls: tls, author: summary.author,
+            suppressedRecipients: suppressedRecipients, hold: hold)
+        self.quota = quota
+        self.origin = origin
+        _digest = Rare(wrappedValue: digest)
+    }
+
+    /// Returns once the message is committed or rejected.
+    ///
+    /// - Parameter connection: The client's connection, which is watched for a disconnect before the reply.
+    package func submit(
+        to pipeline: Pipeline, at time: WallTime, from connection: Connection? = nil
+    ) async -> SubmissionAnswer {
+        let node = pipeline.node
+        injectTrap(at: "acceptance", ifNamedIn: submission.envelope.recipients.map(\.bytes))
+        var submission = submission
+        if pipeline.hasRecipientPolicy {
+            do {
+                submission = try await pipeline.readdressed(submission, from: origin)
+            } catch {
+                node.abort(submission.content)
+                return .refused(error.reply)
+            }
+        }
+        if let quota, let answer = await charge(quota, on: node) {
+            node.abort(submission.content)
+            return answer
+        }
+        return await node.submit(
+            _digest.isPresent ? signed(submission, by: pipeline.signer, at: time) : submission, from: connection)
+    }
+
+    /// The message as `submit` would enqueue it, for one that has no quota.
+    func prepared(in pipeline: Pipeline, at time: WallTime) async throws(RecipientPolicy.Refusal) -> Submission {
+        let addressed =
+            pipeline.hasRecipientPolicy ? try await pipeline.readdressed(submission, from: origin) : submission
+        return await signed(addressed, by: pipeline.signer, at: time)
+    }
+
+    private func signed(_ submission: Submission, by signer: Signer, at time: WallTime) async -> Submission {
+        guard let digest else { return submission }
+        return submission.replacing(prefix: await signer.signed(submission.prefix, digest, submission.id, at: time))
+    }
+
+    /// Returns the final answer if the message is a retry, which is not counted again, or exceeds the quota.
+    private func charge(_ quota: Quota, on node: any NodeGateway) async -> SubmissionAnswer? {
+        if let fingerprint = submission.fingerprint,
+            let original = await node.original(
+                of: fingerprint, submission.envelope, user: submission.user, client: submission.clientAddress)
+        {
+            return .queued(original)
+        }
+        return await quota.charge(recipients: submission.envelope.recipients.count, on: node).map { .refused($0) }
+    }
+}
+
+extension NodeGateway {
+    /// The accepted message of which this one is a retry, if any.
+    ///
+    /// It submits the message without its content. The node answers a retry without reading the content, and rejects
+    /// anything else.
+    func original(of fingerprint: Fingerprint, _ envelope: Envelope, user: String, client: String) async -> MessageID? {
+        // Stream 0 never exists, so the node cannot accept this as a new message.
+        let submission = Submission(
+            id: allotMessageID(), envelope: envelope, prefix: [], content: .streamed(StreamID(0)), size: 0,
+            hasEightBit: false, fingerprint: fingerprint, clientAddress: client, user: user)
+        guard case .queued(let id) = await submit(submission, from: nil) else { return nil }
+        return id
+    }
+
+    /// Discards what was already written of a message that is not accepted.
+    func abort(_ content: Submission.Content) {
+        if case .streamed(let stream) = content { abortStream(stream) }
+    }
+}
+
+extension ContentSummary {
+    /// Records the `Message-ID` that a message without one receives, so that searches find it.
+    package mutating func name(by trace: ReceivedField) {
+        if !hasMessageID { messageID = trace.messageID(of: MessageID(trace.id)) }
+    }
+}
+
+extension ReceivedField {
+    /// The generated Message-ID, as `appendPrefix` writes it.
+    func messageID(of id: MessageID) -> [UInt8] {
+        Array("<\(id)@".utf8) + messageIDDomain.map { $0 < 0x80 ? $0 : 0x5f } + [0x3e]
+    }
+}

@@ -1,0 +1,66 @@
+package import Crashes
+package import Authentication
+package import EventLoop
+package import Journal
+package import Node
+package import Primitives
+package import SMTP
+package import Tracking
+
+/// Everything that the pipeline and SMTP sessions need from the node. Their targets cannot import `Relay`, so there is no
+/// other way to reach it. Call it on the pipeline's loop.
+package protocol NodeGateway: AnyObject {
+    // Admission. Each method returns the rejection, or nil.
+    /// Whether the node can accept mail now.
+    func admission() -> Reply?
+    /// May be used on any thread.
+    var quarantine: QuarantinedItems { get }
+    func suspensionReply(forSender sender: Address?, user: String) -> Reply?
+    /// - Parameter stored: The result of looking up the address's `suppressionKeys`.
+    func blockedRecipientReply(for address: Address, stored: StoredSuppressions) -> Reply?
+    /// The two checks of `blockedRecipientReply` as separate calls, for HTTP requests, which cannot reject a single recipient.
+    func suspensionReply(to address: Address) -> Reply?
+    func suppression(of address: Address, stored: StoredSuppressions) -> Suppression?
+
+    // The suppression list on disk.
+    /// The store keys to look up for this address; nearly always none.
+    func suppressionKeys(of address: Address) -> [String]
+    func lookUpSuppressions(_ keys: [String]) async -> StoredSuppressions
+
+    // The queue.
+    func allotMessageID() -> MessageID
+    /// Starts writing a message that is too large for one frame; nil if the node cannot accept it now.
+    func beginStream() -> StreamID?
+    /// Appends a piece, and waits until there is room for the next one. Returns false if the stream was lost.
+    func append(_ piece: [UInt8], to stream: StreamID) async -> Bool
+    func abortStream(_ stream: StreamID)
+    /// Returns once the message is committed or rejected. Until then the node watches for `client` to disconnect.
+    func submit(_ submission: Submission, from client: Connection?) async -> SubmissionAnswer
+    /// The client missed the reply, so an identical message that follows is a retry.
+    func submitterGone(_ id: MessageID)
+
+    // Limits that are shared by the cluster.
+    /// Whether one more message fits, as far as this node knows.
+    func check(_ quota: Quota) -> HourlyUse.Taken
+    /// Counts messages against the quota, if they fit.
+    func charge(_ quota: Quota, messages: Int, recipients: Int) async -> HourlyUse.Taken
+    /// Connections and rates per client address.
+    func withClients<Result>(_ body: (inout ClientBook) -> Result) -> Result
+    func ban(of network: String) -> Ban?
+    func add(_ ban: Ban)
+
+    // Events and tracking, which need cluster version 2.
+    var recordsEvents: Bool { get }
+    /// Nil until the cluster is finalized; empty while its first key is being created or read.
+    var trackingKeys: TrackingKeys? { get }
+
+    // Delivery reports.
+    /// Whether the node sends delivery status notifications.
+    var sendsReports: Bool { get }
+    /// The domain of the tagged senders to which upstreams send reports; nil if none is configured.
+    var reportDomain: String? { get }
+    /// Nil if this is a valid tagged sender.
+    func reportAddressReply(for address: Address) -> Reply?
+    /// Records mail to a tagged sender as feedback. It is never relayed.
+    func receive(report content: [UInt8], _ envelope: Envelope) async -> Reply
+}

@@ -1,0 +1,128 @@
+package import Crashes
+package import Configuration
+package import EventLoop
+package import Logging
+package import Node
+package import Platform
+internal import Primitives
+internal import Routing
+package import SMTP
+internal import Synchronization
+internal import Tracking
+
+/// The path of every message into the queue, whether it arrives over SMTP, over HTTP or by import:
+///
+///     receive → repair → authorize → rewrite                 `ArrivingMessage`
+///     readdress → count against the quota → sign → enqueue   `IncomingMessage`
+///
+/// This object holds the settings and resources that all messages share.
+// Sendable: its state is confined to `loop`. Methods for other threads move there first.
+package final class Pipeline: @unchecked Sendable {
+    /// The memory for all arriving messages together, in bytes. Above it, each message may buffer only `minimumContentShare`.
+    private static let contentLimit = 128 << 20
+    private static let minimumContentShare = 8 << 10
+
+    package let node: any NodeGateway
+    package let loop: Loop
+    package let log: LogWriter
+    package let signer: Signer
+    package let quarantine: QuarantinedItems
+    let spool: ContentSpool
+    /// Composes large messages off the loop.
+    let composer: WorkThread
+
+    package private(set) var settings: Configuration.SMTP
+    package private(set) var rewrites: [Configuration.Rewrite] = []
+    private(set) var recipients = RecipientPolicy()
+    /// Checked for every message, so that relays without a policy pay nothing for it.
+    private(set) var hasRecipientPolicy = false
+    package private(set) var tracking = Configuration.Tracking()
+    /// Whether `tracking.url` is set, readable from other threads.
+    let isTrackingConfigured = Atomic(false)
+    // Header field names, in lower case.
+    /// Baton's own options in SMTP mail.
+    package static let optionFields = ["x-baton-track", "x-baton-list", "x-baton-tag", "x-baton-metadata"].map {
+        Array($0.utf8)
+    }
+    /// The field with the client's idempotency key; empty for none.
+    private(set) var keyField: [UInt8] = []
+    /// Fields that are removed from SMTP mail.
+    private(set) var removedFields: [[UInt8]] = []
+    /// Fields whose values are collected: those that routes match, the idempotency key, and options.
+    package private(set) var headerFields: [[UInt8]] = []
+
+    /// Nil until the sending API has started.
+    package var controlHeaders: (any ControlHeaderHandler)?
+    /// No new message is accepted; SMTP transactions in flight still finish.
+    package var isDraining = false
+    /// The buffer capacity of all arriving messages, in bytes. Atomic, because the pool's event loops update it too.
+    let contentInMemory = Atomic(0)
+    var foreignAuthors = ForeignAuthors()
+
+    package init(
+        _ configuration: Configuration, node: any NodeGateway, loop: Loop, log: LogWriter, composer: WorkThread
+    ) {
+        self.node = node
+        self.loop = loop
+        self.log = log
+        self.composer = composer
+        quarantine = node.quarantine
+        signer = Signer(log: log)
+        spool = ContentSpool(directory: configuration.node.dataDirectory)
+        settings = configuration.smtp
+        reload(configuration)
+    }
+
+    package func reload(_ configuration: Configuration) {
+        settings = configuration.smtp
+        rewrites = configuration.rewrites
+        recipients = configuration.recipients
+        hasRecipientPolicy = !recipients.isEmpty
+        tracking = configuration.tracking
+        isTrackingConfigured.store(tracking.url != nil, ordering: .relaxed)
+        keyField = Array(settings.idempotencyHeader.lowercased().utf8)
+        let key = keyField.isEmpty ? [] : [keyField]
+        headerFields = Route.headerFields(of: configuration.routes).map { Array($0.utf8) } + key + Pipeline.optionFields
+        removedFields = key + (settings.keepBcc ? [] : Recognition.blindCopies)
+    }
+
+    /// Ends its threads. Call it after the loop has stopped.
+    package func stop() {
+        spool.repairThread.stop()
+        spool.thread.stop()
+        signer.stop()
+    }
+
+    package var problems: [Problem] { foreignAuthors.problems(at: Clock.instant()) }
+
+    package func isTracked(user: String) -> Bool {
+        tracking.url != nil && tracking.defaults(for: user) != (false, false) && node.trackingKeys != nil
+    }
+
+    /// Whether arriving messages together use more memory than they should. For any thread.
+    package var isShortOfMemory: Bool { contentInMemory.load(ordering: .relaxed) > Pipeline.contentLimit }
+
+    /// How much of one message is kept in memory before it moves to the spool.
+    var contentShare: Int {
+        isShortOfMemory ? Pipeline.minimumContentShare : ArrivingMessage.spoolThreshold
+    }
+
+    /// Rejects envelope senders that can only be forged, since they would receive the bounces: those outside
+    /// `smtp.senderDomains`, and invalid addresses in the report domain.
+    package func senderDomainReply(for sender: Address) -> Reply? {
+        let domains = settings.senderDomains
+        if !domains.isEmpty,
+            !domains.contains(where: { $0.matches(sender.domain) || $0.matches(sender.withASCIIDomain.domain) })
+        {
+            return Reply(553, 5, 7, 1, "Senders of this domain are not accepted (smtp.senderDomains)")
+        }
+        guard let domain = node.reportDomain, domain.utf8.count == sender.domain.count, domain == sender.domainKey,
+            node.reportAddressReply(for: sender) != nil
+        else { return nil }
+        return Reply(553, 5, 7, 1, "This sender domain is reserved for the relay's own bounce addresses")
+    }
+}
+
+extension Reply {
+    package static let shuttingDown = Reply(421, 4, 3, 2, "Shutting down, try again later or use another server")
+}

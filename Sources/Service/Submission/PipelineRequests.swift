@@ -1,0 +1,284 @@
+internal import Authentication
+package import Configuration
+internal import EventLoop
+internal import Journal
+package import Node
+internal import Platform
+package import Primitives
+internal import Routing
+package import SMTP
+internal import Synchronization
+package import Tracking
+
+package struct RequestedMailAnswer: Sendable {
+    package var answer: SubmissionAnswer
+    package var messageID = ""
+    /// The recipients on the suppression list, in order.
+    package var suppressed: [Address] = []
+    /// A producer's message that passed all checks. It is not queued yet.
+    package var produced: Submission?
+}
+
+/// The result of the checks that an SMTP session makes at MAIL and RCPT.
+package struct EnvelopeCheck: Sendable {
+    package var refusal: Reply?
+    /// In the order of the envelope.
+    package var suppressed: [(address: Address, reply: Reply)] = []
+}
+
+package struct TrackingContext: Sendable {
+    package var url: String
+    package var keys: TrackingKeys
+    package var settings: Configuration.Tracking
+}
+
+/// The entry points for mail submitted over HTTP. They can be called from any thread.
+extension Pipeline {
+    /// What would happen to the message now. Nothing is queued or counted.
+    package func preview(_ mail: RequestedMail) async -> EnvelopeCheck { await loop.perform { await self.check(mail) } }
+
+    /// For a request whose messages are accepted all or none. Checks them and counts them against their key's quota.
+    ///
+    /// - Returns: The rejection, and how long it takes until the quota has room for all messages.
+    package func admit(_ mails: inout [RequestedMail]) async -> (refusal: Reply, delay: Duration?)? {
+        let rejection: (Reply, Duration?)?
+        (mails, rejection) = await loop.perform { [mails] in await self.checkAndCount(mails) }
+        return rejection
+    }
+
+    /// Returns once the message is committed or rejected.
+    package func submit(_ mail: RequestedMail) async -> RequestedMailAnswer {
+        let first = mail.next() ?? []
+        return await loop.perform { await self.receive(mail, startingWith: first) }
+    }
+
+    /// Processes a producer's messages without enqueuing them, and stops after the first temporary rejection.
+    package func prepare(_ mails: [RequestedMail]) async -> [RequestedMailAnswer] {
+        await loop.perform {
+            var answers: [RequestedMailAnswer] = []
+            for mail in mails {
+                answers.append(await self.receive(mail, startingWith: mail.next() ?? []))
+                if case .refused(let reply) = answers.last?.answer, reply.isTransient { break }
+            }
+            return answers
+        }
+    }
+
+    package func allotMessageIDs(_ count: Int) async -> [MessageID] {
+        await loop.perform { (0..<count).map { _ in self.node.allotMessageID() } }
+    }
+
+    package func allotMessageID() async -> MessageID { await loop.perform { self.node.allotMessageID() } }
+
+    /// Nil unless tracking is configured and the cluster is finalized.
+    package func trackingContext() async -> TrackingContext? {
+        // Most clusters do not track, and their requests need not wait for the loop.
+        guard isTrackingConfigured.load(ordering: .relaxed) else { return nil }
+        return await loop.perform {
+            guard let url = self.tracking.url, let keys = self.node.trackingKeys else { return nil }
+            return TrackingContext(url: url, keys: keys, settings: self.tracking)
+        }
+    }
+
+    /// How long until the key's quota allows another message; nil if it does now.
+    package func quotaDelay(of key: SendingKey) async -> Duration? {
+        await loop.perform {
+            guard let quota = key.quota, case .wait(let time) = self.node.check(quota) else { return nil }
+            return time
+        }
+    }
+
+    /// The client did not learn that these messages were accepted, so an identical request is a retry.
+    package func responseWasLost(for messages: [MessageID]) async {
+        await loop.perform { for id in messages { self.node.submitterGone(id) } }
+    }
+
+    // MARK: On the loop
+
+    private func check(_ mail: RequestedMail) async -> EnvelopeCheck {
+        if mail.original != nil { return EnvelopeCheck() }
+        let keys = mail.envelope.recipients.prefix(settings.maximumRecipients).flatMap { node.suppressionKeys(of: $0) }
+        let stored = keys.isEmpty ? StoredSuppressions() : await node.lookUpSuppressions(keys)
+        var result = EnvelopeCheck(refusal: refusal(of: mail))
+        guard result.refusal == nil else { return result }
+        for address in mail.envelope.recipients {
+            guard let entry = node.suppression(of: address, stored: stored),
+                !(mail.bypassed.contains(entry.cause) && entry.isCaused(by: mail.key.name)),
+                !(entry.isAutomatic && isReplaced(address))
+            else { continue }
+            result.suppressed.append((address, entry.refusal(for: mail.key.name)))
+        }
+        if mail.needsUnsuppressedRecipient, result.suppressed.count == mail.envelope.recipients.count {
+            result.refusal = result.suppressed.first?.reply
+        }
+        return result
+    }
+
+    private func refusal(of mail: RequestedMail) -> Reply? {
+        if isDraining { return .shuttingDown }
+        if let refusal = node.admission() { return refusal }
+        let (sender, senders) = (mail.envelope.reversePath, PermittedSenders(mail.key.senders))
+        if let sender, !senders.contains(sender) {
+            return Reply(553, 5, 7, 1, "The key \(mail.key.name) may not send as \(sender.description.printableASCII)")
+        }
+        if !mail.followsSMTPAuthorRule,
+            let refusal = senders.rejection(of: mail.originators, by: "The key \(mail.key.name)")
+        {
+            return refusal
+        }
+        if let sender, let refusal = senderDomainReply(for: sender) { return refusal }
+        if let refusal = node.suspensionReply(forSender: sender, user: mail.key.name) { return refusal }
+        if let refusal = mail.pendingQuota?.check(on: node) { return refusal }
+        guard mail.envelope.recipients.count <= settings.maximumRecipients else {
+            return Reply(550, 5, 5, 3, "A message can have at most \(settings.maximumRecipients) recipients")
+        }
+        for recipient in mail.envelope.recipients {
+            if let refusal = node.suspensionReply(to: recipient) ?? policyReply(for: recipient) { return refusal }
+        }
+        let (now, longest) = (Clock.wall(), settings.maximumHold ?? .zero)
+        guard let release = mail.envelope.options.release(accepted: now), release > now + longest else { return nil }
+        return Reply(501, 5, 5, 4, "Mail can be scheduled at most \(longest.short) ahead (smtp.maximumHold)")
+    }
+
+    /// Marks a retry, so that it is not charged to the quota twice. Without a quota, the node detects the retry at submission.
+    private func markingRetry(_ mail: RequestedMail) async -> RequestedMail {
+        guard mail.pendingQuota != nil, let fingerprint = mail.fingerprint else { return mail }
+        var mail = mail
+        mail.original = await node.original(
+            of: fingerprint, mail.envelope, user: mail.key.name, client: mail.client)
+        mail.isCounted = mail.original != nil
+        return mail
+    }
+
+    private func checkAndCount(_ mails: [RequestedMail]) async -> ([RequestedMail], (Reply, Duration?)?) {
+        var mails = mails
+        for index in mails.indices {
+            mails[index] = await markingRetry(mails[index])
+            if let refusal = await check(mails[index]).refusal { return (mails, (refusal, nil)) }
+        }
+        let new = mails.filter { !$0.isCounted }
+        let recipients = new.reduce(0) { $0 + $1.envelope.recipients.count }
+        if let quota = new.first?.key.quota {
+            let result = await node.charge(quota, messages: new.count, recipients: recipients)
+            let delay: Duration? = if case .wait(let time) = result { time } else { nil }
+            if let refusal = quota.reply(result, recipients: recipients) { return (mails, (refusal, delay)) }
+        }
+        for index in mails.indices { mails[index].isCounted = true }
+        return (mails, nil)
+    }
+
+    private func receive(_ mail: RequestedMail, startingWith first: [UInt8]) async -> RequestedMailAnswer {
+        let mail = await markingRetry(mail)
+        let checked = await check(mail)
+        var answer =
+            if let refusal = checked.refusal {
+                RequestedMailAnswer(answer: .refused(refusal))
+            } else {
+                await receive(
+                    mail, startingWith: first, suppressed: Dictionary(checked.suppressed.map { ($0, $1) }) { $1 })
+            }
+        answer.suppressed = checked.suppressed.map(\.address)
+        return answer
+    }
+
+    private func receive(
+        _ mail: RequestedMail, startingWith first: [UInt8], suppressed: [Address: Reply]
+    ) async -> RequestedMailAnswer {
+        let envelope = mail.envelope
+        let rewrite = rewrites.matching(
+            user: mail.key.name, sender: envelope.reversePath, client: mail.client, recipients: envelope.recipients)
+        let collector = ContentCollector(
+            maximumSize: settings.maximumMessageSize.bytes, headerFields: headerFields, malformed: .repair)
+        let message = ArrivingMessage(
+            .request, collector, envelope, in: self, rewrite: rewrite,
+            removing: mail.removedFields.map { Array($0.utf8) })
+        (message.followsSMTPAuthorRule, message.staysInMemory) = (mail.followsSMTPAuthorRule, mail.isProduced)
+        defer { message.release() }
+        var piece = first
+        while !piece.isEmpty {
+            await message.receive(piece)
+            // A short first piece is the whole message.
+            piece = first.count < ArrivingMessage.slice ? [] : await composer.run(mail.next) ?? []
+        }
+        message.endChunks()
+        do throws(ArrivingMessage.Refusal) {
+            // A trusted client that did not log in has no name.
+            let senders = mail.key.name.isEmpty ? nil : PermittedSenders(mail.key.senders)
+            let content = try await message.end(envelope, user: mail.key.name, senders: senders)
+            return await enqueue(
+                mail, message, content, rewrittenSender: rewrite?.envelopeSender, suppressed: suppressed)
+        } catch {
+            return RequestedMailAnswer(answer: .refused(error.reply))
+        }
+    }
+
+    private func enqueue(
+        _ mail: RequestedMail, _ message: ArrivingMessage, _ content: Submission.Content, rewrittenSender: Address?,
+        suppressed: [Address: Reply]
+    ) async -> RequestedMailAnswer {
+        let client = RequestingClient(mail.socket)
+        defer { client?.release() }
+        // Reject the message if the client has disconnected, because it may already have sent a retry.
+        if let refusal = client?.isGone == true
+            ? .clientGone : await mail.pendingQuota?.charge(recipients: mail.envelope.recipients.count, on: node)
+        {
+            node.abort(content)
+            return RequestedMailAnswer(answer: .refused(refusal))
+        }
+        var (summary, envelope) = (message.summary, mail.envelope)
+        envelope.smtputf8 = summary.hasInternationalizedField
+        let id = mail.id ?? node.allotMessageID()
+        var trace = ReceivedField(
+            application: mail.key.name, client: mail.client, hostname: settings.hostname, envelope: envelope,
+            id: id.ulid, time: Clock.wall())
+        if var session = mail.trace {
+            (session.id, session.recipient, session.time) = (trace.id, trace.recipient, trace.time)
+            session.messageIDDomain = trace.messageIDDomain
+            trace = session
+        }
+        if let rewrittenSender { envelope.reversePath = envelope.reversePath.map(rewrittenSender.completed) }
+        summary.headerFields += mail.stored.filter { $0.field != .events || node.recordsEvents }.map {
+            $0.field.with($0.value)
+        }
+        var prefix: [UInt8] = []
+        trace.appendPrefix(for: summary, to: &prefix)
+        summary.name(by: trace)
+        let answer: SubmissionAnswer
+        if let original = mail.original {
+            node.abort(content)
+            answer = .queued(original)
+        } else {
+            client?.watch(on: loop) { [node] in node.submitterGone(id) }
+            let incoming = IncomingMessage(
+                id: id, envelope: envelope, content: content, prefix: prefix, summary: summary, digest: message.digest,
+                fingerprint: mail.fingerprint, client: mail.client, helo: mail.trace?.hello ?? [],
+                tls: mail.trace?.tls.map { String(decoding: $0.version, as: UTF8.self) } ?? "", user: mail.key.name,
+                suppressedRecipients: suppressed
+            )
+            if mail.isProduced {
+                do {
+                    return RequestedMailAnswer(
+                        answer: .queued(id), produced: try await incoming.prepared(in: self, at: trace.time))
+                } catch {
+                    return RequestedMailAnswer(answer: .refused(error.reply))
+                }
+            }
+            answer = await incoming.submit(to: self, at: trace.time)
+        }
+        // A retry reports the original's generated Message-ID.
+        if !message.summary.hasMessageID, case .queued(let accepted) = answer {
+            summary.messageID = trace.messageID(of: accepted)
+        }
+        return RequestedMailAnswer(answer: answer, messageID: String(decoding: summary.messageID, as: UTF8.self))
+    }
+}
+
+extension Suppression {
+    /// Omits the reason if it may be another user's bounce, or an operator's note.
+    func refusal(for user: String) -> Reply { user.isEmpty || isCaused(by: user) ? refusal : .suppressed }
+}
+
+extension Reply {
+    fileprivate static let suppressed = Reply(550, 5, 1, 1, "This address is on the suppression list")
+    fileprivate static let clientGone = Reply(421, 4, 4, 2, "The client disconnected")
+}

@@ -1,0 +1,59 @@
+internal import Journal
+internal import Node
+internal import Primitives
+internal import SMTP
+
+/// Computes the fingerprint that identifies a client's retry of a message. It also removes what recipients must not see
+/// from the header: the idempotency key (`smtp.idempotencyHeader`), `Bcc`, and an mbox separator.
+struct Recognition {
+    static let blindCopies = [Array("bcc".utf8), Array("resent-bcc".utf8)]
+
+    /// The name of the idempotency key's field, in lower case; empty for none.
+    private let keyField: [UInt8]
+    /// The lower-case names of the fields to remove.
+    private let removed: [[UInt8]]
+    /// Whether `removed` includes fields whose presence `ContentSummary` does not report.
+    private let hasUnreportedFields: Bool
+    private var checksum = CRC32C()
+    private var hasBegun = false
+
+    init(keyField: [UInt8], removing names: [[UInt8]], and others: [[UInt8]] = []) {
+        self.keyField = keyField
+        removed = others.isEmpty ? names : names + others
+        hasUnreportedFields = !others.isEmpty
+    }
+
+    /// Processes a long message's next piece before it is journaled. The first piece contains the whole header.
+    mutating func consume(_ piece: inout [UInt8]) {
+        if !hasBegun { HeaderSection.remove(removed, fromStuffed: &piece) }
+        hasBegun = true
+        checksum.update(piece.span.bytes)
+    }
+
+    /// Processes the whole of a short message, or the rest of a long one.
+    ///
+    /// - Returns: Nil if a retry could not be distinguished from a new message with the same content.
+    mutating func finish(
+        _ content: inout [UInt8], _ envelope: Envelope, _ summary: inout ContentSummary, user: String
+    ) -> Fingerprint? {
+        let key = takeKey(&summary)
+        if !hasBegun, key != nil || summary.hasBlindCopies || summary.hasMboxSeparator || hasUnreportedFields {
+            HeaderSection.remove(removed, fromStuffed: &content)
+        }
+        if let key, !key.isEmpty { return Fingerprint(envelope, key: key, user: user) }
+        guard !summary.messageID.isEmpty, summary.hasDate else { return nil }
+        checksum.update(content.span.bytes)
+        return Fingerprint(envelope, messageID: summary.messageID, size: summary.size, checksum: checksum.value)
+    }
+
+    /// Removes the idempotency key from the summary's fields, and returns its value.
+    private func takeKey(_ summary: inout ContentSummary) -> [UInt8]? {
+        guard !keyField.isEmpty, !summary.headerFields.isEmpty else { return nil }
+        func isKey(_ field: [UInt8]) -> Bool {
+            field.starts(with: keyField) && field.dropFirst(keyField.count).first == 0x3a
+        }
+        guard let field = summary.headerFields.first(where: isKey) else { return nil }
+        summary.headerFields.removeAll(where: isKey)
+        return Array(field.dropFirst(keyField.count + 1))
+    }
+}

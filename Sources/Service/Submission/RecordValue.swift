@@ -1,0 +1,31 @@
+package import Cluster
+internal import FoundationEssentials
+
+package protocol RecordValue: Codable, Sendable {
+    /// The first part of its records' keys.
+    static var kind: String { get }
+    /// The rest of its record's key.
+    var recordName: String { get }
+}
+
+extension RecordValue {
+    package static var prefix: String { kind + "/" }
+
+    /// Nil for a record that this version does not understand.
+    package init?(_ record: ClusterRecord) {
+        guard let value = try? JSONDecoder().decode(Self.self, from: Data(record.value)),
+            record.key == Self.prefix + value.recordName
+        else { return nil }
+        self = value
+    }
+
+    package var write: RecordWrite {
+        do {
+            return RecordWrite(key: Self.prefix + recordName, value: Array(try JSONEncoder().encode(self)))
+        } catch {
+            preconditionFailure("strings and integers can always be encoded: \(error)")
+        }
+    }
+
+    package var removal: RecordWrite { RecordWrite(key: Self.prefix + recordName, value: nil) }
+}

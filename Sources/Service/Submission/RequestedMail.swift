@@ -1,0 +1,71 @@
+package import Journal
+package import Node
+package import Primitives
+package import SMTP
+
+/// A message that an application submitted over HTTP.
+package struct RequestedMail: Sendable {
+    /// How a retry is recognised (`protocol.md`, 'Repeated messages').
+    package enum Identity: Sendable {
+        /// The client's key. The request's digest is compared too, so that a reused key does not match a different message.
+        case idempotencyKey([UInt8], digest: [UInt8])
+        /// The digest of the request. It matches only if the first response may have been lost.
+        case digest([UInt8])
+        /// From a producer such as a broadcast, whose stored position prevents duplicates. The pipeline returns it unqueued.
+        case produced
+    }
+
+    package var envelope: Envelope
+    package var key: SendingKey
+    /// The From and Sender addresses, for rejecting a request before any message is queued. The final header is checked again.
+    package var originators: Originators
+    package var client: String
+    package var identity: Identity
+    /// Facts that are stored with the message but not sent.
+    package var stored: [(field: StoredField, value: String)] = []
+    /// The message's id, if it was allocated in advance because the content contains it.
+    package var id: MessageID?
+    /// The lower-case names of header fields to remove.
+    package var removedFields: [String] = []
+    /// Suppressions with these causes are ignored, if this key's mail caused them.
+    package var bypassed: Set<Suppression.Cause> = []
+    /// Rejects the message if all recipients are suppressed. Otherwise it is accepted, and they bounce.
+    package var needsUnsuppressedRecipient = false
+    /// For mail that arrived over SMTP: the session's `Received` field.
+    package var trace: ReceivedField?
+    /// For mail from SMTP: `smtp.foreignFrom` decides about an author that the user may not send as.
+    package var followsSMTPAuthorRule = false
+    /// The client's socket, which stays open until the response; nil if no client is waiting.
+    package var socket: Int32?
+    /// Returns the next piece of the message; nil at its end.
+    package var next: @Sendable () -> [UInt8]?
+    /// Whether the key's quota was already charged, either for the whole request or for the `original` of this retry.
+    var isCounted = false
+    /// The accepted message of which this is a retry. Looked up only for keys with a quota.
+    var original: MessageID?
+
+    package init(
+        _ envelope: Envelope, key: SendingKey, originators: Originators, client: String, identity: Identity,
+        next: @escaping @Sendable () -> [UInt8]?
+    ) {
+        self.envelope = envelope
+        self.key = key
+        self.originators = originators
+        self.client = client
+        self.identity = identity
+        self.next = next
+    }
+
+    /// The quota that it still has to be counted against.
+    var pendingQuota: Quota? { isCounted ? nil : key.quota }
+
+    var isProduced: Bool { if case .produced = identity { true } else { false } }
+
+    var fingerprint: Fingerprint? {
+        switch identity {
+        case .idempotencyKey(let name, let digest): Fingerprint(envelope, key: name + digest, user: key.name)
+        case .digest(let digest): Fingerprint(envelope, messageID: digest, size: 0, checksum: 0)
+        case .produced: nil
+        }
+    }
+}

@@ -1,0 +1,91 @@
+internal import Authentication
+internal import Node
+package import Primitives
+internal import Routing
+internal import Synchronization
+
+/// An API key for sending over HTTP: the cluster record `key/NAME`. Routes, limits and rules treat its name as a user
+/// name.
+package struct SendingKey: RecordValue, Hashable {
+    package static let kind = "key"
+    package static let maximumCount = 10_000
+
+    package var name: String
+    /// SHA-256 of the key, in hexadecimal digits.
+    package var hash: String
+    /// The public name by which clients of Amazon SES refer to it; nil for keys of other clients.
+    package var accessKeyID: String?
+    /// The key in clear text, which is needed to verify SES request signatures. Set only with `accessKeyID`.
+    package var secret: String?
+    /// As in the users' file: addresses, domains, or patterns of either.
+    package var senders: [String]
+    package var messagesPerHour: Int?
+    package var recipientsPerHour: Int?
+    /// `low`, `normal` or `high`; nil leaves the priority to each request.
+    package var priority: String?
+    package var by: String
+    /// When the key was created.
+    package var at: String
+
+    package init(name: String, secret: String, accessKeyID: String?, senders: [String], by: String, at: WallTime) {
+        self.name = name
+        hash = SendingKey.hash(Array(secret.utf8))
+        self.accessKeyID = accessKeyID
+        self.secret = accessKeyID == nil ? nil : secret
+        self.senders = senders
+        self.by = by
+        self.at = at.rfc3339
+    }
+
+    package var recordName: String { name }
+
+    /// The priority of a message that is sent with this key. A request may lower the key's priority, but not raise it.
+    package func priority(requested: Int8?) -> Int8? {
+        guard let own = priority.flatMap({ Route.Priority(rawValue: $0) })?.level else { return requested }
+        return min(own, requested ?? own)
+    }
+
+    var quota: Quota? { Quota(user: name, HourlyUse.Limits(messages: messagesPerHour, recipients: recipientsPerHour)) }
+
+    fileprivate static func hash(_ secret: [UInt8]) -> String { hexadecimal(SHA256.hash(secret)) }
+}
+
+/// The current API keys. Looked up for each request, from any thread.
+package final class SendingKeys: Sendable {
+    private struct Table {
+        /// Keyed by hash, so the time of a lookup reveals nothing about a key.
+        var byHash: [String: SendingKey] = [:]
+        var byID: [String: SendingKey] = [:]
+        var byName: [String: SendingKey] = [:]
+        var hasLimits = false
+    }
+
+    private let table = Mutex(Table())
+
+    package init() {}
+
+    package func key(secret: [UInt8]) -> SendingKey? {
+        let hash = SendingKey.hash(secret)
+        return table.withLock { $0.byHash[hash] }
+    }
+
+    package func key(id: String) -> SendingKey? { table.withLock { $0.byID[id] } }
+
+    package func key(named name: String) -> SendingKey? { table.withLock { $0.byName[name] } }
+
+    package func has(name: String) -> Bool { table.withLock { $0.byName[name] != nil } }
+
+    package var hasLimits: Bool { table.withLock { $0.hasLimits } }
+
+    package func replace(with keys: [SendingKey]) {
+        var new = Table()
+        for key in keys {
+            new.byHash[key.hash] = key
+            new.byName[key.name] = key
+            if let id = key.accessKeyID { new.byID[id] = key }
+            if key.quota != nil { new.hasLimits = true }
+        }
+        let table = new
+        self.table.withLock { $0 = table }
+    }
+}

@@ -1,0 +1,41 @@
+internal import Logging
+internal import Platform
+internal import Primitives
+package import SMTP
+
+/// Signs mail with DKIM, on its own threads, because a signature takes longer than everything else that a message needs.
+///
+/// Confined to the loop. Each session has at most one signature pending.
+package final class Signer {
+    /// Messages in flight keep the keys that they started with.
+    package var keys = DomainKeys()
+    /// One per core, started with the first signature.
+    private var threads: [WorkThread] = []
+    private var turn = 0
+    private let log: LogWriter
+
+    init(log: LogWriter) { self.log = log }
+
+    /// A digest for a new message; nil if no keys are configured.
+    package var digest: MessageDigest? { keys.isEmpty ? nil : MessageDigest(keys) }
+
+    /// Prepends the signatures to a message's prefix. Returns it unchanged if the author's domain has no key.
+    func signed(_ prefix: [UInt8], _ digest: MessageDigest, _ id: MessageID, at time: WallTime) async -> [UInt8] {
+        if threads.isEmpty { threads = (0..<processorCount).map { _ in WorkThread("signer") } }
+        turn = (turn + 1) % threads.count
+        return await threads[turn].run { [log] in
+            switch digest.end(behind: prefix) {
+            case .signable(let message): return message.signatures(at: time) + prefix
+            case .unsignable(let reason):
+                log.log("unsigned", .warning, [.init("id", id.description), .init("reason", reason.description)])
+            case .noKey: break
+            }
+            return prefix
+        }
+    }
+
+    /// Call it after the loop has stopped.
+    func stop() {
+        for thread in threads { thread.stop() }
+    }
+}

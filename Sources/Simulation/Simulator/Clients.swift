@@ -1,0 +1,276 @@
+import Journal
+import Node
+import Primitives
+import SMTP
+
+/// A client with one message. It tries random nodes, as if behind a load balancer, until one replies 250.
+final class ClientMessage {
+    let token: Int
+    let sender: [UInt8]?
+    let recipients: [[UInt8]]
+    let size: Int
+    let isEightBit: Bool
+    var triesLeft: Int
+    var options = EnvelopeOptions()
+    /// Whether the client resends the message after its connection broke following the final dot.
+    var repeats = false
+    /// Whether the message has a Message-ID and a Date, by which nodes recognise a repeat.
+    var isNamed = false
+    /// Whether the message has an idempotency key, by which nodes always recognise a repeat.
+    var hasKey = false
+    /// Whether it sometimes arrives in pieces, like a large message.
+    var mayStream = true
+    /// The message id that each submission was given.
+    var ids: [MessageID] = []
+
+    init(token: Int, sender: [UInt8]?, recipients: [[UInt8]], size: Int, isEightBit: Bool, tries: Int) {
+        self.token = token
+        self.sender = sender
+        self.recipients = recipients
+        self.size = size
+        self.isEightBit = isEightBit
+        triesLeft = tries
+    }
+}
+
+enum Client {
+    /// A submission that waits for a node's reply.
+    struct Attempt {
+        var id: MessageID
+        var letter: ClientMessage
+    }
+}
+
+/// Simulated clients: the messages that they submit, and checks of the replies.
+extension Simulation {
+    func scheduleClients() {
+        for _ in 0..<plan.messages {
+            scheduler.after(random.duration(.zero...plan.duration)) { [unowned self] in submitSomething() }
+        }
+    }
+
+    func submitSomething() {
+        nextToken += 1
+        let token = nextToken
+        let sender = random.chance(0.12) ? nil : Array("s\(token)@example.com".utf8)
+        var recipients: [[UInt8]] = []
+        for number in 0..<random.number(1...max(1, random.pick([1, 1, plan.mostRecipients]))) {
+            let kind = random.chance(plan.deadRecipients) ? "dead" : random.chance(0.02) ? "späße" : "r"
+            let suffix = plan.reusesAddresses ? 0 : token
+            recipients.append(Array("\(kind)\(number).\(suffix)@d\(number % 3).example.net".utf8))
+        }
+        let letter = ClientMessage(
+            token: token, sender: sender, recipients: recipients, size: random.number(0...plan.largestContent),
+            isEightBit: random.chance(0.2), tries: machines.count == 1 ? 1 : 6)
+        letter.repeats = plan.clientsRepeat
+        if plan.hasOptions { letter.options = options(token, recipients.count) }
+        letter.isNamed = random.chance(0.7)
+        letter.hasKey = letter.isNamed && plan.hasKeys
+        totals.letters += 1
+        if letter.isNamed { namedLetters.append(letter) }
+        submit(letter)
+    }
+
+    /// Random ESMTP parameters for a message; often none.
+    private func options(_ token: Int, _ recipients: Int) -> EnvelopeOptions {
+        var random = SeededRandom(seed: plan.seed &* 7919 &+ UInt64(token))
+        var options = EnvelopeOptions()
+        guard random.chance(0.7) else { return options }
+        if random.chance(0.3) { options.returned = random.chance(0.5) ? .whole : .header }
+        if random.chance(0.3) { options.envelopeID = Array("E\(token)".utf8) }
+        if random.chance(0.2) { options.priority = Int8(random.number(-9...9)) }
+        if random.chance(0.1) { options.tls = .required }
+        if random.chance(0.2) {
+            let longest = min(plan.duration, plan.longestSettling / 3)
+            options.hold = .interval(UInt32(random.number(1...max(1, Int(longest.inSeconds)))))
+        }
+        for index in 0..<recipients where random.chance(0.5) {
+            options.set(RecipientOptions(notify: .init(rawValue: UInt8(random.number(0...7)))), of: index)
+        }
+        return options
+    }
+
+    /// Submits the message to a randomly chosen live node.
+    func submit(_ letter: ClientMessage) {
+        letter.triesLeft -= 1
+        let candidates = machines.filter(\.isLive)
+        guard !candidates.isEmpty else { return refused(letter) }
+        submit(letter, to: random.pick(candidates))
+    }
+
+    private func refused(_ letter: ClientMessage) {
+        totals.refused += 1
+        guard letter.triesLeft > 0 else { return }
+        scheduler.after(random.duration(acrossOrdersOf: plan.clientsWait)) { [unowned self] in
+            submit(letter)
+        }
+    }
+
+    /// Handles a connection that broke before the client got its reply.
+    func connectionBroke(_ letter: ClientMessage) {
+        totals.unanswered += 1
+        if letter.repeats { refused(letter) }
+    }
+
+    /// Submits the message to this node. Returns its id, or nil if the node did not admit it.
+    @discardableResult
+    func submit(_ letter: ClientMessage, to machine: Machine) -> MessageID? {
+        totals.submitted += 1
+        let now = machine.now(scheduler.now)
+        guard machine.isLive else {
+            refused(letter)
+            return nil
+        }
+        if let refusal = machine.node?.admission(at: now) {
+            say("client \(letter.token) is refused by \(machine.name): \(refusal)")
+            if refusal.code < 400 || refusal.code >= 500 { fail("admission says \(refusal)") }
+            refused(letter)
+            return nil
+        }
+        guard let id = machine.node?.allotMessageID(at: now) else { return nil }
+        if oracle.messages[id] != nil { fail("message id \(id) is given twice") }
+        let content = Simulation.content(token: letter.token, size: letter.size, isEightBit: letter.isEightBit)
+        let prefix = Array("Received: by relay.example.com id \(id)\r\n".utf8)
+        var envelope = Envelope(
+            reversePath: letter.sender.map { Address(parsed: $0) }, body: letter.isEightBit ? .eightBit : .sevenBit)
+        envelope.recipients = letter.recipients.map { Address(parsed: $0) }
+        envelope.smtputf8 = envelope.recipients.contains { $0.isInternationalized }
+        envelope.options = letter.options
+        let size = UInt64(content.count)
+        var fingerprint: Fingerprint?
+        if letter.hasKey {
+            fingerprint = Fingerprint(envelope, key: Array("\(letter.token)".utf8), user: "")
+        } else if letter.isNamed {
+            fingerprint = Fingerprint(
+                envelope, messageID: Array("<\(letter.token)@example.com>".utf8), size: size, checksum: 0)
+        }
+        let submission = Submission(
+            id: id, envelope: envelope, prefix: prefix, content: .inline(content), size: size,
+            hasEightBit: letter.isEightBit, headerFields: plan.collectsEvents ? [StoredField.events.with("")] : [],
+            fingerprint: fingerprint, clientAddress: "192.0.2.7", helo: Array("client.example".utf8))
+        letter.ids.append(id)
+        oracle.add(
+            TrackedMessage(
+                id: id, reversePath: letter.sender, recipients: letter.recipients, content: prefix + content,
+                isEightBit: letter.isEightBit, isInternationalized: envelope.smtputf8, options: letter.options,
+                submitted: scheduler.now))
+        if content.count > Node.inlineLimit || random.chance(0.2) && letter.mayStream {
+            stream(Arriving(submission: submission, content: content, letter: letter, machine: machine))
+        } else {
+            handIn(submission, letter, machine)
+        }
+        return id
+    }
+
+    static func content(token: Int, size: Int, isEightBit: Bool) -> [UInt8] {
+        var content = Array("Subject: \(token)\r\nX-Token: \(token)\r\n\r\n".utf8)
+        if isEightBit { content += Array("Grüße\r\n".utf8) }
+        var line = 0
+        while content.count < size {
+            line += 1
+            if line % 7 == 0 { content.append(contentsOf: [0x2e, 0x2e]) }
+            content += Array("line \(line) of message \(token) ".utf8)
+            content.append(contentsOf: repeatElement(UInt8(0x61 + line % 26), count: min(size, 900) / (1 + line % 5)))
+            content.append(contentsOf: [0x0d, 0x0a])
+        }
+        return content
+    }
+
+    private func handIn(_ submission: Submission, _ letter: ClientMessage, _ machine: Machine) {
+        let ticket = ticket()
+        machine.submissions[ticket] = Client.Attempt(id: submission.id, letter: letter)
+        feed(machine, .submitted(ticket, submission))
+        guard hits(.vanish, 0.1) else { return }
+        later(random.duration(.zero...(.milliseconds(20))), machine) { [unowned self] in
+            guard machine.submissions.removeValue(forKey: ticket) != nil else { return }
+            feed(machine, .submitterGone(submission.id))
+            connectionBroke(letter)
+        }
+    }
+
+    // MARK: Large messages
+
+    /// A large message that is being streamed to a node.
+    private struct Arriving {
+        let submission: Submission
+        let content: [UInt8]
+        let letter: ClientMessage
+        let machine: Machine
+        var stream = StreamID(0)
+        var piece = 0
+    }
+
+    /// Streams a message in pieces, staying at most two pieces ahead of the disk.
+    private func stream(_ message: Arriving) {
+        let machine = message.machine
+        guard let stream = machine.node?.beginStream(at: machine.now(scheduler.now)) else {
+            return refused(message.letter)
+        }
+        var message = message
+        message.stream = stream
+        message.piece = min(Node.inlineLimit, max(100, message.content.count / random.number(1...5)))
+        machine.streamDurable[stream] = 0
+        next(of: message, from: 0)
+    }
+
+    private func next(of message: Arriving, from start: Int) {
+        let machine = message.machine
+        guard let durable = machine.streamDurable[message.stream] else {
+            // The node reported `streamLost`, so a real session would reply 451.
+            oracle.messages[message.submission.id]?.answer = .refused
+            return refused(message.letter)
+        }
+        if start - Int(durable) > 2 * message.piece {
+            return later(.milliseconds(5), machine) { [unowned self] in next(of: message, from: start) }
+        }
+        if hits(.abortStream, 0.05) {
+            machine.streamDurable[message.stream] = nil
+            oracle.messages[message.submission.id]?.answer = .refused
+            return feed(machine, .streamAborted(message.stream))
+        }
+        if start >= message.content.count {
+            machine.streamDurable[message.stream] = nil
+            let whole = message.submission.replacing(content: .streamed(message.stream))
+            return handIn(whole, message.letter, machine)
+        }
+        let end = min(start + message.piece, message.content.count)
+        feed(machine, .streamed(message.stream, Array(message.content[start..<end])))
+        later(wire(), machine) { [unowned self] in next(of: message, from: end) }
+    }
+
+    func submissionAnswered(_ ticket: Ticket, _ answer: SubmissionAnswer, _ machine: Machine) {
+        // A client that is gone gets no answer.
+        guard let sent = machine.submissions.removeValue(forKey: ticket) else { return }
+        let id = sent.id
+        switch answer {
+        case .queued(let given):
+            totals.accepted += 1
+            if given != id {
+                guard sent.letter.isNamed, sent.letter.ids.contains(given) else {
+                    return fail("\(id) is answered as \(given)")
+                }
+                totals.recognised += 1
+                oracle.messages[id]?.answer = .refused
+            }
+            oracle.messages[given]?.answer = .queued
+            if oracle.messages[given]?.journals.isEmpty == true {
+                fail("I5: \(given) is answered 250 before its accept is committed on a majority of disks")
+            }
+            checkQueueLimit(machine)
+        case .refused(let reply):
+            if !reply.isTransient { fail("a submission is answered \(reply)") }
+            oracle.messages[id]?.answer = .refused
+            refused(sent.letter)
+        }
+    }
+
+    private func checkQueueLimit(_ machine: Machine) {
+        let limit = machine.configuration.maximumQueuedMessages
+        guard machines.count == 1, limit < 1000 else { return }
+        let queued = oracle.unfinished.filter {
+            // Do not count damaged messages, which the node may have lost.
+            oracle.messages[$0]?.answer == .queued && oracle.messages[$0]?.isDamaged == false
+        }.count
+        if queued > limit { fail("\(queued) messages are queued, and \(limit) are allowed") }
+    }
+}

@@ -1,0 +1,55 @@
+import Primitives
+
+extension Plan {
+    /// Whether this seed injects disk stalls. A separate generator leaves the seed's other random choices unchanged.
+    static func hasDiskStalls(seed: UInt64) -> Bool {
+        var random = SeededRandom(seed: seed ^ 0xd15c_57a1)
+        return random.chance(0.25)
+    }
+}
+
+/// Disks that hang or sync slowly while their process keeps running (`protocol.md`, 'Slow and stalled disks').
+extension Simulation {
+    /// Stalls or slows one disk or, as shared storage would, all of them.
+    func delaySomeDisks() {
+        let nodes = random.chance(0.25) ? Array(machines.indices) : [random.number(0...machines.count - 1)]
+        if random.chance(0.7) {
+            let time = random.duration(.seconds(2)...(.seconds(30)))
+            for node in nodes { stallDisk(node, for: time) }
+        } else {
+            let delay = random.pick([Duration.zero, .milliseconds(700), .seconds(2)])
+            for node in nodes { delaySyncs(node, by: delay) }
+        }
+    }
+
+    /// Keeps the node's new syncs from completing until `time` has passed.
+    package func stallDisk(_ node: Int, for time: Duration) {
+        count(.diskStall)
+        say("the disk of \(machines[node].name) stalls for \(time)")
+        machines[node].stalledUntil = max(machines[node].stalledUntil ?? scheduler.now, scheduler.now + time)
+    }
+
+    package func delaySyncs(_ node: Int, by delay: Duration) {
+        say("each sync of \(machines[node].name) takes \(delay) longer")
+        machines[node].syncDelay = delay
+    }
+
+    /// Whether the disk is in a stalled or slowed sync. The disk thread then reports nothing, not even the free space.
+    func isInDelayedSync(_ machine: Machine) -> Bool {
+        machine.disk.round != nil
+            && (machine.syncDelay > .zero || machine.stalledUntil ?? scheduler.now > scheduler.now)
+    }
+
+    /// The number of operations that wait for a node's disk, and so occupy its memory.
+    package func diskBacklog(_ node: Int) -> Int { machines[node].disk.queue.count }
+
+    /// A working disk is never declared stalled, however busy or paused its process is.
+    func checkStalled(_ machine: Machine) {
+        // Only a completed write proves that the disk works, so a stall can be declared a few read-only rounds after it ended.
+        let wasHanging = machine.stalledUntil.map { scheduler.now - $0 < .seconds(8) } ?? false
+        // Exempt full disks: unlike the real disk thread, a simulated one does not keep reporting while writes wait for space.
+        if !wasHanging, machine.syncDelay == .zero, !plan.faults.contains(.diskFull) {
+            fail("\(machine.name) declares a working disk stalled")
+        }
+    }
+}

@@ -1,0 +1,172 @@
+import Cluster
+import Journal
+import Node
+import Primitives
+
+/// Carries out a node's effects, and checks each against the invariants.
+extension Simulation {
+    func carryOut(_ effect: NodeEffect, _ machine: Machine) {
+        switch effect {
+        case .cluster(let request): carryOut(request, machine)
+        case .readContent(let ticket, let content, let limit):
+            machine.disk.ask(.content(ticket, content, limit: limit))
+        case .versionActive(let versions, let peers): speak(versions, with: peers, machine)
+        case .answer(let ticket, let answer): submissionAnswered(ticket, answer, machine)
+        case .streamDurable(let stream, let bytes): machine.streamDurable[stream]? += bytes
+        case .streamLost(let stream): machine.streamDurable[stream] = nil
+        case .connect(let connection, let upstream, let domain, _): connect(connection, upstream, domain, machine)
+        case .transact(_, let transaction) where poisoned.contains(transaction.message):
+            crash(machine, on: transaction.message)
+        case .transact(let connection, let transaction): transact(connection, transaction, machine)
+        case .attemptCommitted(let connection, let transaction): attemptCommitted(connection, transaction, machine)
+        case .interrupt(let connection, let transaction): interrupt(connection, transaction, machine)
+        case .close(let connection): close(connection, machine)
+        case .commandAnswer(let ticket, let answer): commandAnswered(ticket, answer, machine)
+        case .recorded(let ticket, let refused): recorded(ticket, refused, machine)
+        case .forgotten, .asked, .answered, .suppressions, .quarantineChanged: break
+        case .note(let note): noted(note, machine)
+        case .drainRequested: drainRequested(machine)
+        case .drainSessions: drainSessions(machine)
+        case .admitSessions: admitSessions(machine)
+        case .drained: drained(machine)
+        }
+    }
+
+    private func carryOut(_ request: ClusterRequest, _ machine: Machine) {
+        switch request {
+        case .send(let peer, let message):
+            if case .release(let epochs) = message { released(epochs, machine) }
+            send(message, to: peer, from: machine)
+        case .disk(let request):
+            let request = withZeros(request)
+            check(request, machine)
+            machine.disk.ask(.request(request))
+        case .met(let peer): machine.disk.ask(.met(peer))
+        case .knock(let peer): knock(peer, by: machine)
+        case .stop(let reason): fail("\(machine.name) stops: \(reason)")
+        }
+    }
+
+    private func check(_ request: DiskRequest, _ machine: Machine) {
+        switch request {
+        case .storePromise(let journal, let promise, _):
+            // Compare with the disk's state: a promise that a power loss erased before its sync does not count.
+            let before = machine.disk.promised(journal)?.epoch ?? 0
+            if promise.epoch < before {
+                fail("I2: \(machine.name) promises epoch \(promise.epoch) of \(journal.short) after \(before)")
+            }
+        case .write(let journal, let offset, let bytes, _): readFrames(bytes, of: journal, at: offset, machine)
+        case .cut(let journal, let end, _):
+            checkCut(journal, to: end, machine)
+            forgetHolders(journal, from: end, machine.disk)
+        case .entomb(let tombstone, _): committedRetirement(tombstone.journal, machine)
+        case .setAside(let journal):
+            checkMayGo(journal, "set aside")
+            chronicles[journal]?.isSetAside = true
+        case .compact(let journal, let checkpoint, _): checkCompaction(of: journal, checkpoint: checkpoint, machine)
+        case .writeWithGaps, .forgetTombstone, .damaged, .whole, .read, .scan, .storeRecords, .markDisk: break
+        }
+    }
+
+    private func released(_ epochs: [JournalEpoch], _ machine: Machine) {
+        for item in epochs where chronicles[item.journal]?.owners[item.epoch]?.node == machine.name {
+            guard releases[item] == nil else { continue }
+            releases[item] = (scheduler.now, machine.index, machine.process)
+        }
+    }
+
+    private func noted(_ note: Note, _ machine: Machine) {
+        switch note {
+        case .takeover(let journal, let epoch, _, _, _, _):
+            totals.takeovers += 1
+            checkTakeover(journal, epoch, machine)
+        case .result(let result) where result.status == .expired: totals.expired += 1
+        case .mailStranded(let journal, _, _):
+            let epoch = machine.node?.owner(of: journal)?.epoch ?? 0
+            strandedJournals.insert(JournalEpoch(journal, epoch))
+        case .handedOver(let journal, let epoch): checkHandover(journal, epoch, machine)
+        case .lateOutcome: totals.lateOutcomes += 1
+        case .upstreamEjected(let name, _, _, _): ejected.insert(name)
+        case .retired: totals.retired += 1
+        case .diskStalled: checkStalled(machine)
+        default: break
+        }
+    }
+
+    // MARK: Frames
+
+    /// Parses the frames of a write independently of the node, and checks them. The first node to write a frame must
+    /// own its epoch, and all others must write the same frame.
+    private func readFrames(_ bytes: [UInt8], of journal: JournalID, at offset: UInt64, _ machine: Machine) {
+        var index = 0
+        while index < bytes.count {
+            let place = offset + UInt64(index)
+            guard bytes.count - index >= FrameHeader.size,
+                case .header(let header) = FrameHeader.parse(bytes, at: index, journal: journal, offset: place),
+                index + header.frameLength <= bytes.count
+            else { return fail("what is written to \(journal.short) at \(place) is no whole frame") }
+            let key = Chronicle.Place(epoch: header.epoch, offset: place)
+            if header.isGap {
+                checkGap(header, at: place, of: journal, machine)
+            } else if let known = chronicles[journal]?.written[key] {
+                if known.checksum != header.bodyChecksum || known.end != place + UInt64(header.frameLength) {
+                    fail("I3: two frames of \(journal.short) at \(place) in epoch \(header.epoch)")
+                }
+                checkReadable(key, of: journal, machine)
+                if case .outcome(let outcome) = known.record { replacesLate(outcome, journal, machine) }
+            } else {
+                firstWritten(header, bytes, index, journal, place, machine)
+            }
+            index += header.frameLength
+        }
+    }
+
+    private func firstWritten(
+        _ header: FrameHeader, _ bytes: [UInt8], _ index: Int, _ journal: JournalID, _ place: UInt64,
+        _ machine: Machine
+    ) {
+        let body = index + FrameHeader.size..<index + header.frameLength
+        guard
+            let record = try? Frame.decodeRecord(
+                kind: header.kind, body: bytes, in: body, at: place + UInt64(FrameHeader.size), content: .kept)
+        else { return fail("a frame that \(journal.short) gets can't be read") }
+        say("      \(machine.name) \(journal.short)@\(place) epoch \(header.epoch): \(record.summary)")
+        guard let owner = chronicles[journal]?.owners[header.epoch] else {
+            return fail(
+                "\(machine.name) writes a frame of \(journal.short) in epoch \(header.epoch), which nobody owns")
+        }
+        if owner != machine.asOwner {
+            fail("\(machine.name) writes a new frame of \(journal.short) in epoch \(header.epoch) of \(owner)")
+        }
+        let key = Chronicle.Place(epoch: header.epoch, offset: place)
+        let frame = Chronicle.Frame(
+            record: record, end: place + UInt64(header.frameLength), checksum: header.bodyChecksum,
+            version: machine.spoken.lowerBound)
+        chronicles[journal]?.wrote(frame, at: key)
+        checkWritten(record, in: journal, machine)
+        if case .outcome(let outcome) = record { replacesLate(outcome, journal, machine) }
+        oracle.written(FrameKey(journal: journal, epoch: header.epoch, offset: place), about: record.messages)
+    }
+
+    /// Forgets the late outcomes that an owner's outcome frame supersedes.
+    private func replacesLate(_ outcome: OutcomeRecord, _ journal: JournalID, _ machine: Machine) {
+        guard !machine.lateOutcomes.isEmpty else { return }
+        for result in outcome.results {
+            let place = LatePlace(journal: journal, message: outcome.message, recipient: result.recipient)
+            machine.lateOutcomes[place] = nil
+        }
+    }
+
+    /// Checks that a journal is removed only when each of its messages is finished, or is in another journal.
+    func checkMayGo(_ journal: JournalID, _ how: String) {
+        for id in oracle.order {
+            guard let message = oracle.messages[id], message.journals.contains(journal), message.isPromised,
+                !message.isFinished, !message.isDamaged
+            else { continue }
+            let elsewhere = message.journals.contains { other in
+                other != journal && chronicles[other]?.isRetired == false && chronicles[other]?.isSetAside == false
+            }
+            if !elsewhere { fail("I5: \(journal.short) is \(how) with \(id) unfinished in it") }
+        }
+    }
+}

@@ -1,0 +1,69 @@
+import Journal
+import Node
+import Primitives
+
+/// Invariant 13: no frame with an event is dropped before the event is stored.
+extension Simulation {
+    /// Simulates each node's event collector, which stores the offered frames after a delay. The process may die
+    /// meanwhile.
+    func scheduleEventCollection() {
+        guard plan.collectsEvents else { return }
+        let interval = plan.isDense ? Duration.seconds(1) : .minutes(2)
+        scheduler.after(random.duration(interval / 10...interval)) { [unowned self] in
+            for machine in live {
+                let process = machine.process
+                for journal in machine.node?.journalsToCollect() ?? [] where !journal.range.isEmpty {
+                    let end = journal.range.upperBound
+                    scheduler.after(random.duration(interval / 100...interval * 2)) { [unowned self] in
+                        guard machine.process == process, machine.node != nil else { return }
+                        chronicles[journal.id]?.noteCollected(upTo: end)
+                        feed(machine, .eventsCollected(journal.id, upTo: end))
+                    }
+                }
+            }
+            scheduleEventCollection()
+        }
+    }
+
+    /// Whether all events are collected, which finished journals wait for before they are retired.
+    var areEventsCollected: Bool {
+        !plan.collectsEvents
+            || machines.allSatisfy { $0.node?.journalsToCollect().allSatisfy(\.range.isEmpty) != false }
+    }
+
+    /// Checks a newly committed frame against invariant 13.
+    func checkEvents(_ record: Record, end: UInt64, of chronicle: Chronicle) {
+        guard plan.collectsEvents, !chronicle.isDamaged else { return }
+        var retained: [MessageID] = []
+        switch record {
+        case .accept(let accept) where !StoredField.events.values(in: accept.headerFields).isEmpty:
+            chronicle.marked.insert(accept.id)
+            return chronicle.uncollected.append((end, accept.id))
+        case .outcome(let outcome) where chronicle.marked.contains(outcome.message):
+            return chronicle.uncollected.append((end, outcome.message))
+        case .checkpoint(let ids): retained = ids
+        case .retire: break
+        default: return
+        }
+        guard
+            let lost = chronicle.uncollected.first(where: { $0.end > chronicle.collected && !retained.contains($0.id) })
+        else { return }
+        fail("I13: \(chronicle.id.short) drops an event of \(lost.id.short) that was not collected")
+    }
+
+    /// A run in which journals could be compacted and retired faster than their events are collected.
+    package static func collectingEvents(seed: UInt64, nodes: Int, mutant: String? = nil) -> Simulation {
+        var plan = Plan(seed: seed, nodes: nodes, mutant: mutant)
+        plan.collectsEvents = true
+        let simulation = Simulation(plan)
+        simulation.run()
+        return simulation
+    }
+}
+
+extension Chronicle {
+    fileprivate func noteCollected(upTo end: UInt64) {
+        collected = max(collected, end)
+        uncollected.removeAll { $0.end <= end }
+    }
+}

@@ -1,0 +1,85 @@
+import Primitives
+import Routing
+import SMTP
+
+/// A fault of an upstream that still accepts connections.
+struct Incident: CustomStringConvertible {
+    enum Symptom {
+        case reply(Reply)
+        case delay(Duration)
+        case drop
+    }
+
+    /// Nil for the greeting.
+    var stage: Refusal.Stage?
+    var symptom: Symptom
+    /// The share of commands that it affects.
+    var share: Double
+    /// If set, the upstream alternates between failing and working, for this long each.
+    var flapping: Duration?
+    var began = Instant(nanoseconds: 0)
+
+    /// - Parameter wordings: Real replies that do not concern a recipient. Half of the incidents mix their words at random.
+    init(wordings: [Reply], _ random: inout SeededRandom) {
+        stage = random.pick([nil, .mail, .mail, .rcpt, .rcpt, .data, .eod, .eod, .eod])
+        share = random.pick([1, 1, 1, 0.5, 0.2, 0.05])
+        flapping = random.chance(0.25) ? random.duration(acrossOrdersOf: .seconds(1)...(.minutes(2))) : nil
+        switch random.number(0...9) {
+        case 0: symptom = .drop
+        case 1: symptom = .delay(.hours(1))
+        case 2, 3: symptom = .delay(random.duration(acrossOrdersOf: .milliseconds(600)...(.minutes(2))))
+        case 4, 5, 6: symptom = .reply(random.pick(wordings))
+        default:
+            let words = (0..<random.number(1...8)).compactMap { _ in
+                random.pick(wordings).text.split(whereSeparator: { $0 <= 0x20 }).randomElement(using: &random)
+            }
+            // Such a status, as qmail writes it, would make the reply concern the recipient.
+            .filter { !$0.starts(with: "(#5.1.".utf8) }
+            let code = random.pick([421, 450, 451, 451, 452, 454, 500, 503, 530, 550, 550, 552, 553, 554, 554])
+            let (subject, detail) = (UInt16(random.pick([0, 3, 4, 5, 6, 7])), UInt16(random.number(0...8)))
+            let status = random.chance(0.6) ? "\(code / 100).\(subject).\(detail)" : ""
+            symptom = .reply(
+                Reply(code, EnhancedCode(leading: Array(status.utf8)), text: Array(words.joined(separator: [0x20]))))
+        }
+    }
+
+    func isOn(at now: Instant) -> Bool { flapping.map { Int((now - began) / $0) % 2 == 0 } ?? true }
+
+    var description: String {
+        let what =
+            switch symptom {
+            case .reply(let reply): "'\(reply)'"
+            case .delay(let delay): "a delay of \(delay.short)"
+            case .drop: "a dropped connection"
+            }
+        let flaps = flapping.map { ", flapping every \($0.short)" } ?? ""
+        return "\(what) at \(stage?.rawValue ?? "the greeting") for \(Int(share * 100)) %\(flaps)"
+    }
+}
+
+extension Simulation {
+    /// Applies the upstream's incident to this stage. Returns true if that has answered the command or ended the connection.
+    func suffersIncident(at stage: Refusal.Stage?, _ link: Link) -> Bool {
+        guard let incident = upstreams[link.upstream].incident, incident.stage == stage, incident.isOn(at: clock),
+            random.chance(incident.share)
+        else { return false }
+        switch incident.symptom {
+        case .reply(let text):
+            if text.isPermanent,
+                let path = link.server.reversePath ?? link.transactions.values.first?.request.reversePath?.bytes
+            {
+                markRefused(from: path, link)
+            }
+            reply(text, link)
+            if text.code == 421 || stage == nil { hangUp(link) }
+            return true
+        case .delay(let delay):
+            link.lastToClient = max(link.lastToClient, clock) + delay
+            return false
+        case .drop:
+            if stage == .eod, let message = link.server.transaction?.message { unansweredByIncident.insert(message) }
+            hangUp(link)
+            return true
+        }
+    }
+}

@@ -1,0 +1,129 @@
+import Node
+import Primitives
+import Routing
+import SMTP
+
+/// One upstream has an incident while another works. Checks the goal of `ops/docs/failover.md`: whatever the failing one says
+/// or does, 99 % of the mail leaves within 15 s, `status` names it, and no healthy upstream is ejected.
+package struct IncidentRun {
+    private static let deadline = Duration.seconds(15)
+    private static let reportDeadline = Duration.seconds(30)
+    private static let domains = ["gmail.com", "outlook.com", "yahoo.com"] + (0..<30).map { "firm\($0).example" }
+
+    private let simulation: Simulation
+    private var random: SeededRandom
+    private let interval: Duration
+    private let senders: [String]
+    private let domains: [String]
+    private let deadShare: Double
+    private var submitted: [(id: MessageID, at: Instant)] = []
+
+    /// - Parameter refusals: The replies from which wordings are drawn.
+    package static func run(seed: UInt64, _ refusals: [Refusal], trace: ((String) -> Void)? = nil) -> Simulation {
+        var run = IncidentRun(seed: seed)
+        run.simulation.trace = trace
+        let wordings = refusals.filter { !$0.concernsRecipient }.map(\.reply)
+        // One run in eight has no incident.
+        run.play(seed % 8 == 0 ? nil : Incident(wordings: wordings, &run.random))
+        return run.simulation
+    }
+
+    private init(seed: UInt64) {
+        random = SeededRandom(seed: seed ^ 0x1c1_de47)
+        // High volumes cost the most to simulate, so fewer runs have them.
+        let volume = random.fraction()
+        interval =
+            volume < 0.01
+            ? .milliseconds(1)
+            : volume < 0.1 ? .milliseconds(20) : random.pick([.minutes(1), .seconds(1), .milliseconds(200)])
+        senders = (0..<random.pick([1, 1, 4, 50])).map { "app\($0)@sender\($0).example" }
+        domains = random.chance(0.3) ? [random.pick(Self.domains)] : Self.domains
+        deadShare = random.chance(seed % 8 == 0 ? 1 : 0.3) ? 0.05 : 0
+        var configuration = Plan.configuration(upstreams: random.pick([2, 2, 3]), seed: seed)
+        let names = configuration.upstreams.map(\.name)
+        switch random.number(0...2) {
+        case 0: break
+        case 1: configuration.upstreams[0].weight = 9
+        default:
+            configuration.routes = [Route(upstreams: [names[0]])]
+            configuration.routes[0].fallback = names.dropFirst().map { [$0] }
+        }
+        for index in names.indices {
+            configuration.upstreams[index].pipelining = random.chance(0.8)
+            if interval < .milliseconds(10) { configuration.upstreams[index].maximumConnections = 100 }
+        }
+        configuration.bounces.send = false
+        let nodes = random.pick([1, 3])
+        if nodes > 1 { (configuration.replicas, configuration.lease) = (3, .seconds(interval > .seconds(1) ? 30 : 2)) }
+        simulation = Simulation(scenario: configuration, nodes: nodes, turns: 30_000_000)
+    }
+
+    private mutating func play(_ incident: Incident?) {
+        var delivered: [MessageID: Instant] = [:]
+        simulation.onDelivery = { [unowned simulation] id, _, _ in delivered[id] = delivered[id] ?? simulation.clock }
+        let length = min(max(interval * 150, .seconds(interval < .milliseconds(10) ? 20 : 45)), .minutes(30))
+        // Some incidents are there from the start. Beside idle fallbacks, a short delay would then count as the usual speed.
+        let isShortDelay = if case .delay(let delay) = incident?.symptom { delay < .seconds(3) } else { false }
+        let hasTiers = simulation.plan.configuration.routes.contains { !$0.fallback.isEmpty }
+        if incident == nil || random.chance(0.9) || isShortDelay && hasTiers { send(for: length / 5) }
+        submitted = []
+        simulation.upstreams[0].incident = incident
+        simulation.upstreams[0].incident?.began = simulation.clock
+        if let incident { simulation.say("incident: \(incident)") }
+        send(for: min(length, Self.reportDeadline))
+        if let incident, length >= Self.reportDeadline { checkReported(incident) }
+        send(for: length - Self.reportDeadline)
+        simulation.run(for: Self.deadline)
+        checkInTime(incident, delivered)
+        if let wrong = simulation.ejected.sorted().first(where: { incident == nil || $0 != "up1" }) {
+            simulation.fail("\(wrong) is ejected without an incident")
+        }
+        simulation.upstreams[0].incident = nil
+        simulation.settle()
+    }
+
+    private mutating func send(for time: Duration) {
+        let end = simulation.clock + time
+        while simulation.clock < end, simulation.violation == nil {
+            let isDead = random.chance(deadShare)
+            let recipient = "\(isDead ? "dead" : "r")\(simulation.nextToken)@\(random.pick(domains))"
+            let node = random.number(0...simulation.nodeCount - 1)
+            if let id = simulation.send(from: random.pick(senders), to: [recipient], at: node), !isDead {
+                submitted.append((id, simulation.clock))
+            }
+            simulation.run(for: interval)
+        }
+    }
+
+    private func checkInTime(_ incident: Incident?, _ delivered: [MessageID: Instant]) {
+        let late = submitted.filter { id, at in
+            delivered[id].map { $0 - at > Self.deadline } ?? true && !simulation.unansweredByIncident.contains(id)
+        }
+        guard late.count * 100 > submitted.count, incident.map({ !isCappedSpam($0) }) ?? true else { return }
+        simulation.fail(
+            "\(late.count) of \(submitted.count) messages, one every \(interval.short), are late; the first is "
+                + "\(late[0].id.short). Incident: \(incident?.description ?? "none")")
+    }
+
+    /// If only some mail is rejected as spam, the limit on second opinions applies before an ejection can lift it.
+    private func isCappedSpam(_ incident: Incident) -> Bool {
+        guard case .reply(let reply) = incident.symptom, reply.isPermanent,
+            incident.share < 1 || incident.flapping != nil
+        else { return false }
+        let stage: Stage? = [.mail: .mail, .rcpt: .rcpt, .data: .data, .eod: .finalDot][incident.stage]
+        return ReplyClassifier.standard.classify(reply, at: stage, provider: nil).replyClass == .content
+    }
+
+    /// An incident must be reported if it has failed or stalled a good part of a steady flow of mail.
+    private func checkReported(_ incident: Incident) {
+        guard interval <= .milliseconds(200), incident.share >= 0.5, incident.flapping == nil, incident.stage != nil
+        else {
+            return
+        }
+        if case .delay(let delay) = incident.symptom, delay < .seconds(15) { return }
+        let problems = (0..<simulation.nodeCount).flatMap { simulation.status(of: $0)?.problems ?? [] }
+        if !problems.contains(where: { $0.summary.contains("up1") }) {
+            simulation.fail("status does not name the upstream. Incident: \(incident)")
+        }
+    }
+}

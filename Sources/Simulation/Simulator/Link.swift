@@ -1,0 +1,321 @@
+import Node
+import Primitives
+import Routing
+import SMTP
+
+/// Identifies a connection to an upstream among those of all machines.
+struct LinkID: Hashable, Comparable {
+    var machine: Int
+    var connection: ConnectionID
+
+    static func < (a: LinkID, b: LinkID) -> Bool {
+        (a.machine, a.connection.number) < (b.machine, b.connection.number)
+    }
+}
+
+/// One connection to an upstream, between the real `ClientSession` and a simulated server.
+final class Link {
+    let id: ConnectionID
+    unowned let machine: Machine
+    let upstream: Int
+    /// With direct delivery, the recipient domain that the connection was opened for.
+    let domain: String?
+    let process: Int
+    var session: ClientSession
+    var server = ServerDialogue()
+    var isOpen = true
+    var isReady = false
+    /// Whether the node has closed the connection, or has been told that it ended.
+    var isKnownEnded = false
+    var transactions: [UInt64: Transaction] = [:]
+    var epochs: [UInt64: UInt64] = [:]
+    var permitted: Set<UInt64> = []
+    var contentSent: Set<UInt64> = []
+    /// The transactions that the node has aborted.
+    var interrupted: Set<UInt64> = []
+    /// The latest arrival time in each direction, which keeps the data in order.
+    var lastToServer = Instant(nanoseconds: 0)
+    var lastToClient = Instant(nanoseconds: 0)
+    /// The number of the current timeout. Timers with an earlier number are ignored.
+    var deadline = 0
+
+    init(id: ConnectionID, machine: Machine, upstream: Int, domain: String?, session: consuming ClientSession) {
+        self.id = id
+        self.machine = machine
+        self.upstream = upstream
+        self.domain = domain
+        self.session = session
+        process = machine.process
+    }
+
+    var key: LinkID { LinkID(machine: machine.index, connection: id) }
+    var name: String { "\(machine.name) connection \(id.number)" }
+    /// Whether the client's end is open, and the process that opened it still runs.
+    var isAlive: Bool { isOpen && machine.process == process && machine.node != nil }
+}
+
+/// Drives a `ClientSession` as the product's `UpstreamConnection` does.
+extension Simulation {
+    func connect(_ id: ConnectionID, _ name: String, _ domain: DirectDomain?, _ machine: Machine) {
+        guard let index = upstreams.firstIndex(where: { $0.name == name }) else { return fail("connect to \(name)?") }
+        let settings = upstreams[index].settings
+        let link = Link(
+            id: id, machine: machine, upstream: index, domain: domain?.name,
+            session: ClientSession(
+                ClientSession.Configuration(
+                    helo: "relay.example.com", tls: .opportunistic, pipelining: settings.pipelining,
+                    chunking: settings.chunking)))
+        links[link.key] = link
+        upstreams[index].connections.insert(link.key)
+        onConnect?(name, scheduler.now)
+        let count = upstreams[index].connections.count { $0.machine == machine.index }
+        if count > settings.maximumConnections {
+            fail("\(count) connections to \(name), which takes \(settings.maximumConnections)")
+        }
+        if (domain == nil) != (settings.kind == .smtp) {
+            fail("a connection to \(name) for \(domain?.name ?? "no domain")")
+        }
+        if let (wait, failure) = barrierFailure(link) {
+            return later(wait, link) { [unowned self] in failConnect(link, failure) }
+        }
+        if let domain, let failure = domainFailure(domain.name, index) {
+            return later(wire() + wire(), link) { [unowned self] in failConnect(link, failure) }
+        }
+        if strikes(.refuseConnect, index) {
+            return later(wire() + wire(), link) { [unowned self] in failConnect(link, "connection refused") }
+        }
+        if strikes(.hangConnect, index) {
+            return later(settings.timeouts.connect, link) { [unowned self] in failConnect(link, "no answer in time") }
+        }
+        later(wire() + wire(), link) { [unowned self] in
+            act(link) { session, actions in session.start(&actions) }
+            greet(link)
+        }
+    }
+
+    private func failConnect(_ link: Link, _ text: String) {
+        failConnect(link, UpstreamFailure(stage: .connect, text: text))
+    }
+
+    private func failConnect(_ link: Link, _ failure: UpstreamFailure) {
+        if link.domain != nil { return failConnect(link, DomainFailure(failure, remote: "")) }
+        guard link.isOpen else { return }
+        forget(link)
+        if failure.stage == .connect { upstreams[link.upstream].unreachableFrom.insert(link.machine.index) }
+        feed(link.machine, .connectionFailed(link.id, failure))
+    }
+
+    private func failConnect(_ link: Link, _ failure: DomainFailure) {
+        guard link.isOpen else { return }
+        forget(link)
+        if failure.isSilent { upstreams[link.upstream].unreachableFrom.insert(link.machine.index) }
+        feed(link.machine, .domainFailed(link.id, failure))
+    }
+
+    /// Injects a failure of direct delivery: the domain does not exist, or its hosts do not answer.
+    private func domainFailure(_ domain: String, _ upstream: Int) -> DomainFailure? {
+        if strikes(.recipientPermanent, upstream) {
+            upstreams[upstream].everUnknown.insert(domain)
+            return DomainFailure(Reply(550, 5, 1, 2, "there is no domain \(domain)"))
+        }
+        let isUnreachable = upstreams[upstream].unreachable[domain] != nil
+        guard isUnreachable || domain == "d0.example.net" && strikes(.domainDown, upstream) else { return nil }
+        return DomainFailure(Reply(451, 4, 4, 1, "no answer from its hosts"), isSilent: true)
+    }
+
+    func transact(_ id: ConnectionID, _ transaction: Transaction, _ machine: Machine) {
+        guard let link = links[LinkID(machine: machine.index, connection: id)], link.isReady else {
+            // The connection has ended, but the node has not handled that event yet.
+            if machine.inbox.contains(where: { $0.isEnd(of: id) }) { return }
+            return fail("a transaction for connection \(id.number), not open")
+        }
+        checkTransaction(transaction, link)
+        guard violation == nil else { return }
+        link.transactions[transaction.request.id] = transaction
+        link.epochs[transaction.request.id] = machine.node?.owner(of: transaction.content.journal)?.epoch
+        act(link) { session, actions in session.handle(.begin(transaction.request), &actions) }
+    }
+
+    func attemptCommitted(_ id: ConnectionID, _ transaction: UInt64, _ machine: Machine) {
+        guard let link = links[LinkID(machine: machine.index, connection: id)] else { return }
+        link.permitted.insert(transaction)
+        finishIfReady(link, transaction)
+    }
+
+    /// Once the content is sent and the attempt committed, asks the node whether to send the final dot, as the product
+    /// does.
+    private func finishIfReady(_ link: Link, _ transaction: UInt64) {
+        guard link.permitted.contains(transaction), link.contentSent.contains(transaction), link.isAlive
+        else { return }
+        let now = link.machine.now(scheduler.now)
+        let may = link.machine.node?.permitsFinalDot(transaction: transaction, at: now) == true
+        act(link) { session, actions in
+            session.handle(may ? .permitFinalDot(transaction) : .refuseFinalDot(transaction), &actions)
+        }
+    }
+
+    func interrupt(_ id: ConnectionID, _ transaction: UInt64, _ machine: Machine) {
+        guard let link = links[LinkID(machine: machine.index, connection: id)] else { return }
+        if !link.contentSent.contains(transaction) { link.interrupted.insert(transaction) }
+        act(link) { session, actions in session.handle(.refuseFinalDot(transaction), &actions) }
+    }
+
+    func close(_ id: ConnectionID, _ machine: Machine) {
+        guard let link = links[LinkID(machine: machine.index, connection: id)] else { return }
+        link.isKnownEnded = true
+        if !link.isReady { return forget(link) }
+        act(link) { session, actions in session.handle(.quit, &actions) }
+    }
+
+    /// Ends a connection whose process died. Data in flight to the upstream may or may not still arrive.
+    func cutByDeath(_ id: LinkID) {
+        guard let link = links.removeValue(forKey: id) else { return }
+        link.isOpen = false
+        upstreams[link.upstream].connections.remove(id)
+        if random.chance(0.3) { link.server.phase = .over } else { send(.end, link) }
+    }
+
+    private func forget(_ link: Link) {
+        guard link.isOpen else { return }
+        link.isOpen = false
+        links[link.key] = nil
+        upstreams[link.upstream].connections.remove(link.key)
+        send(.end, link)
+    }
+
+    // MARK: The session's actions
+
+    func act(_ link: Link, _ body: (inout ClientSession, inout [ClientSession.Action]) -> Void) {
+        guard link.isAlive, violation == nil else { return }
+        var actions: [ClientSession.Action] = []
+        body(&link.session, &actions)
+        for action in actions { carryOut(action, link) }
+    }
+
+    private func carryOut(_ action: ClientSession.Action, _ link: Link) {
+        switch action {
+        case .write(let bytes): send(.bytes(bytes), link)
+        case .sendContent(let id):
+            guard let transaction = link.transactions[id] else { return fail("content of an unknown transaction") }
+            if link.machine.node?.hasStored(transaction.content) == true,
+                !link.machine.disk.hasWritten(transaction.content)
+            {
+                return fail("\(link.machine.name) would read content that its disk has not written")
+            }
+            guard let content = link.machine.disk.content(transaction.content) else {
+                return fail("the content of \(transaction.message) is in no file")
+            }
+            let isChunk = link.session.sendsChunks
+            send(isChunk ? .chunk(content, transaction) : .content(content, transaction), link)
+            // Sending the content takes longer on a slow network.
+            later(random.duration(.zero...max(.milliseconds(2), plan.wire.upperBound)), link) { [unowned self] in
+                link.contentSent.insert(id)
+                act(link) { session, actions in session.handle(.contentSent(id, chunks: isChunk ? 1 : 0), &actions) }
+                finishIfReady(link, id)
+            }
+        case .writeDot(let id):
+            guard let transaction = link.transactions[id] else { return fail("the dot of an unknown transaction") }
+            checkDot(transaction, link)
+            guard violation == nil else { return }
+            send(.dot(transaction), link)
+            feed(link.machine, .dotSent(link.id))
+        case .startTLS: send(.handshake, link)
+        case .authenticate: fail("a login that nobody configured")
+        case .ready(let capabilities):
+            link.isReady = true
+            let name = upstreams[link.upstream].name
+            feed(
+                link.machine,
+                .connected(
+                    link.id, capabilities, remote: "\(name).example[192.0.2.1]:25", tls: "",
+                    ConnectionFacts(isVerified: capabilities.requireTLS)))
+        case .wait(let kind): arm(link, kind)
+        case .finished(let result):
+            link.transactions[result.id] = nil
+            if !result.connectionUsable { link.isKnownEnded = true }
+            feed(link.machine, .transactionEnded(link.id, result))
+        case .failed(let failure):
+            link.isKnownEnded = true
+            feed(
+                link.machine,
+                link.domain == nil
+                    ? .connectionFailed(link.id, failure) : .domainFailed(link.id, DomainFailure(failure, remote: "")))
+        case .close:
+            if !link.isKnownEnded { feed(link.machine, .connectionClosed(link.id)) }
+            link.isKnownEnded = true
+            forget(link)
+        }
+    }
+
+    private func arm(_ link: Link, _ kind: ClientSession.Deadline) {
+        link.deadline += 1
+        let mine = link.deadline
+        guard let limit = upstreams[link.upstream].settings.timeouts.limit(kind) else { return }
+        later(limit, link) { [unowned self] in
+            guard link.deadline == mine else { return }
+            say("\(link.name): no answer within \(limit)")
+            act(link) { session, actions in session.handle(.timedOut, &actions) }
+        }
+    }
+
+    // MARK: The wire
+
+    func wire() -> Duration { random.duration(acrossOrdersOf: plan.wire) }
+
+    /// Runs `body` after `wait`, unless the process or the connection has ended by then.
+    func later(_ wait: Duration, _ link: Link, _ body: @escaping () -> Void) {
+        scheduler.after(wait) { [unowned self] in whenAlive(link, body) }
+    }
+
+    /// Runs `body` now, or when the link's paused process resumes, provided that the link is still alive.
+    private func whenAlive(_ link: Link, _ body: @escaping () -> Void) {
+        guard link.isAlive else { return }
+        link.machine.whenLive { if link.isAlive { body() } }
+    }
+
+    func send(_ item: ToServer, _ link: Link) {
+        let arrival = max(scheduler.now + wire(), link.lastToServer)
+        link.lastToServer = arrival
+        scheduler.at(arrival) { [unowned self] in arrive(item, link) }
+    }
+
+    func reply(_ reply: Reply, _ link: Link, after work: Duration = .zero) {
+        let arrival = max(scheduler.now + work + wire(), link.lastToClient)
+        link.lastToClient = arrival
+        scheduler.at(arrival) { [unowned self] in
+            whenAlive(link) { [unowned self] in
+                if barrier(link) == .blackHole { return swallow(link) }
+                say("\(link.name) ⇐ \(reply)")
+                act(link) { session, actions in session.handle(.reply(reply), &actions) }
+            }
+        }
+    }
+
+    /// Closes the connection from the upstream's end.
+    func hangUp(_ link: Link) {
+        link.server.phase = .over
+        let arrival = max(scheduler.now + wire(), link.lastToClient)
+        link.lastToClient = arrival
+        scheduler.at(arrival) { [unowned self] in
+            whenAlive(link) { [unowned self] in
+                say("\(link.name) is closed by the upstream")
+                act(link) { session, actions in session.handle(.connectionEnded("closed by the upstream"), &actions) }
+            }
+        }
+    }
+
+    /// Draws whether this fault occurs now, by the upstream's current fault probabilities, and counts it if so.
+    func strikes(_ fault: Fault, _ upstream: Int) -> Bool {
+        guard let probability = upstreams[upstream].faultProfile.faults[fault], random.chance(probability) else {
+            return false
+        }
+        count(fault)
+        return true
+    }
+}
+
+extension NodeEvent {
+    fileprivate func isEnd(of id: ConnectionID) -> Bool {
+        if case .connectionClosed(id) = self { true } else { false }
+    }
+}

@@ -1,0 +1,174 @@
+import Crashes
+import Cluster
+import Journal
+import Node
+import Primitives
+
+/// One simulated machine: its clocks, disk and connections, and the node's process while one runs.
+final class Machine {
+    /// A connection to another machine. Both ends store the same `connection` number.
+    struct Peer {
+        var connection: UInt64
+        var replica: ReplicaID
+        /// The incarnation in the peer's `Hello`.
+        var incarnation: UInt64
+        /// The active cluster version in the peer's latest `Hello`.
+        var version: UInt32
+        /// The arrival time of the last message sent, which keeps messages in order unless reordering is enabled.
+        var lastArrival = Instant(nanoseconds: 0)
+    }
+
+    let index: Int
+    let name: String
+    /// Local time = `clockStart` + true time · `clockRate`.
+    let clockStart: Int64
+    let clockRate: Double
+    /// The wall clock's offset from true time.
+    var wallOffset: Duration
+    /// Whether the wall clock has stepped, by any amount, while the current process ran.
+    var hasStepped = false
+    /// When the wall clock last stepped by more than a minute.
+    var lastStep: Instant?
+
+    var disk: SimulatedDisk
+    /// A disk that was removed from the machine with its contents intact, and may be put back.
+    var shelved: SimulatedDisk?
+
+    /// The crashes that no majority has recorded yet, and the total number of crashes.
+    var crashFile: [Crash] = []
+    var crashCount = 0
+
+    var node: Node?
+    var configuration: NodeConfiguration
+    /// The number of the current process. Actions that were scheduled for an earlier one are dropped.
+    var process = 0
+    var incarnation: UInt64 = 0
+    /// The cluster versions that the installed build can read. It takes effect at the next start.
+    var build = VersionGate.readable
+    /// The cluster versions that the running build can read.
+    var readable: ClosedRange<UInt32> { configuration.versions.readable }
+    /// The range of cluster versions in the process's `Hello`.
+    var spoken = VersionGate.readable
+    var isDraining = false
+    /// An operator has asked for a drain, which begins when the clients have left.
+    var isWaitingForClients = false
+    /// A machine without power does not even refuse connections.
+    var hasPower = true
+    /// Whether the process is stopped as by SIGSTOP. Its actions then collect in `waiting`.
+    private(set) var isPaused = false
+    private var waiting: [() -> Void] = []
+
+    var peers: [Int: Peer] = [:]
+    var inbox: [NodeEvent] = []
+    /// When a content read last completed. A frame written at that moment was decided on before the read, and so possibly before a
+    /// clock step.
+    var lastContentRead: Instant?
+    var isDiskScheduled = false
+    var nextTick: Instant?
+    /// The start of the period in which `ticksNow` counts ticks, to detect a busy loop.
+    var ticksSince = Instant(nanoseconds: 0)
+    var ticksNow = 0
+    /// The maximum duration of a normal sync.
+    var slowestSync = Duration.milliseconds(10)
+    /// An extra delay for every sync.
+    var syncDelay = Duration.zero
+    /// No sync ends before this time.
+    var stalledUntil: Instant?
+    var submissions: [Ticket: Client.Attempt] = [:]
+    var commands: [Ticket: Command] = [:]
+    var recordTickets: [Ticket: String] = [:]
+    var producerTickets: Set<Ticket> = []
+    var streamDurable: [StreamID: UInt64] = [:]
+    var lateOutcomes: [LatePlace: LateOutcome] = [:]
+    /// The epoch in which this process last began a transaction for each message.
+    var begun: [MessageID: UInt64] = [:]
+    var heardReleases: Set<JournalEpoch> = []
+
+    init(index: Int, disk: SimulatedDisk, clockStart: Int64, clockRate: Double, configuration: NodeConfiguration) {
+        self.index = index
+        name = configuration.replica.node
+        self.disk = disk
+        self.clockStart = clockStart
+        self.clockRate = clockRate
+        self.configuration = configuration
+        wallOffset = .milliseconds(1_790_000_000_000)
+    }
+
+    var replica: ReplicaID { ReplicaID(node: name, disk: disk.id) }
+    /// Identifies the current process as a journal's owner.
+    var asOwner: Chronicle.Owner { Chronicle.Owner(node: name, process: process) }
+    var isUp: Bool { node != nil }
+    /// Whether the process runs and is not paused.
+    var isLive: Bool { node != nil && !isPaused }
+
+    /// Queries the node in place, if one runs. Use it in every step instead of `node?.…`, which would copy the whole
+    /// node.
+    @inline(__always)
+    func borrow<Answer>(_ ask: (inout Node) -> Answer) -> Answer? { node?.answer(ask) }
+
+    /// The readings of the machine's clocks at this true time.
+    func now(_ time: Instant) -> Now {
+        let local = clockRate == 1 ? time.nanoseconds : Int64(Double(time.nanoseconds) * clockRate)
+        return Now(
+            instant: Instant(nanoseconds: clockStart + local),
+            wall: WallTime(milliseconds: time.nanoseconds / 1_000_000) + wallOffset)
+    }
+
+    /// The first true time at which the local clock is not before `instant`.
+    func trueTime(_ instant: Instant) -> Instant {
+        guard instant < .distantFuture else { return .distantFuture }
+        let elapsed = instant.nanoseconds - clockStart
+        if clockRate == 1 { return Instant(nanoseconds: elapsed) }
+        return Instant(nanoseconds: Int64((Double(elapsed) / clockRate).rounded(.up)) + 1)
+    }
+
+    /// Runs `body` now, or when the paused process resumes.
+    func whenLive(_ body: @escaping () -> Void) {
+        if isPaused { waiting.append(body) } else { body() }
+    }
+
+    func pause() { isPaused = true }
+
+    /// Resumes the process, and runs the actions that waited, in order.
+    func resume() {
+        isPaused = false
+        let bodies = waiting
+        waiting = []
+        for body in bodies {
+            if isPaused { waiting.append(body) } else { body() }
+        }
+    }
+
+    /// Discards the process and everything in its memory.
+    func forget() {
+        node = nil
+        isPaused = false
+        waiting.removeAll()
+        inbox.removeAll()
+        submissions.removeAll()
+        commands.removeAll()
+        recordTickets.removeAll()
+        producerTickets.removeAll()
+        streamDurable.removeAll()
+        lateOutcomes.removeAll()
+        begun.removeAll()
+        heardReleases.removeAll()
+        isDiskScheduled = false
+        isDraining = false
+        nextTick = nil
+        hasStepped = false
+        lastStep = nil
+    }
+}
+
+struct LatePlace: Hashable {
+    var journal: JournalID
+    var message: MessageID
+    var recipient: UInt32
+}
+
+extension Node {
+    /// `mutating` makes Swift access the node in place instead of copying it.
+    @inline(__always)
+    fileprivate mutating func answer<Answer>(_ ask: (inout Node) -> Answer) -> Answer { ask(&self) }
+}

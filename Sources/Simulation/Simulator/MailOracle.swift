@@ -1,0 +1,302 @@
+import Journal
+import Node
+import Primitives
+
+struct AttemptKey: Hashable {
+    var journal: JournalID
+    var message: MessageID
+    var number: UInt32
+}
+
+/// The true state of one message, gathered from its client, its committed frames and the upstreams.
+struct TrackedMessage {
+    enum Answer: Equatable {
+        /// The client has had no reply, so the message may or may not have been accepted.
+        case unknown
+        case queued
+        /// The client got a rejection. The message may still be delivered if its journal changed owner meanwhile.
+        case refused
+        /// A bounce or other delivery report, created by an outcome frame.
+        case notice(of: MessageID)
+    }
+
+    enum Final: String { case delivered, failed, expired, cancelled }
+
+    struct Delivery {
+        var attempt: AttemptKey
+        var upstream: String
+        var at: Instant
+        /// Whether the upstream supports DSN, and so sends any further reports to the sender itself.
+        var isReportedOn = false
+    }
+
+    struct Recipient {
+        var address: [UInt8]
+        /// Each time that an upstream accepted the message for this recipient.
+        var deliveries: [Delivery] = []
+        /// Whether an upstream rejected this recipient, or the whole message, with a 5xx reply.
+        var isRefused = false
+        /// The recipient's state according to committed frames.
+        var final: Final?
+        var isHeld = false
+        var cancelAsked = false
+        var bounceAsked = false
+        var tries: UInt32 = 0
+    }
+
+    let id: MessageID
+    let reversePath: [UInt8]?
+    /// The exact bytes that an upstream must receive: the added header fields, then the content.
+    let content: [UInt8]
+    let isEightBit: Bool
+    let isInternationalized: Bool
+    let options: EnvelopeOptions
+    var submitted: Instant
+    var answer = Answer.unknown
+    var recipients: [Recipient]
+    /// The journals with a committed accept of the message, and the time and epoch of the first accept.
+    var journals: [JournalID] = []
+    var accepted: WallTime?
+    var acceptEpoch: UInt64 = 0
+    /// The newest frame about the message, and whether that frame is committed.
+    var newest: FrameKey?
+    var isNewestCommitted = true
+    var attempts: [AttemptKey] = []
+    /// Whether any try has ended, even one that failed because the domain was unreachable.
+    var wasTried = false
+    var wasListed = false
+    /// Whether bits in one of the message's frames were flipped, so that it may be lost or delivered twice.
+    var isDamaged = false
+    /// Whether the operator released the message, which permits resending it to uncertain recipients.
+    var wasReleased = false
+    /// Whether the operator asked for a retry, even if the command had no effect.
+    var retryAsked = false
+    private let indices: [[UInt8]: Int]
+
+    init(
+        id: MessageID, reversePath: [UInt8]?, recipients: [[UInt8]], content: [UInt8], isEightBit: Bool = false,
+        isInternationalized: Bool = false, options: EnvelopeOptions = EnvelopeOptions(), submitted: Instant
+    ) {
+        self.id = id
+        self.reversePath = reversePath
+        self.content = content
+        self.isEightBit = isEightBit
+        self.isInternationalized = isInternationalized
+        self.options = options
+        self.submitted = submitted
+        self.recipients = recipients.map { Recipient(address: $0) }
+        indices = Dictionary(zip(recipients, recipients.indices)) { first, _ in first }
+    }
+
+    var isNotice: Bool { if case .notice = answer { true } else { false } }
+    /// Whether Baton is responsible for the message: its client got a 250, or it is a report in a committed frame.
+    var isPromised: Bool { answer == .queued || (isNotice && !journals.isEmpty) }
+    var isFinished: Bool { recipients.allSatisfy { $0.final != nil } }
+    var isPending: Bool { recipients.contains { $0.final == nil && !$0.isHeld } }
+    var isHeld: Bool { recipients.contains { $0.final == nil && $0.isHeld } }
+
+    func index(of address: [UInt8]) -> Int? { indices[address] }
+}
+
+/// Identifies a frame. An epoch has one owner, which writes each offset of the journal once.
+struct FrameKey: Hashable {
+    var journal: JournalID
+    var epoch: UInt64
+    var offset: UInt64
+}
+
+/// The test oracle for mail: what clients, upstreams and committed frames show, recorded independently of the nodes.
+struct MailOracle {
+    struct Attempt {
+        var recipients: [[UInt8]]
+        /// The recipients for which this attempt has no committed outcome.
+        var pending: [[UInt8]]
+        var epoch: UInt64
+    }
+
+    private(set) var order: [MessageID] = []
+    var messages: [MessageID: TrackedMessage] = [:]
+    /// The byte range and messages of each committed frame, to find the messages that a bit flip in a journal's only copy affects.
+    var places: [JournalID: [(offset: UInt64, end: UInt64, messages: [MessageID])]] = [:]
+    var attempts: [AttemptKey: Attempt] = [:]
+    /// The attempts without a committed outcome.
+    var open: Set<AttemptKey> = []
+    var unanswered: Set<AttemptKey> = []
+    /// The attempts that were open when their journal changed owner.
+    var orphaned: Set<AttemptKey> = []
+    /// Operator commands, identified by their unique reasons: those in committed frames, and those that a node refused.
+    var carriedOut: Set<String> = []
+    var refused: Set<String> = []
+    /// The recipient list of each accept, by journal. It resolves the recipient indices of later frames.
+    var indices: [JournalID: [MessageID: [[UInt8]]]] = [:]
+    /// The unfinished messages that Baton is responsible for (`isPromised`).
+    var unfinished: [MessageID] { order.filter { messages[$0].map { $0.isPromised && !$0.isFinished } ?? false } }
+
+    mutating func add(_ message: TrackedMessage) {
+        guard messages[message.id] == nil else { return }
+        messages[message.id] = message
+        order.append(message.id)
+    }
+
+    func recipients(of message: MessageID, in journal: JournalID) -> [[UInt8]] {
+        indices[journal]?[message] ?? messages[message]?.recipients.map(\.address) ?? []
+    }
+
+    /// Whether an upstream may have accepted this attempt without any node knowing it.
+    func isUncertain(_ attempt: AttemptKey) -> Bool { orphaned.contains(attempt) || unanswered.contains(attempt) }
+
+    /// Marks the messages of the frame at this offset as damaged, and returns them.
+    mutating func damage(_ journal: JournalID, at offset: Int) -> [MessageID] {
+        let hit = places[journal]?.filter { Int($0.offset) <= offset && offset < Int($0.end) }.flatMap(\.messages) ?? []
+        for id in hit { messages[id]?.isDamaged = true }
+        return hit
+    }
+
+    /// Records that a frame about these messages was written, but is not yet committed.
+    mutating func written(_ key: FrameKey, about ids: [MessageID]) {
+        for id in ids {
+            messages[id]?.newest = key
+            messages[id]?.isNewestCommitted = false
+        }
+    }
+}
+
+// Applies committed frames, in journal order.
+extension MailOracle {
+    mutating func apply(_ record: Record, _ frame: FrameKey, end: UInt64) {
+        let journal = frame.journal
+        for id in record.messages where messages[id]?.newest == frame { messages[id]?.isNewestCommitted = true }
+        places[journal, default: []].append((frame.offset, end, record.messages))
+        if let reason = record.reason { carriedOut.insert(reason) }
+        switch record {
+        case .accept(let accept): applyAccept(accept, frame)
+        case .attempt(let attempt):
+            let key = AttemptKey(journal: journal, message: attempt.message, number: attempt.number)
+            let all = recipients(of: attempt.message, in: journal)
+            let named = attempt.recipients.compactMap { Int($0) < all.count ? all[Int($0)] : nil }
+            attempts[key] = Attempt(recipients: named, pending: named, epoch: frame.epoch)
+            messages[attempt.message]?.attempts.append(key)
+            open.insert(key)
+        case .outcome(let outcome): applyOutcome(outcome, frame)
+        case .takeover: orphaned.formUnion(open.filter { $0.journal == journal })
+        case .cancel(let command):
+            each(command, in: journal) { if $0.final == nil { $0.final = .cancelled } }
+        case .hold(let command): each(command, in: journal) { $0.isHeld = true }
+        case .release(let command): each(command, in: journal) { $0.isHeld = false }
+        default: break
+        }
+    }
+
+    private mutating func applyAccept(_ accept: AcceptRecord, _ frame: FrameKey) {
+        let journal = frame.journal
+        indices[journal, default: [:]][accept.id] = accept.recipients
+        if case .pieces(_, let pieces) = accept.content {
+            for piece in pieces {
+                // Include the frame's header and the stream number, which precede the piece.
+                let start = piece.offset - min(piece.offset, UInt64(FrameHeader.size) + 10)
+                places[journal, default: []].append((start, piece.offset + UInt64(piece.count), [accept.id]))
+            }
+        }
+        if messages[accept.id]?.journals.contains(journal) == false { messages[accept.id]?.journals.append(journal) }
+        if messages[accept.id]?.accepted == nil {
+            messages[accept.id]?.accepted = accept.time
+            messages[accept.id]?.acceptEpoch = frame.epoch
+        }
+    }
+
+    private mutating func applyOutcome(_ outcome: OutcomeRecord, _ frame: FrameKey) {
+        let journal = frame.journal
+        let key = AttemptKey(journal: journal, message: outcome.message, number: outcome.attempt)
+        messages[outcome.message]?.wasTried = true
+        let all = recipients(of: outcome.message, in: journal)
+        // A late outcome may cover only one of the attempt's recipients.
+        let named = Set(outcome.results.compactMap { Int($0.recipient) < all.count ? all[Int($0.recipient)] : nil })
+        attempts[key]?.pending.removeAll { named.contains($0) }
+        if attempts[key]?.pending.isEmpty ?? true { open.remove(key) }
+        for result in outcome.results where Int(result.recipient) < all.count {
+            guard let index = messages[outcome.message]?.index(of: all[Int(result.recipient)]) else { continue }
+            var final: TrackedMessage.Final?
+            switch result.status {
+            case .delivered: final = .delivered
+            case .failed: final = .failed
+            case .expired: final = .expired
+            case .unanswered: unanswered.insert(key)
+            case .deferred, .notSent: break
+            }
+            messages[outcome.message]?.recipients[index].isHeld = result.isHeld
+            messages[outcome.message]?.recipients[index].tries = result.tries
+            if let final { messages[outcome.message]?.recipients[index].final = final }
+        }
+        if let notice = outcome.notice { applyAccept(notice, frame) }
+    }
+
+    private mutating func each(
+        _ command: CommandRecord, in journal: JournalID, _ change: (inout TrackedMessage.Recipient) -> Void
+    ) {
+        guard var message = messages[command.message] else { return }
+        let all = recipients(of: command.message, in: journal)
+        let named = command.recipients.compactMap { Int($0) < all.count ? all[Int($0)] : nil }
+        for index in message.recipients.indices
+        where message.recipients[index].final == nil
+            && (command.recipients.isEmpty || named.contains(message.recipients[index].address))
+        {
+            change(&message.recipients[index])
+        }
+        messages[command.message] = message
+    }
+}
+
+extension Record {
+    /// The reason of the operator's command that wrote this record, if any.
+    fileprivate var reason: String? {
+        switch self {
+        case .hold(let command), .release(let command), .cancel(let command), .redirect(let command, _): command.reason
+        case .outcome(let outcome) where outcome.attempt == 0:
+            outcome.results.first.map { String(decoding: $0.reply, as: UTF8.self) }
+        default: nil
+        }
+    }
+
+    var summary: String {
+        switch self {
+        case .open: "open"
+        case .takeover: "takeover"
+        case .replicas: "replicas"
+        case .seal: "seal"
+        case .retire: "retire"
+        case .checkpoint(let retained): "checkpoint, retaining \(retained.map(\.short))"
+        case .gap: "gap"
+        case .position: "position"
+        case .cursor(let cursor): "cursor \(cursor.value)" + (cursor.isPaused ? ", paused" : "")
+        case .body(let stream, _): "body of stream \(stream.number)"
+        case .abort(let stream): "abort stream \(stream.number)"
+        case .accept(let accept):
+            "accept \(accept.id.short), \(accept.recipients.count) recipients"
+                + (accept.isUncertain ? ", uncertain" : "")
+        case .attempt(let attempt):
+            "attempt \(attempt.number) of \(attempt.message.short) by \(attempt.upstream), recipients \(attempt.recipients)"
+        case .outcome(let outcome): outcome.summary
+        case .hold(let command): "hold \(command.message.short) \(command.recipients) by \(command.by)"
+        case .release(let command): "release \(command.message.short) \(command.recipients) by \(command.by)"
+        case .cancel(let command): "cancel \(command.message.short) \(command.recipients) by \(command.by)"
+        case .redirect(let command, let upstream): "redirect \(command.message.short) to \(upstream)"
+        case .unknown(let kind): "kind \(kind)"
+        }
+    }
+}
+
+extension OutcomeRecord {
+    fileprivate var summary: String {
+        let words = results.map { result in
+            "\(result.recipient) \(result.status)\(result.code > 0 ? " \(result.code)" : "")"
+                + (result.due.map { " due \($0.clock)" } ?? "") + (result.isHeld ? " held" : "")
+        }
+        return "outcome \(attempt) of \(message.short): \(words.joined(separator: ", "))"
+            + (notice.map { "; notice \($0.id.short)" } ?? "")
+    }
+}
+
+extension MessageID {
+    /// The id's last five characters, which are enough to tell messages apart within a run.
+    var short: String { String(ulid.description.suffix(5)) }
+}

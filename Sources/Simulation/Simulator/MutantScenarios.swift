@@ -1,0 +1,226 @@
+package import Cluster
+import Node
+import Primitives
+
+/// Scripted runs for the mutants that random seeds reach too rarely.
+extension Simulation {
+    /// The run that detects a mutant; nil if random seeds are enough.
+    package static func scenario(without mutant: String) -> Simulation? {
+        switch Mutation(rawValue: mutant) {
+        case .dotWithoutLease:
+            stops.lazy.map { wokenOwner([.dotWithoutLease], stoppedAfter: $0) }.first { $0.violation != nil }
+        case .changeInTakeover: twoChanges([.changeInTakeover])
+        case .joiningVotes: interruptedCopy([.joiningVotes])
+        case .halfWithoutRemoved: halfLostDuringRemoval([.halfWithoutRemoved])
+        case .lateOutcomeIgnored: lateOutcome([.lateOutcomeIgnored])
+        case .lateOutcomeWrongEpoch: lateRefusal([.lateOutcomeWrongEpoch])
+        case .releasedResent: releasedBehindDot([.releasedResent])
+        case .noEgressHandover: strandedMessage([.noEgressHandover])
+        case .checkpointInStream: compactionDuringStreams([.checkpointInStream])
+        case .checkpointIgnored: gapInPlaceOfOutcome([.checkpointIgnored])
+        case .eventsUncollected:
+            (1...20).lazy.map { collectingEvents(seed: $0, nodes: 3, mutant: mutant) }.first { $0.violation != nil }
+        case .cursorForgotten, .cursorUnchecked:
+            (1...40).lazy.map { producing(seed: $0, nodes: 3, mutant: mutant) }.first { $0.violation != nil }
+        case .versionUnready:
+            (1...40).lazy.map { finalizing([.versionUnready], seed: $0) }.first { $0.violation != nil }
+        default: nil
+        }
+    }
+
+    static func threeNodes(
+        _ mutations: Set<Mutation> = [], seed: UInt64 = 5, _ change: (inout Plan) -> Void = { _ in }
+    ) -> Simulation {
+        var configuration = Plan.configuration(upstreams: 1, seed: seed)
+        configuration.replicas = 3
+        configuration.lease = .seconds(2)
+        configuration.retry = [.seconds(2)]
+        configuration.mutations = mutations
+        var plan = Plan(seed: seed, duration: .zero, messages: 0, configuration: configuration)
+        plan.nodes = 3
+        change(&plan)
+        let simulation = Simulation(plan)
+        simulation.start()
+        simulation.run(for: .seconds(3))
+        return simulation
+    }
+
+    /// The owner of a journal with four replicas adds a fifth, in a frame that only it and the new replica have. The next owner
+    /// adds a different replica. If it may do so before a frame of its own epoch is committed, the two replica sets have disjoint
+    /// majorities (Ongaro 2015).
+    package static func twoChanges(_ mutations: Set<Mutation> = []) -> Simulation? {
+        let simulation = threeNodes(mutations) { plan in
+            plan.nodes = 6
+            plan.configuration.replicas = 5
+        }
+        guard let (journal, chronicle) = simulation.queueOneMessage(),
+            let lost = simulation.machines.last(where: { chronicle.replicas.contains($0.replica) })
+        else { return nil }
+        simulation.wipe(lost.index)
+        let others = Set(1..<6).subtracting([lost.index])
+        guard simulation.run(until: { chronicle.replicas.count == 4 }) else { return nil }
+        simulation.cutOff(others)
+        guard simulation.run(until: { chronicle.ownersSet.count == 5 }) else { return nil }
+        let epoch = chronicle.newestEpoch ?? 0
+        var voters: [Machine] = []
+        let isClaimed = simulation.run {
+            voters = simulation.machines.filter {
+                others.contains($0.index) && $0.disk.acknowledgedEpochs[journal] ?? 0 > epoch
+            }
+            return voters.count == 2
+        }
+        guard isClaimed else { return nil }
+        // One of the voters receives nothing that the next owner writes.
+        for other in others { simulation.network.isCut[other][voters[0].index] = true }
+        simulation.run(for: .seconds(10))
+        simulation.cutOff([])
+        simulation.run(for: .seconds(10))
+        return simulation
+    }
+
+    /// One of three replicas is removed, in a frame that only the owner has. The remaining peer gets a new disk, although its old
+    /// one could still come back. Then the removed replica restarts with its copy.
+    package static func halfLostDuringRemoval(_ mutations: Set<Mutation> = []) -> Simulation? {
+        let simulation = threeNodes(mutations) { plan in
+            plan.nodes = 4
+            plan.configuration.healAfter = .seconds(5)
+        }
+        guard let (_, chronicle) = simulation.queueOneMessage() else { return nil }
+        let members = simulation.machines.dropFirst().filter { chronicle.replicas.contains($0.replica) }
+        simulation.kill(members[0].index)
+        guard simulation.run(until: { chronicle.ownersSet.count == 2 }) else { return nil }
+        simulation.wipe(members[1], keepsFormer: true)
+        simulation.run(for: .seconds(5))
+        simulation.start(members[0].index)
+        simulation.run(for: .seconds(20))
+        return simulation
+    }
+
+    /// The owner loses its connection to a replaced node just as it starts to copy a journal there. That node must not
+    /// become a member yet, or `baton status` would count a copy that does not exist.
+    package static func interruptedCopy(_ mutations: Set<Mutation> = []) -> Simulation? {
+        let simulation = threeNodes(mutations)
+        guard let (journal, chronicle) = simulation.queueOneMessage() else { return nil }
+        let (owner, replaced) = (simulation.machines[0], simulation.machines[2])
+        simulation.wipe(replaced.index)
+        guard simulation.run(until: { owner.node?.owner(of: journal)?.joining != nil }) else { return nil }
+        simulation.network.isCut[owner.index][replaced.index] = true
+        simulation.run(for: .seconds(1))
+        if chronicle.ownersSet.contains(replaced.replica), replaced.disk.files[journal]?.frames.isEmpty != false {
+            simulation.fail("\(replaced.name) is a member of \(journal.short) without a copy")
+        }
+        simulation.cutOff([])
+        simulation.run(for: .seconds(20))
+        return simulation
+    }
+
+    /// Queues a message that cannot be delivered, and slows the network so that a scenario can act between two protocol
+    /// steps.
+    private func queueOneMessage() -> (JournalID, Chronicle)? {
+        network.delay = .milliseconds(5)...(.milliseconds(6))
+        set("up1", [.refuseConnect: 1])
+        guard let id = send(to: ["r@example.net"]) else { return nil }
+        run(for: .seconds(1))
+        guard let journal = oracle.messages[id]?.journals.last, let chronicle = chronicles[journal] else { return nil }
+        return (journal, chronicle)
+    }
+
+    /// Returns false if the condition does not hold within a minute.
+    private func run(until condition: () -> Bool) -> Bool {
+        for _ in 0..<60_000 where !condition() { run(for: .milliseconds(1)) }
+        return condition()
+    }
+
+    /// The delays after which `wokenOwner` pauses the owner. They cover the stages of its SMTP dialogue.
+    package static let stops: [Duration] = (0..<12).map { .milliseconds(1300 + 60 * $0) }
+
+    /// The owner is paused in an SMTP dialogue, with its attempt committed, and resumes long after its lease has
+    /// expired.
+    package static func wokenOwner(_ mutations: Set<Mutation> = [], stoppedAfter stop: Duration) -> Simulation {
+        let simulation = threeNodes(mutations) { $0.wire = .milliseconds(200)...(.milliseconds(300)) }
+        simulation.send(to: ["r@example.net"])
+        simulation.run(for: stop)
+        simulation.pause(0, for: .seconds(5))
+        simulation.run(for: .seconds(20))
+        return simulation
+    }
+
+    /// An owner is partitioned after its final dot, and gets the upstream's reply after it has rejoined. Its late
+    /// outcome must resolve the message that its successor holds as uncertain.
+    package static func lateOutcome(_ mutations: Set<Mutation> = []) -> Simulation {
+        let simulation = threeNodes(mutations) { $0.configuration.uncertain = .hold }
+        simulation.set("up1", [.dotSlow: 1])
+        simulation.dotDelay = .seconds(8)
+        simulation.send(to: ["r@example.net"])
+        simulation.run(for: .milliseconds(500))
+        simulation.cutOff([0])
+        simulation.run(for: .seconds(6))
+        simulation.cutOff([])
+        simulation.run(for: .seconds(10))
+        simulation.checkLateOutcomesUsed()
+        return simulation
+    }
+
+    /// A drain times out before the upstream has answered a final dot. The next owner must wait for that answer.
+    package static func releasedBehindDot(_ mutations: Set<Mutation> = []) -> Simulation {
+        let simulation = threeNodes(mutations)
+        simulation.set("up1", [.dotSlow: 1])
+        simulation.dotDelay = .seconds(8)
+        simulation.send(to: ["r@example.net"])
+        simulation.run(for: .milliseconds(500))
+        // Drain without a signal, so that the process keeps running.
+        for event in [NodeEvent.drain, .drainTimedOut] { simulation.feed(simulation.machines[0], event) }
+        simulation.step(simulation.machines[0])
+        simulation.run(for: .seconds(20))
+        return simulation
+    }
+
+    /// The operator releases a message that a takeover had held, and the new owner's attempt goes unanswered. The
+    /// upstream's late reply to the former owner must not decide that attempt, so the message stays held.
+    package static func lateRefusal(_ mutations: Set<Mutation> = []) -> Simulation? {
+        // An unanswering upstream randomly closes the connection or stays silent. Find a seed in which it closes.
+        (1...20).lazy.map { lateRefusal(mutations, seed: $0) }.first { $0 != nil } ?? nil
+    }
+
+    private static func lateRefusal(_ mutations: Set<Mutation>, seed: UInt64) -> Simulation? {
+        let simulation = threeNodes(mutations, seed: seed) { $0.configuration.uncertain = .hold }
+        simulation.set("up1", [.dotPermanent: 1])
+        simulation.dotDelay = .seconds(15)
+        guard let id = simulation.send(to: ["r@example.net"]) else { return nil }
+        simulation.run(for: .milliseconds(500))
+        simulation.cutOff([0])
+        simulation.run(for: .seconds(6))
+        simulation.set("up1", [.dotUnanswered: 1])
+        simulation.ask(.release, id)
+        simulation.run(for: .seconds(2))
+        simulation.cutOff([])
+        simulation.run(for: .seconds(3))
+        guard let owner = simulation.owner(of: id), owner != 0, let message = simulation.oracle.messages[id],
+            message.isHeld, message.attempts.count == 2, simulation.oracle.unanswered.contains(message.attempts[1])
+        else { return nil }
+        simulation.run(for: .seconds(10))
+        guard !simulation.machines[owner].lateOutcomes.isEmpty || simulation.totals.lateOutcomes > 0 else { return nil }
+        if simulation.isFinished(id) {
+            simulation.fail("I7: \(id) is bounced for a former owner's attempt while a later one's fate is unknown")
+        }
+        return simulation
+    }
+
+    /// Checks that no recipient is still held although its owner has received a late outcome for it.
+    func checkLateOutcomesUsed() {
+        for id in oracle.order {
+            guard let message = oracle.messages[id], message.isHeld, !message.isDamaged,
+                let journal = message.journals.last, let machine = owner(of: journal),
+                let epoch = machine.node?.owner(of: journal)?.epoch, machine.begun[id] != epoch
+            else { continue }
+            for (number, address) in oracle.recipients(of: id, in: journal).enumerated() {
+                let place = LatePlace(journal: journal, message: id, recipient: UInt32(number))
+                guard let late = machine.lateOutcomes[place], late.epoch < epoch,
+                    let index = message.index(of: address), message.recipients[index].isHeld,
+                    message.attempts.contains(where: { oracle.attempts[$0]?.pending.contains(address) == true })
+                else { continue }
+                fail("I7: \(id) to \(text(address)) is held, and its outcome came late, but it came")
+            }
+        }
+    }
+}

@@ -1,0 +1,163 @@
+import Node
+import Primitives
+
+/// Simulates operators: commands on messages, cluster records, and drains.
+extension Simulation {
+    /// Sends a command to the owner of the message's journal.
+    ///
+    /// - Parameter mayStray: Whether the command sometimes reaches a node that does not own the message.
+    func give(_ command: Command, mayStray: Bool = true) {
+        let journals = oracle.messages[command.message]?.journals ?? []
+        let owner = journals.reversed().compactMap { self.owner(of: $0) }.first
+        let candidates = machines.filter(\.isLive)
+        guard !candidates.isEmpty else { return }
+        let isAside = machines.count > 1 && !isHealed && random.chance(0.1) && mayStray
+        give(command, to: isAside ? random.pick(candidates) : owner ?? random.pick(candidates))
+    }
+
+    private func give(_ command: Command, to machine: Machine) {
+        count(.command)
+        let ticket = ticket()
+        var command = command
+        command.reason = "command \(ticket.number)"
+        machine.commands[ticket] = command
+        switch command.verb {
+        case .cancel:
+            for index in targets(of: command) { oracle.messages[command.message]?.recipients[index].cancelAsked = true }
+        case .bounce:
+            for index in targets(of: command) { oracle.messages[command.message]?.recipients[index].bounceAsked = true }
+        case .release, .restore: oracle.messages[command.message]?.wasReleased = true
+        case .retry: oracle.messages[command.message]?.retryAsked = true
+        case .hold, .redirect: break
+        }
+        feed(machine, .command(ticket, command))
+    }
+
+    private func targets(of command: Command) -> [Int] {
+        command.recipients?.sorted() ?? Array(oracle.messages[command.message]?.recipients.indices ?? 0..<0)
+    }
+
+    func commandAnswered(_ ticket: Ticket, _ answer: CommandAnswer, _ machine: Machine) {
+        if ticket.isNodesOwn { return }
+        guard let command = machine.commands.removeValue(forKey: ticket) else {
+            return fail("a command is answered twice")
+        }
+        totals.commands += 1
+        // Only these answers guarantee that the command had no effect.
+        if [.tryAgain, .nothingToDo, .scheduled, .quarantined, .notFound].contains(answer) {
+            oracle.refused.insert(command.reason)
+        }
+        guard let message = oracle.messages[command.message] else { return }
+        let isFinished = targets(of: command).allSatisfy { message.recipients[$0].final != nil }
+        switch (command.verb, answer) {
+        case (.cancel, .done) where command.keptFor == nil:
+            if !isFinished { fail("'cancel' of \(message.id) is done, and it is not finished on the disks") }
+        case (.hold, .done):
+            if !message.isHeld, !isFinished, !message.wasReleased {
+                fail("'hold' of \(message.id) is done, and no frame says so")
+            }
+        case (.bounce, .done):
+            if !isFinished { fail("'bounce' of \(message.id) is done, and it is not finished on the disks") }
+        case (_, .notFound):
+            // "Not found" is wrong only on a single node, and only if no frame that finishes the message may be in
+            // flight.
+            if message.answer == .queued, !message.isFinished, !message.isDamaged, message.isNewestCommitted,
+                machines.count == 1
+            {
+                fail("\(message.id) is 'not found'")
+            }
+        default: break
+        }
+    }
+
+    // MARK: Records
+
+    func write(record key: String, _ value: [UInt8]?, at machine: Machine) {
+        recordKeys.insert(key)
+        let ticket = ticket()
+        machine.recordTickets[ticket] = key
+        feed(machine, .record(ticket, key: key, value: value, expiry: nil))
+    }
+
+    func recorded(_ ticket: Ticket, _ refused: String?, _ machine: Machine) {
+        // Ignore the result of a producer's write: the producer rereads its cursor either way.
+        if machine.producerTickets.remove(ticket) != nil { return }
+        guard let key = machine.recordTickets.removeValue(forKey: ticket) else {
+            return fail("\(machine.name): a record is answered that nobody wrote")
+        }
+        if key == Simulation.crashesRecorded { machine.crashFile = [] }
+        if key == Simulation.finalizing {
+            finalizeRefusal = refused
+        } else if let refused, !key.hasPrefix("forgotten") {
+            fail("\(machine.name) does not write the record \(key): \(refused)")
+        }
+        totals.records += 1
+    }
+
+    /// Removes all records that operators have set, and repeats that until every node agrees, because an unacknowledged
+    /// write may be lost in a crash.
+    func clearRecords() {
+        guard violation == nil, !recordKeys.isEmpty else { return }
+        if let machine = machines.first(where: \.isLive) {
+            for key in recordKeys.sorted() where isSet(key) { write(record: key, nil, at: machine) }
+        }
+        scheduler.after(.seconds(2)) { [unowned self] in
+            if recordKeys.contains(where: { isSet($0) }) || machines.contains(where: { !$0.recordTickets.isEmpty }) {
+                clearRecords()
+            }
+        }
+    }
+
+    private func isSet(_ key: String) -> Bool {
+        machines.contains { machine in
+            guard let status = machine.node?.status(at: machine.now(scheduler.now)) else { return true }
+            if key.hasPrefix("drain/") { return status.drainedNodes.contains(String(key.dropFirst(6))) }
+            return status.disabledUpstreams.contains(String(key.dropFirst(9).dropLast(4)))
+        }
+    }
+
+    // MARK: Draining
+
+    func drain(_ machine: Machine) {
+        guard machine.isLive, !machine.isDraining else { return }
+        count(.drain)
+        machine.isDraining = true
+        feed(machine, .drain)
+        // The timeout allows for the longest wait for an upstream and for a slow disk. After it, the process is killed.
+        later(plan.longestDrain, machine) { [unowned self] in
+            guard machine.isDraining else { return }
+            if machines.count == 1 { return fail("a drain does not end") }
+            say("\(machine.name) does not end: SIGKILL")
+            die(machine, losing: .nothing)
+        }
+    }
+
+    func drainRequested(_ machine: Machine) {
+        machine.isWaitingForClients = true
+        later(min(plan.drainTimeout / 2, .seconds(1)), machine) { [unowned self] in
+            if machine.isWaitingForClients { feed(machine, .drain) }
+        }
+    }
+
+    func admitSessions(_ machine: Machine) { machine.isWaitingForClients = false }
+
+    func drainSessions(_ machine: Machine) {
+        later(plan.drainTimeout, machine) { [unowned self] in feed(machine, .drainTimedOut) }
+        endSessions(machine)
+    }
+
+    /// Reports the end of the client sessions once all their messages are answered.
+    private func endSessions(_ machine: Machine) {
+        guard !machine.submissions.isEmpty || !machine.streamDurable.isEmpty else {
+            return feed(machine, .sessionsEnded)
+        }
+        later(.milliseconds(20), machine) { [unowned self] in endSessions(machine) }
+    }
+
+    func drained(_ machine: Machine) {
+        // A node that was drained by a cluster record keeps running, and keeps its copies.
+        guard machine.isDraining else { return }
+        say("\(machine.name) is drained: the process ends")
+        die(machine, losing: .nothing)
+    }
+}

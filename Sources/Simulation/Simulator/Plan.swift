@@ -1,0 +1,125 @@
+package import Node
+package import Primitives
+import Routing
+
+/// The parameters of a run, either drawn from a seed or written by a test.
+package struct Plan: Sendable {
+    package var seed: UInt64
+    /// 1, 3 or 5. A single node has an exact clock and a long run with few events; clusters have short, dense runs.
+    package var nodes = 1
+    /// How long clients submit mail and faults occur. Afterwards all faults are healed, and the queue must empty.
+    package var duration: Duration
+    /// The number of messages that clients submit, spread over the duration.
+    package var messages: Int
+    package var configuration: NodeConfiguration
+    package var faults: Set<Fault>
+    /// The mean time between two crashes, if a kind of crash is enabled.
+    package var crashEvery = Duration.minutes(10)
+    /// The chance of a crash between any two effects.
+    package var crashPerEffect = 0.0
+    /// The mean time between two of the faults in `ClusterChaos.swift`.
+    package var clusterFaultEvery = Duration.seconds(3)
+    /// The mean time between two changes of an upstream's fault probabilities.
+    package var faultProfileEvery = Duration.minutes(10)
+    /// The one-way network delay to an upstream.
+    package var wire: ClosedRange<Duration> = .microseconds(50)...(.milliseconds(5))
+    package var largestContent = 2000
+    package var mostRecipients = 20
+    /// The share of recipients whose mailboxes do not exist.
+    package var deadRecipients = 0.0
+    /// All messages draw from the same few addresses, so that many recipients are suppressed.
+    package var reusesAddresses = false
+    package var diskTotal = ByteCount.gibibytes(100)
+    /// How long a drain waits for transactions in flight.
+    package var drainTimeout = Duration.minutes(30)
+    /// Clients use DSN, scheduled delivery, priorities and REQUIRETLS, and the upstreams differ in which they support.
+    package var hasOptions = false
+    /// Clients resend a message when their connection breaks after the final dot.
+    package var clientsRepeat = false
+    /// How long a client waits before it resends or retries a message.
+    package var clientsWait: ClosedRange<Duration> = .milliseconds(20)...(.seconds(5))
+    /// The number of turns after which the run counts as endless; nil for a default by the number of nodes.
+    package var mostTurns: Int?
+    /// Nodes run older builds beside the current one, are upgraded and downgraded, and versions are finalized at some
+    /// moment.
+    package var isMixed = false
+    /// In a mixed plan, the builds that the nodes run before their upgrade, assigned in turn.
+    package var olderBuilds = [Simulation.older]
+    /// In a mixed plan, operators also try to finalize the versions below the newest.
+    package var finalizesEachVersion = false
+    /// Empty disks are marked as belonging to a new cluster (`VersionGate.isNewCluster`), as in the product.
+    package var createsNewDisks = false
+    /// The mean time between two requests to compact all journals; nil for none.
+    package var promptCompactionEvery: Duration?
+    /// Every message has events, which a collector on each node stores.
+    package var collectsEvents = false
+    /// Producers add messages to journals of their own.
+    package var hasProducers = false
+    private(set) var hasKeys = false
+    /// For a negative test: clock rates differ by more than leases tolerate.
+    package var clocksBeyondBound = false
+    /// For scenarios: each node's clock rate, by its index. If empty, the rates are random.
+    package var clockRates: [Double] = []
+
+    package init(
+        seed: UInt64, duration: Duration, messages: Int, configuration: NodeConfiguration, faults: Set<Fault> = []
+    ) {
+        self.seed = seed
+        self.duration = duration
+        self.messages = messages
+        self.configuration = configuration
+        self.faults = faults
+    }
+
+    /// Gives most mail an idempotency key, which the nodes look up as in a large cluster.
+    package mutating func useKeyLookups() {
+        (hasKeys, clientsRepeat) = (true, true)
+        configuration.largestClusterWithoutKeyLookups = 1
+    }
+
+    package static func configuration(upstreams: Int, seed: UInt64) -> NodeConfiguration {
+        let names = (0..<upstreams).map { "up\($0 + 1)" }
+        var configuration = NodeConfiguration(
+            cluster: "simulated", replica: ReplicaID(node: "a", disk: DiskID(ULID(high: 1, low: 1))),
+            hostname: "relay.example.com", upstreams: names.map { Upstream(name: $0, addresses: ["\($0).example:25"]) },
+            routes: [Route(upstreams: names)], seed: seed)
+        // A single node needs no heartbeats, which would otherwise dominate a run of several hours.
+        configuration.lease = .hours(1)
+        return configuration
+    }
+
+    /// A configuration with a route for each upstream: mail for the domain `NAME.example` can use only the upstream
+    /// `NAME`.
+    package static func configuration(separateUpstreams count: Int, seed: UInt64) -> NodeConfiguration {
+        var configuration = configuration(upstreams: count, seed: seed)
+        configuration.routes = configuration.upstreams.map { upstream in
+            var route = Route(upstreams: [upstream.name])
+            route.recipientDomains = ["\(upstream.name).example"]
+            return route
+        }
+        return configuration
+    }
+
+    /// Whether the plan violates the assumptions behind leases.
+    var mayBreakLeases: Bool { clocksBeyondBound || faults.contains(.forgedDeath) }
+
+    // MARK: Limits that depend on the number of nodes
+
+    var isDense: Bool { nodes > 1 }
+    /// The longest delay before a process that ended is restarted.
+    var longestDowntime: Duration { isDense ? .seconds(4) : .minutes(2) }
+    var longestFull: Duration { isDense ? .seconds(20) : .hours(1) }
+    var slowestSync: Duration { isDense ? .seconds(2) : .seconds(60) }
+    var longestReply: Duration { isDense ? .seconds(15) : .minutes(9) }
+    var longestDrain: Duration { isDense ? .seconds(15) : .minutes(45) }
+    /// The time allowed for settling, beyond the retry delays. For a single node it covers the longest transaction; for
+    /// a cluster, the wait for the open attempts of a released epoch.
+    var longestSettling: Duration { isDense ? .minutes(15) : .hours(2) }
+    var otherRetries: [[Duration]] {
+        isDense
+            ? [[.seconds(2)], [.seconds(1), .seconds(3), .seconds(8)]]
+            : [[.seconds(30), .minutes(5)], [.minutes(1), .minutes(10), .hours(1)]]
+    }
+    /// Far more turns than any plan needs. A run that reaches the limit is in a livelock.
+    var turnLimit: Int { mostTurns ?? (isDense ? 3_000_000 : 400_000) }
+}

@@ -1,0 +1,41 @@
+import Crashes
+import Node
+package import Primitives
+
+/// Simulates poison messages: a node crashes when it starts to deliver one.
+extension Simulation {
+    package func poison(_ id: MessageID) { poisoned.insert(id) }
+
+    /// How often poisonous messages have crashed this node.
+    package func crashes(of node: Int) -> Int { machines[node].crashCount }
+
+    /// Simulates a fix of the bug, after which the operator releases everything from quarantine.
+    package func cure(at node: Int) {
+        poisoned = []
+        let ticket = ticket()
+        machines[node].recordTickets[ticket] = "quarantine"
+        let writes = machines[node].borrow { $0.quarantine.sorted.flatMap(\.release) } ?? []
+        feed(machines[node], .records(ticket, writes, by: "test"))
+        step(machines[node])
+    }
+
+    func crash(_ machine: Machine, on message: MessageID) {
+        say("\(machine.name) crashes on \(message.short)")
+        let item = Crash.Item(.message, message.ulid, stage: "delivery")
+        machine.crashFile.append(Crash(node: machine.name, time: machine.now(scheduler.now).wall, item: item))
+        machine.crashCount += 1
+        die(machine, losing: .nothing, restarts: false)
+        bootSoon(machine, within: .milliseconds(500))
+    }
+
+    /// Passes the recorded crashes to the new process, as the product does at start-up.
+    func recoverCrashes(of machine: Machine, at now: Now) {
+        guard !machine.crashFile.isEmpty else { return }
+        _ = machine.node?.recover(crashes: machine.crashFile, at: now)
+        let ticket = ticket()
+        machine.recordTickets[ticket] = Simulation.crashesRecorded
+        feed(machine, .records(ticket, [], by: ""))
+    }
+
+    static let crashesRecorded = "crashes"
+}

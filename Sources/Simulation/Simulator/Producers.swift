@@ -1,0 +1,114 @@
+import Journal
+import Node
+import Primitives
+import SMTP
+
+/// Invariant 14: a producer's journal has each of its messages exactly once.
+///
+/// A simulated producer sends messages with the numbers 1 to `producedCount`. Its cursor is the last number sent.
+extension Simulation {
+    private static let producedCount: UInt8 = 12
+    private static let producerCount = 2
+
+    func scheduleProducers() {
+        guard plan.hasProducers else { return }
+        let interval = plan.isDense ? Duration.seconds(2) : min(plan.duration / 20, .minutes(2))
+        scheduler.after(random.duration(interval / 10...interval)) { [unowned self] in
+            for machine in live {
+                openProducer(at: machine)
+                for status in machine.node?.producers(at: machine.now(scheduler.now)) ?? [] {
+                    // Meanwhile the journal may change its owner, or another batch may be appended.
+                    later(random.duration(.zero...interval), machine) { [unowned self] in produce(status, machine) }
+                }
+            }
+            scheduleProducers()
+        }
+    }
+
+    private func openProducer(at machine: Machine) {
+        guard !isHealed, chronicles.values.count(where: { $0.produced != nil }) < Simulation.producerCount,
+            let id = machine.node?.allotJournalID(at: machine.now(scheduler.now))
+        else { return }
+        request(.open(id, CursorRecord([0])), machine)
+    }
+
+    private func produce(_ status: ProducerStatus, _ machine: Machine) {
+        let last = status.cursor.value[0]
+        var (messages, cursor) = ([ProducedMessage](), CursorRecord([last]))
+        if !isHealed, random.chance(0.15) {
+            cursor.isPaused = true
+        } else if last == Simulation.producedCount {
+            cursor = CursorRecord()
+        } else if !status.cursor.isPaused {
+            let count = min(random.number(1...4), Int(Simulation.producedCount - last), status.room)
+            for number in (0..<UInt8(count)).map({ last + $0 + 1 }) {
+                guard let submission = produced(number, machine) else { return }
+                messages.append(ProducedMessage(submission, cursor: [number]))
+                cursor.value = [number]
+            }
+        }
+        request(.append(status.journal, old: status.cursor, messages, new: cursor), machine)
+    }
+
+    private func produced(_ number: UInt8, _ machine: Machine) -> Submission? {
+        guard let id = machine.node?.allotMessageID(at: machine.now(scheduler.now)) else { return nil }
+        nextToken += 1
+        let size = random.chance(0.01) ? Node.inlineLimit + 1000 : 200
+        let content = Simulation.content(token: nextToken, size: size, isEightBit: false)
+        let (sender, recipient) = (Array("news@example.com".utf8), Array("r\(number).\(nextToken)@d0.example.net".utf8))
+        oracle.add(
+            TrackedMessage(
+                id: id, reversePath: sender, recipients: [recipient], content: content, submitted: scheduler.now))
+        return Submission(
+            id: id, envelope: Envelope(reversePath: Address(parsed: sender), recipients: [Address(parsed: recipient)]),
+            prefix: [], content: .inline(content), size: UInt64(content.count), hasEightBit: false,
+            headerFields: plan.collectsEvents ? [StoredField.events.with("")] : [])
+    }
+
+    private func request(_ request: ProducerRequest, _ machine: Machine) {
+        let ticket = ticket()
+        machine.producerTickets.insert(ticket)
+        feed(machine, .producer(ticket, request))
+    }
+
+    /// Checks a newly committed frame against invariant 14.
+    func checkProducer(_ record: Record, of chronicle: Chronicle) {
+        guard plan.hasProducers, !chronicle.isDamaged else { return }
+        let (name, last) = (chronicle.id.short, chronicle.produced ?? 0)
+        switch record {
+        case .accept(let accept) where !accept.cursor.isEmpty:
+            if accept.cursor != [last + 1] { fail("I14: \(name) has message \(accept.cursor) after \(last)") }
+            chronicle.produced = last + 1
+            if oracle.messages[accept.id]?.answer == .unknown { oracle.messages[accept.id]?.answer = .queued }
+        case .cursor(let cursor):
+            let isRight = cursor.value.isEmpty ? last == Simulation.producedCount : cursor.value == [last]
+            if !isRight { fail("I14: \(name) has the cursor \(cursor.value) after message \(last)") }
+            (chronicle.produced, chronicle.isProducing) = (last, !cursor.value.isEmpty)
+        case .retire where chronicle.isProducing: fail("I14: \(name) is retired after message \(last)")
+        default: break
+        }
+    }
+
+    var areProducersFinished: Bool {
+        !plan.hasProducers
+            || chronicles.values.allSatisfy { !$0.isProducing || $0.isDamaged || $0.isSetAside }
+    }
+
+    /// Held mail can fill a producer's share of a small queue.
+    var isProducerWithoutRoom: Bool {
+        machines.contains { machine in
+            machine.node?.producers(at: machine.now(scheduler.now)).contains { $0.room == 0 } == true
+        }
+    }
+
+    package var producedMessages: Int { chronicles.values.reduce(0) { $0 + Int($1.produced ?? 0) } }
+
+    /// Producers run beside clients, under the faults of this seed.
+    package static func producing(seed: UInt64, nodes: Int, mutant: String? = nil) -> Simulation {
+        var plan = Plan(seed: seed, nodes: nodes, mutant: mutant)
+        (plan.hasProducers, plan.collectsEvents) = (true, seed.isMultiple(of: 2))
+        let simulation = Simulation(plan)
+        simulation.run()
+        return simulation
+    }
+}

@@ -1,0 +1,80 @@
+import Cluster
+import Node
+import Primitives
+
+/// A number of protocol messages and their encoded size, without TLS and TCP.
+package struct Traffic: Sendable {
+    package var messages = 0.0
+    package var bytes = 0.0
+
+    fileprivate mutating func count(_ message: Message) {
+        messages += 1
+        do { bytes += Double(try Wire.encode(message).count) } catch { bytes += Double(error.length) }
+    }
+
+    fileprivate static func / (traffic: Traffic, divisor: Int) -> Traffic {
+        Traffic(messages: traffic.messages / Double(divisor), bytes: traffic.bytes / Double(divisor))
+    }
+}
+
+/// Heartbeats and digests are counted separately, because they depend on time and not on mail.
+struct PeerTraffic {
+    var heartbeats = Traffic()
+    var other = Traffic()
+
+    mutating func count(_ message: Message) {
+        switch message {
+        case .pulse, .pulseReply, .recordsDigest: heartbeats.count(message)
+        default: other.count(message)
+        }
+    }
+}
+
+/// The traffic between the nodes of a healthy cluster that keeps three copies of each message.
+package struct Scaling: Sendable {
+    /// The traffic that one idle node sends per second.
+    package let idle: Traffic
+    /// The traffic of all nodes for one small message, from its acceptance to its delivery.
+    package let mail: Traffic
+    /// Like `mail`, for a message with an idempotency key.
+    package let mailWithKey: Traffic
+    /// The first invariant that the run violated.
+    package let violation: String?
+
+    package init(nodes: Int) {
+        var configuration = Plan.configuration(upstreams: 1, seed: 1)
+        configuration.replicas = 3
+        configuration.lease = .seconds(2)
+        // The limit applies to the whole cluster, and no node should wait for its share.
+        configuration.upstreams[0].maximumConnections = 10 * nodes
+        let simulation = Simulation(scenario: configuration, nodes: nodes)
+        // The first messages open connections to the upstream.
+        _ = simulation.trafficPerMail(hasKey: false)
+        let seconds = 4
+        idle = simulation.traffic { simulation.run(for: .seconds(seconds)) }.heartbeats / (nodes * seconds)
+        mail = simulation.trafficPerMail(hasKey: false)
+        mailWithKey = simulation.trafficPerMail(hasKey: true)
+        violation = simulation.violation
+    }
+}
+
+extension Simulation {
+    fileprivate func traffic(during work: () -> Void) -> PeerTraffic {
+        traffic = PeerTraffic()
+        work()
+        return traffic.take() ?? PeerTraffic()
+    }
+
+    /// The traffic per mail. Each node gets one mail at a time, so that no protocol message is shared between two mails.
+    fileprivate func trafficPerMail(hasKey: Bool) -> Traffic {
+        let rounds = 8
+        let sent = traffic {
+            for _ in 0..<rounds {
+                for node in machines.indices { send(to: ["r@example.net"], at: node, hasKey: hasKey, mayStream: false) }
+                run(for: .milliseconds(250))
+            }
+        }
+        if backlog > 0 { fail("\(backlog) messages were not delivered in time") }
+        return sent.other / (rounds * machines.count)
+    }
+}

@@ -1,0 +1,167 @@
+package import Node
+package import Primitives
+package import SMTP
+
+/// The interface for scripted scenarios. A test decides what happens and when, and all checks of a random run still
+/// apply.
+extension Simulation {
+    package struct Begun: Sendable {
+        package var message: MessageID
+        package var upstream: String
+        package var recipients: Int
+        package var at: Instant
+        package var attempt: UInt32
+    }
+
+    /// Creates a run without random clients or faults.
+    ///
+    /// - Parameters:
+    ///   - turns: The number of turns after which the run fails; nil for the default.
+    ///   - wire: The one-way network delay to an upstream; nil for the default.
+    package convenience init(
+        scenario configuration: NodeConfiguration, nodes: Int = 1, turns: Int? = nil,
+        wire: ClosedRange<Duration>? = nil
+    ) {
+        var plan = Plan(seed: configuration.seed, duration: .zero, messages: 0, configuration: configuration)
+        plan.nodes = nodes
+        if let wire { plan.wire = wire }
+        plan.mostTurns = turns
+        self.init(plan)
+        start()
+        // Run until the nodes accept mail.
+        run(for: nodes == 1 ? .seconds(1) : .seconds(3))
+    }
+
+    package func run(for time: Duration) { run(until: scheduler.now + time) }
+
+    package var clock: Instant { scheduler.now }
+
+    /// A client submits one small message; nil when it is not admitted.
+    @discardableResult
+    package func send(
+        from sender: String? = "s@example.com", to recipients: [String], at node: Int = 0, hasKey: Bool = false,
+        mayStream: Bool = true
+    ) -> MessageID? {
+        nextToken += 1
+        let letter = ClientMessage(
+            token: nextToken, sender: sender.map { Array($0.utf8) }, recipients: recipients.map { Array($0.utf8) },
+            size: 200, isEightBit: random.chance(0.2), tries: 0)
+        letter.isNamed = true
+        letter.hasKey = hasKey
+        letter.mayStream = mayStream
+        namedLetters.append(letter)
+        let id = submit(letter, to: machines[node])
+        if let id { letters[id] = letter }
+        step(machines[node])
+        return id
+    }
+
+    /// Makes the message's client submit it again.
+    package func sendAgain(_ id: MessageID, at node: Int) {
+        guard let letter = letters[id] else { return }
+        submit(letter, to: machines[node])
+        step(machines[node])
+    }
+
+    /// Makes the message's client disconnect before it gets a reply.
+    package func hangUp(_ id: MessageID, at node: Int) {
+        feed(machines[node], .submitterGone(id))
+        step(machines[node])
+    }
+
+    package func ask(_ verb: Command.Verb, _ id: MessageID, recipients: Set<Int>? = nil, keptFor: Duration? = nil) {
+        var command = Command(verb, id, by: "test")
+        command.keptFor = keptFor
+        command.recipients = recipients
+        give(command, mayStray: false)
+        for machine in machines { step(machine) }
+    }
+
+    /// Sets the upstream's faults, each with its probability per opportunity.
+    package func set(_ upstream: String, _ faults: [Fault: Double]) {
+        guard let index = upstreams.firstIndex(where: { $0.name == upstream }) else { return }
+        setFaultProfile(index, SimulatedUpstream.FaultProfile(faults: faults))
+    }
+
+    /// Sets how long every upstream takes to answer a final dot.
+    package func delayDots(by time: Duration) { dotDelay = time }
+
+    /// Makes the upstream reject a recipient domain with `reply`, at RCPT or at the final dot. Nil lifts the block.
+    package func block(_ upstream: String, at domain: String, with reply: Reply?, isAtDot: Bool = false) {
+        guard let index = upstreams.firstIndex(where: { $0.name == upstream }) else { return }
+        if isAtDot { upstreams[index].blocksAtDot[domain] = reply } else { upstreams[index].blocks[domain] = reply }
+        say("\(upstream) \(reply == nil ? "takes mail for" : "refuses") \(domain)")
+    }
+
+    /// Makes the upstream report, after `time`, that it cannot reach this recipient domain. Nil makes it reachable
+    /// again.
+    package func setUnreachable(_ domain: String, at upstream: String, after time: Duration?) {
+        guard let index = upstreams.firstIndex(where: { $0.name == upstream }) else { return }
+        upstreams[index].unreachable[domain] = time
+    }
+
+    package func stepWall(by step: Duration, at node: Int = 0) { jumpWall(of: machines[node], by: step) }
+
+    package func status(of node: Int = 0) -> NodeStatus? {
+        machines[node].node?.status(at: machines[node].now(scheduler.now))
+    }
+
+    package var nodeCount: Int { machines.count }
+    package func name(of node: Int) -> String { machines[node].name }
+
+    package func message(_ id: MessageID) -> MessageStatus? { status(of: id) }
+
+    /// How often upstreams accepted the message, summed over its recipients.
+    package func deliveries(of id: MessageID) -> Int {
+        oracle.messages[id]?.recipients.reduce(0) { $0 + $1.deliveries.count } ?? 0
+    }
+
+    /// The number of messages that a client resent and that were delivered under more than one id.
+    package var sentTwice: Int { namedLetters.count { letter in letter.ids.count { deliveries(of: $0) > 0 } > 1 } }
+
+    package func isFinished(_ id: MessageID) -> Bool { oracle.messages[id]?.isFinished ?? false }
+
+    /// The number of accepted messages that are not finished.
+    package var backlog: Int { oracle.unfinished.count }
+
+    // MARK: Nodes
+
+    /// Crashes the node by `.kill` or `.powerLoss`. It restarts soon.
+    package func crash(_ kind: Fault, at node: Int = 0) { crash(kind, machines[node]) }
+
+    /// Kills the node, which stays down until `start`.
+    package func kill(_ node: Int) { die(machines[node], losing: .nothing, restarts: false) }
+
+    package func start(_ node: Int) { boot(machines[node]) }
+
+    package func pause(_ node: Int, for time: Duration) { pause(machines[node], for: time) }
+
+    package func drain(_ node: Int) {
+        drain(machines[node])
+        step(machines[node])
+    }
+
+    package func wipe(_ node: Int) { wipe(machines[node], keepsFormer: false) }
+
+    /// The operator declares these disks permanently lost, and the node continues without their votes.
+    package func giveUp(_ disks: [ReplicaID], at node: Int) {
+        let ticket = ticket()
+        machines[node].recordTickets[ticket] = "given up"
+        feed(machines[node], .giveUp(ticket, disks))
+        step(machines[node])
+    }
+
+    /// Partitions these nodes from the others. An empty set ends the partition.
+    package func cutOff(_ nodes: Set<Int>) {
+        network.mend()
+        for a in machines.indices {
+            for b in machines.indices where nodes.contains(a) != nodes.contains(b) { network.isCut[a][b] = true }
+        }
+        for a in machines { for b in machines where network.isCut[b.index][a.index] { timeOut(a, b) } }
+    }
+
+    /// Which node owns the journal that holds this message.
+    package func owner(of id: MessageID) -> Int? {
+        oracle.messages[id]?.journals.last.flatMap { owner(of: $0)?.index }
+    }
+}

@@ -1,0 +1,356 @@
+import Cluster
+import Journal
+import Node
+import Primitives
+
+/// One simulated disk: the files' contents, what of them would survive a power loss, and the disk thread's queue.
+///
+/// The thread executes all queued operations in order, as one *round*. An operation other than a write is durable
+/// before the next begins; written bytes are durable when the round's sync ends. A process that dies during a round
+/// leaves the effects of some prefix of it. A power loss also loses any subset of the unsynced sectors.
+final class SimulatedDisk {
+    enum Operation {
+        case request(DiskRequest)
+        case content(Ticket, ContentReference, limit: Int)
+        case met(ReplicaID)
+    }
+
+    /// The position and epoch of one frame in a file.
+    struct Placed: Hashable {
+        var offset: UInt64
+        var end: UInt64
+        var epoch: UInt64
+    }
+
+    struct File {
+        /// The file's content up to the last written byte. The rest reads as zeros.
+        var bytes: [UInt8] = []
+        /// The offset up to which the file is durable.
+        var synced = 0
+        /// The file's size, including the zeros that were preallocated.
+        var allocated = SimulatedDisk.chunk
+        /// The unbroken run of intact frames from the start.
+        var frames: [Placed] = []
+        /// Whether the copy is marked as damaged, for example because start-up found a bad frame and truncated the file.
+        var isMarkedDamaged = false
+        /// Whether the file has damage that no start-up has found yet.
+        var isDamagedUnseen = false
+        /// `noted` counts the frames that the `Chronicle` knows this disk holds, and `agreed` those that match the committed ones.
+        var noted = 0
+        var agreed = 0
+
+        var isWhole: Bool { !isMarkedDamaged && !isDamagedUnseen }
+
+        func holds(_ place: Chronicle.Place) -> Bool {
+            let index = frames.partitioningIndex { $0.offset >= place.offset }
+            return index < frames.count && frames[index].offset == place.offset && frames[index].epoch == place.epoch
+        }
+    }
+
+    static let sector = 512
+    static let chunk = 16 << 10
+
+    let id: DiskID
+    /// A number that is unique among the disks of the run.
+    let number: Int
+    var files: [JournalID: File] = [:]
+    /// The original frames that compaction may have replaced with gaps, by offset.
+    var originals: [JournalID: [UInt64: Placed]] = [:]
+    var promises: [JournalID: Promise] = [:]
+    var tombstones: [JournalID: Tombstone] = [:]
+    var acquainted: Set<ReplicaID> = []
+    var records: [UInt8]?
+    /// The cluster version that the disk is marked with. Builds that cannot read it do not start.
+    var version = VersionGate.readable.lowerBound
+    var isNewCluster = false
+    private(set) var setAside: Set<JournalID> = []
+    private(set) var queue: [Operation] = []
+    private(set) var round: [Operation]?
+    /// The operations that wait for free space on a full disk.
+    private(set) var stalled: [Operation] = []
+    var isFull = false
+    /// Whether reserved space still allows writes while the disk is full.
+    var hasReserve = true
+    /// Describes the first invalid request, which fails the run.
+    private(set) var misuse: String?
+    /// The journals whose copies have changed since the checks last cleared this set.
+    var changed: Set<JournalID> = []
+    /// For each journal, the highest epoch that the node has granted, renewed or acknowledged with this disk.
+    var acknowledgedEpochs: [JournalID: UInt64] = [:]
+    /// Whether a write of this round used the reserve of a full disk.
+    private var ranFull = false
+
+    init(id: DiskID, number: Int) {
+        self.id = id
+        self.number = number
+    }
+
+    /// The journals with a file or a promise on this disk.
+    var journals: [JournalID] { Set(files.keys).union(promises.keys).sorted() }
+    var used: UInt64 { files.values.reduce(0) { $0 + UInt64($1.allocated) } }
+    var isIdle: Bool { queue.isEmpty && round == nil && stalled.isEmpty }
+
+    func ask(_ operation: Operation) { queue.append(operation) }
+
+    /// The journal's latest promise, whether queued or already stored.
+    func promised(_ journal: JournalID) -> Promise? {
+        for operation in (queue + (round ?? [])).reversed() {
+            if case .request(.storePromise(journal, let promise, _)) = operation { return promise }
+        }
+        return promises[journal]
+    }
+
+    /// A message's content, whether written or still queued; nil if any part is missing.
+    func content(_ reference: ContentReference, limit: Int = .max) -> [UInt8]? {
+        var bytes: [UInt8] = []
+        for run in reference.runs {
+            let start = Int(run.offset)
+            let end = start + Int(run.count)
+            if let frame = reference.frame, run.offset >= reference.frameOffset,
+                end <= Int(reference.frameOffset) + frame.count
+            {
+                let base = start - Int(reference.frameOffset)
+                bytes += frame[base..<base + Int(run.count)]
+            } else if let file = files[reference.journal], end <= file.bytes.count {
+                bytes += file.bytes[start..<end]
+            } else if let queued = queued(reference.journal, start..<end) {
+                bytes += queued
+            } else {
+                return nil
+            }
+            if bytes.count >= limit { return Array(bytes.prefix(limit)) }
+        }
+        return bytes
+    }
+
+    func hasWritten(_ reference: ContentReference) -> Bool {
+        let length = files[reference.journal]?.bytes.count ?? 0
+        return reference.runs.allSatisfy { $0.offset + UInt64($0.count) <= UInt64(length) }
+    }
+
+    /// The bytes that a range will hold after the queued writes, which a read would wait for.
+    private func queued(_ journal: JournalID, _ range: Range<Int>) -> [UInt8]? {
+        var view = files[journal]?.bytes ?? []
+        for operation in stalled + (round ?? []) + queue {
+            if case .request(.write(journal, let offset, let bytes, _)) = operation, Int(offset) <= view.count {
+                view.replaceSubrange(Int(offset)..., with: bytes)
+            }
+        }
+        return range.upperBound <= view.count ? Array(view[range]) : nil
+    }
+
+    /// Reads a range as recovery does, with zeros after the last written byte.
+    func read(_ journal: JournalID, at offset: UInt64, count: Int) -> [UInt8] {
+        guard let file = files[journal] else { return [] }
+        let start = min(Int(offset), file.bytes.count)
+        let end = min(start + count, file.bytes.count)
+        return Array(file.bytes[start..<end]) + [UInt8](repeating: 0, count: count - (end - start))
+    }
+
+    func length(_ journal: JournalID) -> UInt64 {
+        UInt64(files[journal].map { max($0.allocated, $0.bytes.count) } ?? 0)
+    }
+
+    func misused(_ text: String) { misuse = misuse ?? text }
+}
+
+// The execution of rounds.
+extension SimulatedDisk {
+    /// Starts a round with all queued operations. Returns false if a round is in progress or nothing can run.
+    func beginRound() -> Bool {
+        if !isFull || hasReserve, !stalled.isEmpty {
+            queue = stalled + queue
+            stalled = []
+        }
+        guard round == nil, !queue.isEmpty else { return false }
+        round = queue
+        queue = []
+        return true
+    }
+
+    /// Completes the round and its sync, and returns the resulting events in order.
+    func endRound() -> [NodeEvent] {
+        let operations = round ?? []
+        round = nil
+        var answers: [NodeEvent] = []
+        var waiting = Set(stalled.compactMap(\.journal))
+        for operation in operations {
+            // A journal's operations stay in order, so all wait behind one that waits for space.
+            if let journal = operation.journal, waiting.contains(journal) || lacksRoom(operation) {
+                if waiting.insert(journal).inserted { answers.append(.diskFull) }
+                stalled.append(operation)
+                continue
+            }
+            perform(operation, &answers)
+        }
+        if ranFull { answers.append(.diskFull) }
+        ranFull = false
+        for journal in Set(operations.compactMap(\.journal)) { sync(journal) }
+        return merged(answers)
+    }
+
+    private func lacksRoom(_ operation: Operation) -> Bool {
+        guard isFull, !hasReserve, case .request(.write(let journal, let offset, let bytes, _)) = operation else {
+            return false
+        }
+        return Int(offset) + bytes.count > files[journal]?.allocated ?? 0
+    }
+
+    private func perform(_ operation: Operation, _ answers: inout [NodeEvent]) {
+        if let journal = operation.journal { changed.insert(journal) }
+        switch operation {
+        case .request(let request): perform(request, &answers)
+        case .content(let ticket, let reference, let limit):
+            answers.append(.contentRead(ticket, content(reference, limit: limit)))
+        case .met(let peer): acquainted.insert(peer)
+        }
+    }
+
+    private func perform(_ request: DiskRequest, _ answers: inout [NodeEvent]) {
+        switch request {
+        case .storePromise(let journal, let promise, let mark):
+            promises[journal] = promise
+            answers.append(.cluster(.stored(journal, through: mark)))
+        case .write(let journal, let offset, let bytes, let mark):
+            write(journal, Int(offset), bytes)
+            answers.append(.cluster(.stored(journal, through: mark)))
+        case .cut(let journal, let end, let mark):
+            cut(journal, to: end)
+            answers.append(.cluster(.stored(journal, through: mark)))
+        case .entomb(let tombstone, let mark):
+            tombstones[tombstone.journal] = tombstone
+            files[tombstone.journal] = nil
+            promises[tombstone.journal] = nil
+            answers.append(.cluster(.stored(tombstone.journal, through: mark)))
+        case .forgetTombstone(let journal): tombstones[journal] = nil
+        case .damaged(let journal): files[journal]?.isMarkedDamaged = true
+        case .whole(let journal): files[journal]?.isMarkedDamaged = false
+        case .setAside(let journal):
+            if files[journal] == nil { misused("\(journal.short) set aside, which does not exist") }
+            setAside.insert(journal)
+            files[journal] = nil
+            promises[journal] = nil
+        case .read(let request):
+            let bytes = files[request.journal]?.bytes ?? []
+            let frames = request.frames { Array(bytes.dropFirst(Int($0)).prefix($1)) }
+            answers.append(.cluster(.read(request, frames)))
+        case .writeWithGaps: misused("gaps are written with zeros here")
+        case .compact(let journal, let checkpoint, _): answers.append(compact(journal, checkpoint: checkpoint))
+        case .scan(let journal, let number, let end): scan(journal, number, upTo: end, &answers)
+        case .storeRecords(let bytes, let offset, let version):
+            if offset > 0, offset != UInt64(records?.count ?? 0) {
+                misused("the records are written at \(offset), and end at \(records?.count ?? 0)")
+            }
+            records = offset == 0 ? bytes : (records ?? []) + bytes
+            answers.append(.recordsStored(version: version))
+        case .markDisk(let version):
+            self.version = version
+            isNewCluster = false
+            answers.append(.diskMarked(version: version))
+        }
+    }
+
+    private func write(_ journal: JournalID, _ offset: Int, _ bytes: [UInt8]) {
+        if files[journal] == nil, offset == 0 { files[journal] = File() }
+        guard let count = files[journal]?.bytes.count else {
+            return misused("\(journal.short) is written at \(offset), and has no beginning")
+        }
+        // Allow a write beyond the end of `bytes`: the previous frame may end with zeros, which look like unwritten space.
+        guard offset >= count, offset - count < 1 << 20 else {
+            return misused("\(journal.short) is written at \(offset), and ends at \(count)")
+        }
+        files[journal]?.bytes.append(contentsOf: repeatElement(0, count: offset - count))
+        files[journal]?.bytes.append(contentsOf: bytes)
+        for (index, header) in SimulatedDisk.headers(in: bytes, of: journal, at: UInt64(offset)) {
+            let frames = placed(header, at: UInt64(offset + index), of: journal)
+            files[journal]?.frames += frames
+        }
+        let end = offset + bytes.count
+        if end > files[journal]?.allocated ?? 0 {
+            files[journal]?.allocated = (end / SimulatedDisk.chunk + 1) * SimulatedDisk.chunk
+            ranFull = ranFull || isFull
+        }
+    }
+
+    func cut(_ journal: JournalID, to end: UInt64) {
+        guard let file = files[journal], Int(end) <= file.bytes.count else { return }
+        files[journal]?.bytes.removeSubrange(Int(end)...)
+        files[journal]?.synced = Int(end)
+        while let last = files[journal]?.frames.last, last.end > end { files[journal]?.frames.removeLast() }
+        let count = files[journal]?.frames.count ?? 0
+        files[journal]?.noted = min(file.noted, count)
+        files[journal]?.agreed = min(file.agreed, count)
+    }
+
+    private func scan(_ journal: JournalID, _ number: UInt64, upTo end: UInt64, _ answers: inout [NodeEvent]) {
+        var frames: [ScannedFrame] = []
+        _ = try? scanJournal(
+            journal, length: min(end, length(journal)), afterDamage: .stop,
+            read: { offset, count in read(journal, at: offset, count: count) }, frame: { frames.append($0) })
+        // Deliver the frames in two batches, as the real disk does for a long file.
+        let half = frames.count / 2
+        if half > 0 {
+            answers.append(.scanned(journal, scan: number, Array(frames[..<half]), isLast: false))
+        }
+        answers.append(.scanned(journal, scan: number, Array(frames[half...]), isLast: true))
+    }
+
+    /// Merges consecutive `stored` events of one journal into one, as group commit does.
+    private func merged(_ answers: [NodeEvent]) -> [NodeEvent] {
+        var result: [NodeEvent] = []
+        for answer in answers {
+            if case .cluster(.stored(let journal, let mark)) = answer,
+                case .cluster(.stored(journal, _))? = result.last
+            {
+                result[result.count - 1] = .cluster(.stored(journal, through: mark))
+            } else {
+                result.append(answer)
+            }
+        }
+        return result
+    }
+
+    private func sync(_ journal: JournalID) {
+        let end = files[journal]?.bytes.count ?? 0
+        files[journal]?.synced = end
+    }
+
+    func syncAll() {
+        for journal in files.keys { sync(journal) }
+    }
+
+    /// Drops the queued operations after a crash, and returns those of the round in progress.
+    func forgetQueue() -> [Operation] {
+        // A journal that waits for space executes none of its later operations.
+        let waiting = Set(stalled.compactMap(\.journal))
+        let operations = (round ?? []).filter { $0.journal.map { !waiting.contains($0) } ?? true }
+        round = nil
+        queue = []
+        stalled = []
+        ranFull = false
+        return operations
+    }
+
+    func performForDeath(_ operation: Operation) {
+        var ignored: [NodeEvent] = []
+        perform(operation, &ignored)
+    }
+}
+
+extension SimulatedDisk.Operation {
+    /// The journal that this operation belongs to. The operations of one journal execute in order.
+    var journal: JournalID? {
+        switch self {
+        case .request(let request): request.journal
+        case .content(_, let reference, _): reference.journal
+        case .met: nil
+        }
+    }
+
+    var isEffective: Bool {
+        switch self {
+        case .request(.read), .request(.scan), .content: false
+        default: true
+        }
+    }
+}

@@ -1,0 +1,227 @@
+import Cluster
+import Node
+import Primitives
+
+/// The faults of the network between nodes: partitions in each direction, loss, delay, duplication and reordering.
+struct SimulatedNetwork {
+    /// `isCut[from][to]` is true if all traffic in that direction is dropped.
+    var isCut: [[Bool]]
+    var loss = 0.0
+    var copies = 0.0
+    var delay: ClosedRange<Duration> = .microseconds(50)...(.milliseconds(2))
+    /// The share of messages that are delayed for much longer, and their maximum delay.
+    var stragglers = 0.0
+    var straggler = Duration.milliseconds(400)
+    /// Whether messages may be reordered.
+    var reordersMessages = false
+
+    /// A connection times out after it has been partitioned for this long. A timeout does not prove a process dead.
+    static let timeout = Duration.seconds(3)
+
+    init(nodes: Int) { isCut = Array(repeating: Array(repeating: false, count: nodes), count: nodes) }
+
+    mutating func heal() { self = SimulatedNetwork(nodes: isCut.count) }
+
+    mutating func mend() {
+        for from in isCut.indices { for to in isCut.indices { isCut[from][to] = false } }
+    }
+}
+
+extension Simulation {
+    func networkDelay() -> Duration {
+        if network.stragglers > 0, random.chance(network.stragglers) {
+            return random.duration(.zero...network.straggler)
+        }
+        return random.duration(network.delay)
+    }
+
+    /// Sends a message to a peer. Without a connection, the message is lost.
+    func send(_ message: Message, to peer: ReplicaID, from machine: Machine) {
+        for (journal, epoch) in message.promises {
+            machine.disk.acknowledgedEpochs[journal] = max(epoch, machine.disk.acknowledgedEpochs[journal] ?? 0)
+        }
+        guard let other = machines.first(where: { $0.replica == peer }),
+            let connection = machine.peers[other.index], connection.replica == peer,
+            !network.isCut[machine.index][other.index], network.loss == 0 || !random.chance(network.loss)
+        else { return }
+        if case .claimAnswers(let answers) = message { checkGrants(answers, machine) }
+        traffic?.count(message)
+        if case .append(let append) = message, append.bytes.count > Append.maximumBytes {
+            fail("an append of \(append.bytes.count) bytes does not fit a message")
+        }
+        let sender = machine.replica
+        let version = machine.spoken.lowerBound
+        let incarnation = machine.incarnation
+        repeat {
+            var arrival = scheduler.now + networkDelay()
+            if !network.reordersMessages {
+                arrival = max(arrival, connection.lastArrival)
+                machine.peers[other.index]?.lastArrival = arrival
+            }
+            scheduler.at(arrival) { [unowned self] in
+                other.whenLive { [unowned self] in
+                    guard other.peers[machine.index]?.connection == connection.connection else { return }
+                    hearVersion(version, of: machine, other)
+                    feed(other, .cluster(.received(message, from: sender, incarnation: incarnation)))
+                }
+            }
+        } while network.copies > 0 && random.chance(network.copies)
+    }
+
+    // MARK: Connections
+
+    func isReachable(_ a: Machine, _ b: Machine) -> Bool {
+        !network.isCut[a.index][b.index] && !network.isCut[b.index][a.index]
+    }
+
+    func connectSoon(_ a: Machine, _ b: Machine) {
+        let wait = random.duration(.milliseconds(1)...(.milliseconds(100)))
+        let process = a.process
+        scheduler.after(wait) { [unowned self] in
+            guard a.process == process, a.isUp, a.peers[b.index] == nil else { return }
+            guard a.isLive, b.isLive, isReachable(a, b), agree(a, b) else { return connectSoon(a, b) }
+            connect(a, b)
+        }
+    }
+
+    private func connect(_ a: Machine, _ b: Machine) {
+        let connection = random.next()
+        for (near, far) in [(a, b), (b, a)] {
+            near.peers[far.index] = Machine.Peer(
+                connection: connection, replica: far.replica, incarnation: far.incarnation,
+                version: far.spoken.lowerBound)
+            feed(near, .cluster(.greeted(far.replica, incarnation: far.incarnation)))
+        }
+    }
+
+    /// Tells `machine` that its connection to `peer` has ended, and schedules a reconnect.
+    func ended(_ machine: Machine, _ peer: Machine, _ connection: UInt64, _ end: ProcessWatch.End) {
+        guard let known = machine.peers[peer.index], known.connection == connection else { return }
+        machine.peers[peer.index] = nil
+        guard machine.isUp else { return }
+        feed(machine, .cluster(.disconnected(known.replica, end)))
+        connectSoon(machine, peer)
+    }
+
+    func endSoon(
+        _ machine: Machine, _ peer: Machine, _ connection: UInt64, _ end: ProcessWatch.End, after wait: Duration
+    ) {
+        scheduler.after(wait) { [unowned self] in
+            machine.whenLive { [unowned self] in ended(machine, peer, connection, end) }
+        }
+    }
+
+    /// Ends a dead process's connections. Reachable peers see EOF or a reset; after a power loss they only time out.
+    func endConnections(of machine: Machine) {
+        for (index, peer) in machine.peers.sorted(by: { $0.key < $1.key }) {
+            let other = machines[index]
+            if !machine.hasPower || network.isCut[machine.index][index] {
+                endSoon(other, machine, peer.connection, .timedOut, after: SimulatedNetwork.timeout)
+            } else {
+                let end = random.pick([ProcessWatch.End.endOfFile, .reset])
+                let arrival = network.reordersMessages ? Instant(nanoseconds: 0) : peer.lastArrival
+                let wait = random.duration(.zero...(.milliseconds(20)))
+                endSoon(other, machine, peer.connection, end, after: max(wait, arrival - scheduler.now))
+            }
+        }
+        machine.peers = [:]
+    }
+
+    /// Times out the connection at `machine` if the peer stays silent. The peer sees EOF if it is reachable.
+    func timeOut(_ machine: Machine, _ peer: Machine) {
+        guard let connection = machine.peers[peer.index]?.connection else { return }
+        scheduler.after(SimulatedNetwork.timeout) { [unowned self] in
+            guard machine.peers[peer.index]?.connection == connection,
+                network.isCut[peer.index][machine.index] || peer.isPaused
+            else { return }
+            machine.whenLive { [unowned self] in ended(machine, peer, connection, .timedOut) }
+            guard !network.isCut[machine.index][peer.index] else { return }
+            endSoon(peer, machine, connection, .endOfFile, after: networkDelay())
+        }
+    }
+
+    /// Resets some of the machine's connections, as a network device might. Both processes stay alive.
+    func resetConnections(of machine: Machine) {
+        for (index, peer) in machine.peers.sorted(by: { $0.key < $1.key }) where random.chance(0.5) {
+            endSoon(machine, machines[index], peer.connection, .reset, after: networkDelay())
+            endSoon(machines[index], machine, peer.connection, .reset, after: networkDelay())
+        }
+    }
+
+    /// Simulates a test connection to the peer. It is refused only if the machine has power and the process is dead.
+    func knock(_ peer: ReplicaID, by machine: Machine) {
+        var result = ProcessWatch.Knock.hung
+        var wait = networkDelay()
+        if let other = machines.first(where: { $0.name == peer.node }) {
+            if !isReachable(machine, other) || !other.hasPower || other.isPaused {
+                wait += ProcessWatch.connectLimit
+            } else if other.isUp {
+                result = random.chance(0.2) ? .endedEarly : .greeted
+            } else {
+                result = random.chance(0.2) ? .endedEarly : .refused
+            }
+        }
+        say("    \(machine.name) knocks at \(peer.node): \(result)")
+        later(wait, machine) { [unowned self] in feed(machine, .cluster(.knocked(peer, result))) }
+    }
+
+    /// For a negative test: forges resets, and then refused connections, on behalf of a live process.
+    ///
+    /// - Parameter share: The share of the peers that are deceived.
+    func forgeDeath(of victim: Machine, share: Double = 0.8) {
+        count(.forgedDeath)
+        say("someone forges the death of \(victim.name)")
+        for index in victim.peers.keys.sorted() where share >= 1 || random.chance(share) {
+            let other = machines[index]
+            guard let peer = other.peers[victim.index] else { continue }
+            other.peers[victim.index] = nil
+            let process = other.process
+            other.whenLive { [unowned self] in
+                guard other.process == process, other.isUp else { return }
+                feed(other, .cluster(.disconnected(peer.replica, .reset)))
+                feed(other, .cluster(.knocked(peer.replica, .refused)))
+            }
+            connectSoon(other, victim)
+        }
+    }
+
+    // MARK: Checks of peer messages
+
+    /// Records the late outcomes and releases that a process has received, which it must then honour.
+    func heard(_ event: ClusterEvent, _ machine: Machine) {
+        guard case .received(let message, let sender, _) = event else { return }
+        checkVersion(of: sender, heardBy: machine)
+        switch message {
+        case .lateOutcome(let late):
+            let place = LatePlace(journal: late.journal, message: late.message, recipient: late.recipient)
+            if late.epoch >= machine.lateOutcomes[place]?.epoch ?? 0 { machine.lateOutcomes[place] = late }
+        case .release(let epochs):
+            for item in epochs where chronicles[item.journal]?.owners[item.epoch]?.node == sender.node {
+                machine.heardReleases.insert(item)
+            }
+        default: break
+        }
+    }
+
+    /// Invariant 9: a disk that was never a replica of a journal grants no claim for it.
+    private func checkGrants(_ answers: ClaimAnswers, _ machine: Machine) {
+        for case .granted(let offer) in answers.items {
+            if let chronicle = chronicles[offer.journal], !chronicle.everyReplica.contains(machine.replica) {
+                fail("I9: \(machine.name) grants \(offer.journal.short), whose replica it is not")
+            }
+        }
+    }
+}
+
+extension Message {
+    /// The epochs that this message acknowledges. The sender's disk must never forget them (invariant 2).
+    fileprivate var promises: [(journal: JournalID, epoch: UInt64)] {
+        switch self {
+        case .durable(let durable): [(durable.journal, durable.epoch)]
+        case .pulseReply(let reply): reply.renewed.map { ($0.journal, $0.epoch) }
+        case .claimAnswers(let answers):
+            answers.items.compactMap { if case .granted(let offer) = $0 { (offer.journal, offer.epoch) } else { nil } }
+        default: []
+        }
+    }
+}

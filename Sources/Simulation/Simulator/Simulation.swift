@@ -1,0 +1,203 @@
+import Cluster
+import Node
+package import Primitives
+
+/// Runs the product's real `Node` code under a seeded scheduler, with simulated disks, network, clients, upstreams,
+/// operators and clocks.
+///
+/// The loop takes the next scheduled action, passes its event to a node, and carries out the effects in order. A crash
+/// may come between any two effects; a new `Node` is then recovered from the simulated disk. After each step and at the
+/// end, the oracles and the disks are checked against `protocol.md`, 'Invariants'.
+///
+/// A run has three phases. *Chaos* injects faults. Then all faults are *healed* and the queue must empty, except for
+/// held messages. Finally those are released and must finish too.
+package final class Simulation {
+    static let beginning = Instant(nanoseconds: 3_600_000_000_000)
+
+    package let plan: Plan
+    package internal(set) var totals = Totals()
+    /// The first violated invariant. The run stops there.
+    package internal(set) var violation: String?
+    /// A hash of all steps and effects. Two runs of the same plan must have the same one.
+    package internal(set) var fingerprint: UInt64 = 14_695_981_039_346_656_037
+    /// What the nodes have sent to each other. Nil unless it is being measured, because encoding is slow.
+    var traffic: PeerTraffic?
+    package var trace: ((String) -> Void)?
+
+    package internal(set) var isHealed = false
+    var random: SeededRandom
+    var scheduler = Scheduler(now: Simulation.beginning)
+    var machines: [Machine] = []
+    var network: SimulatedNetwork
+    /// All disks that are in a machine, or may be put back into one.
+    var disks: [ReplicaID: SimulatedDisk] = [:]
+    var lostDisks: [ReplicaID: Int] = [:]
+    var nextDisk = 0
+    var oracle = MailOracle()
+    var chronicles: [JournalID: Chronicle] = [:]
+    /// Journals whose copies have changed in this step.
+    var dirty: Set<JournalID> = []
+    var releases: [JournalEpoch: (at: Instant, machine: Int, process: Int)] = [:]
+    /// Epochs whose owner has begun to hand over stranded mail.
+    var strandedJournals: Set<JournalEpoch> = []
+    var upstreams: [SimulatedUpstream]
+    var links: [LinkID: Link] = [:]
+    /// Whether any machine's wall clock has stepped.
+    var hasStepped = false
+    /// For scenarios: how long an upstream takes to answer a dot.
+    var dotDelay: Duration?
+    var nextTicket: UInt64 = 0
+    var nextToken = 0
+    /// The clients' messages whose repeats the nodes can recognise.
+    var namedLetters: [ClientMessage] = []
+    /// For scenarios: the clients' messages by id, so that they can be resent.
+    var letters: [MessageID: ClientMessage] = [:]
+    /// The keys of the cluster records that operators have written.
+    var recordKeys: Set<String> = []
+    var poisoned: Set<MessageID> = []
+    /// The upstreams that a node has ejected, and the messages whose final dot an incident left without a reply.
+    var ejected: Set<String> = []
+    var unansweredByIncident: Set<MessageID> = []
+    /// Why the last attempt to finalize a version was refused; nil if it succeeded.
+    var finalizeRefusal: String?
+    /// For scenarios: called for every delivery, with the message, the recipient and the upstream's name.
+    package var onDelivery: ((MessageID, [UInt8], String) -> Void)?
+    /// For scenarios: called for every new connection, with the upstream's name.
+    package var onConnect: ((String, Instant) -> Void)?
+    /// For scenarios: called for every new transaction.
+    package var onTransaction: ((Begun) -> Void)?
+
+    package init(_ plan: Plan) {
+        self.plan = plan
+        random = SeededRandom(seed: plan.seed ^ 0xbad0_5eed)
+        network = SimulatedNetwork(nodes: plan.nodes)
+        upstreams = plan.configuration.upstreams.enumerated().map {
+            SimulatedUpstream($1, whole: SimulatedUpstream.whole(plan.hasOptions ? $0 : nil))
+        }
+        totals.seeds = 1
+        for index in 0..<plan.nodes { machines.append(machine(index)) }
+    }
+
+    private func machine(_ index: Int) -> Machine {
+        let name = plan.nodes == 1 ? plan.configuration.replica.node : String(UnicodeScalar(UInt8(0x61 + index)))
+        let disk = newDisk(of: name)
+        var configuration = plan.configuration
+        configuration.replica = ReplicaID(node: name, disk: disk.id)
+        let spread = plan.clocksBeyondBound ? 0.6 : plan.nodes == 1 ? 0 : 0.0499
+        let clockStart = plan.nodes == 1 ? 0 : Int64.random(in: 0...1_000_000_000_000, using: &random)
+        let drawn = spread == 0 ? 1 : 1 + spread * (2 * random.fraction() - 1)
+        let machine = Machine(
+            index: index, disk: disk, clockStart: clockStart,
+            clockRate: index < plan.clockRates.count ? plan.clockRates[index] : drawn, configuration: configuration)
+        if plan.nodes > 1 { machine.wallOffset += random.duration(.milliseconds(0)...(.milliseconds(400))) }
+        return machine
+    }
+
+    func newDisk(of name: String) -> SimulatedDisk {
+        nextDisk += 1
+        let id = DiskID(ULID(high: UInt64(nextDisk), low: random.next()))
+        let disk = SimulatedDisk(id: id, number: nextDisk)
+        disk.isNewCluster = plan.createsNewDisks
+        disks[ReplicaID(node: name, disk: id)] = disk
+        return disk
+    }
+
+    // MARK: The run
+
+    /// Runs all three phases.
+    package func run() {
+        start()
+        chaos()
+        settle()
+    }
+
+    /// Starts the nodes, and schedules the plan's clients and faults.
+    package func start() {
+        scheduleUpgrades()
+        schedulePromptCompactions()
+        scheduleEventCollection()
+        scheduleProducers()
+        for machine in machines {
+            if machine.index == 0 { boot(machine) } else { bootSoon(machine, within: .milliseconds(50)) }
+        }
+        scheduleClients()
+        scheduleFaults()
+    }
+
+    package func chaos() { run(until: scheduler.now + plan.duration) }
+
+    package func run(until end: Instant) {
+        while violation == nil, let action = scheduler.next(before: end) { turn(action) }
+        totals.simulated = scheduler.now - Simulation.beginning
+    }
+
+    func turn(_ action: () -> Void) {
+        totals.turns += 1
+        action()
+        for machine in machines { step(machine) }
+        checkJournals()
+        for machine in machines { if let misuse = machine.disk.misuse { fail("\(machine.name): \(misuse)") } }
+        if totals.turns > plan.turnLimit { fail("\(totals.turns) turns and no end") }
+    }
+
+    // MARK: Faults and tracing
+
+    /// Draws whether an enabled fault occurs now, and counts it if so.
+    func hits(_ fault: Fault, _ probability: Double) -> Bool {
+        guard !isHealed, plan.faults.contains(fault), random.chance(probability) else { return false }
+        count(fault)
+        return true
+    }
+
+    func count(_ fault: Fault) { totals.faults[fault, default: 0] += 1 }
+
+    package func fail(_ text: String) {
+        guard violation == nil else { return }
+        violation = text
+        say("VIOLATION: \(text)")
+    }
+
+    func say(_ text: @autoclosure () -> String) {
+        guard let trace else { return }
+        trace("\(Simulation.clock(scheduler.now)) \(text())")
+    }
+
+    func mix(_ value: UInt64) { fingerprint = (fingerprint ^ value) &* 1_099_511_628_211 }
+
+    /// Formats the time since the start of the run, as in `1:02:03.000004`.
+    private static func clock(_ instant: Instant) -> String {
+        let micros = instant.nanoseconds / 1000 - 3_600_000_000
+        func padded(_ value: Int64, _ width: Int) -> String {
+            let digits = String(value)
+            return String(repeating: "0", count: max(0, width - digits.count)) + digits
+        }
+        let seconds = micros / 1_000_000
+        return
+            "\(seconds / 3600):\(padded(seconds / 60 % 60, 2)):\(padded(seconds % 60, 2)).\(padded(micros % 1_000_000, 6))"
+    }
+
+    func ticket() -> Ticket {
+        nextTicket += 1
+        return Ticket(nextTicket)
+    }
+
+    // MARK: Machines
+
+    /// The machines whose process runs and is not paused.
+    var live: [Machine] { machines.filter(\.isLive) }
+
+    /// The live machine that is the journal's active owner.
+    func owner(of journal: JournalID) -> Machine? {
+        machines.first { $0.isLive && $0.node?.owner(of: journal)?.phase == .active }
+    }
+
+    /// A message's status according to its owner, or else to any node that knows it.
+    func status(of id: MessageID) -> MessageStatus? {
+        let journals = oracle.messages[id]?.journals ?? []
+        let order = journals.reversed().compactMap { owner(of: $0) } + machines.filter(\.isUp)
+        for machine in order {
+            if let status = machine.node?.message(id, at: machine.now(scheduler.now)) { return status }
+        }
+        return nil
+    }
+}

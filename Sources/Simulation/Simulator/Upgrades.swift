@@ -1,0 +1,178 @@
+import Cluster
+import Node
+import Primitives
+
+/// Simulates clusters that mix older releases with the current build. A build is represented by the cluster versions that it can
+/// read (`VersionGate`). Everything that a node writes or sends counts as data of its active version, and must never reach a build
+/// that cannot read that version.
+extension Simulation {
+    package static let older: ClosedRange<UInt32> = 1...1
+    package static let previous: ClosedRange<UInt32> = 1...2
+    package static let newer = VersionGate.readable
+
+    /// Upgrades the nodes at random times and downgrades some again, while operators try to finalize a version.
+    func scheduleUpgrades() {
+        guard plan.isMixed else { return }
+        for machine in machines {
+            let older = plan.olderBuilds[machine.index % plan.olderBuilds.count]
+            machine.build = random.chance(0.7) ? older : Simulation.newer
+            let when = random.duration(.zero...plan.duration)
+            scheduler.after(when) { [unowned self] in change(machine, to: Simulation.newer) }
+            guard random.chance(0.3) else { continue }
+            scheduler.after(random.duration(.zero...plan.duration)) { [unowned self] in
+                if !isHealed { change(machine, to: older) }
+            }
+        }
+        occasionally(plan.duration / 4) { simulation in
+            if let machine = simulation.live.isEmpty ? nil : simulation.random.pick(simulation.live) {
+                let newest = Simulation.newer.upperBound
+                let next = min(machine.disk.version + 1, newest)
+                simulation.finalize(simulation.plan.finalizesEachVersion ? next : newest, at: machine)
+            }
+        }
+    }
+
+    /// Installs another build, and restarts the process by a drain or a kill.
+    func change(_ machine: Machine, to build: ClosedRange<UInt32>) {
+        guard machine.build != build else { return }
+        say("\(machine.name) gets the build that reads \(build)")
+        totals.upgrades += 1
+        machine.build = build
+        if random.chance(0.5), machine.isLive { drain(machine) } else { die(machine, losing: .nothing) }
+    }
+
+    private func finalize(_ version: UInt32, at machine: Machine) {
+        let ticket = ticket()
+        machine.recordTickets[ticket] = Simulation.finalizing
+        feed(machine, .finalize(ticket, version: version, reason: Array("somebody".utf8)))
+    }
+
+    static let finalizing = "finalize"
+
+    /// Upgrades all machines, and retries finalizing until the newest version is active.
+    func completeUpgrade() {
+        guard plan.isMixed else { return }
+        for machine in machines { change(machine, to: Simulation.newer) }
+        finishFinalizing()
+    }
+
+    private func finishFinalizing() {
+        guard violation == nil, !isFinalized else { return }
+        if let machine = machines.first(where: \.isLive) { finalize(Simulation.newer.upperBound, at: machine) }
+        scheduler.after(.seconds(2)) { [unowned self] in finishFinalizing() }
+    }
+
+    /// Whether the newest version is active on every node. It is always true unless the plan mixes builds.
+    var isFinalized: Bool {
+        !plan.isMixed || machines.allSatisfy { $0.borrow { $0.mayWrite(Simulation.newer.upperBound) } == true }
+    }
+
+    /// Whether the installed build can start on this disk. If it is too old, the operator upgrades it and starts again.
+    func mayBoot(_ machine: Machine) -> Bool {
+        guard machine.build.upperBound < machine.disk.version else { return true }
+        say("\(machine.name) does not start: its disk is marked with version \(machine.disk.version)")
+        machine.build = Simulation.newer
+        bootSoon(machine, within: plan.longestDowntime)
+        return false
+    }
+
+    /// Checks that the running build can read a frame that it receives or finds on its disk.
+    func checkReadable(_ place: Chronicle.Place, of journal: JournalID, _ machine: Machine) {
+        guard let version = chronicles[journal]?.written[place]?.version, version > machine.readable.upperBound else {
+            return
+        }
+        fail("\(machine.name), which reads \(machine.readable), has a frame of version \(version) in \(journal.short)")
+    }
+
+    // MARK: Versions on peer connections
+
+    /// Whether two nodes have the same active version, and so may connect. The one that is behind learns the higher
+    /// version.
+    func agree(_ a: Machine, _ b: Machine) -> Bool {
+        for (one, other) in [(a, b), (b, a)] where one.spoken.lowerBound > other.spoken.lowerBound {
+            feed(other, .cluster(.versionActive(one.spoken.lowerBound)))
+        }
+        return a.spoken.lowerBound == b.spoken.lowerBound
+    }
+
+    /// Activates a version on the machine, and closes its connections to peers that are not `ready`. On the remaining connections,
+    /// a new `Hello` precedes all further messages (`hearVersion`).
+    func speak(_ versions: ClosedRange<UInt32>, with ready: Set<ReplicaID>, _ machine: Machine) {
+        machine.spoken = versions
+        for (index, peer) in machine.peers.sorted(by: { $0.key < $1.key }) where !ready.contains(peer.replica) {
+            endSoon(machines[index], machine, peer.connection, .endOfFile, after: networkDelay())
+            ended(machine, machines[index], peer.connection, .closedByUs)
+        }
+    }
+
+    /// Simulates the `Hello` that precedes the first message of a higher version on a connection.
+    func hearVersion(_ version: UInt32, of sender: Machine, _ machine: Machine) {
+        guard version > machine.peers[sender.index]?.version ?? 0 else { return }
+        machine.peers[sender.index]?.version = version
+        feed(machine, .cluster(.versionActive(version)))
+    }
+
+    /// Checks that a node receives a message only if the sender's version is active on the receiver too. The receiver can then read
+    /// the message, and never forwards it to a node that cannot.
+    func checkVersion(of sender: ReplicaID, heardBy machine: Machine) {
+        guard let peer = machine.peers.values.first(where: { $0.replica == sender }) else { return }
+        // After a pause, the `Hello` may still be in the inbox, behind messages that arrived earlier.
+        let isGreeted = !machine.inbox.contains { event in
+            if case .cluster(.versionActive) = event { true } else { false }
+        }
+        if isGreeted, machine.borrow({ $0.mayWrite(peer.version) }) != true {
+            fail(
+                "\(machine.name), which reads \(machine.readable), is spoken to in version \(peer.version) by \(sender)"
+            )
+        }
+    }
+}
+
+/// Support for scripted scenarios.
+extension Simulation {
+    /// Kills the node's process, and restarts it with this build.
+    package func install(_ build: ClosedRange<UInt32>, on node: Int) {
+        machines[node].build = build
+        totals.upgrades += 1
+        die(machines[node], losing: .nothing)
+    }
+
+    /// Runs `baton cluster finalize VERSION` and waits for `pause`. Returns the reason if it is refused.
+    package func finalize(
+        _ version: UInt32 = Simulation.newer.upperBound, at node: Int, pause: Duration = .seconds(1)
+    ) -> String? {
+        finalizeRefusal = nil
+        finalize(version, at: machines[node])
+        run(for: pause)
+        return finalizeRefusal
+    }
+
+    /// Replaces the node's disk with one that this build has just created.
+    package func replaceWithNewDisk(_ node: Int) {
+        kill(node)
+        machines[node].disk = newDisk(of: machines[node].name)
+        machines[node].disk.isNewCluster = true
+        start(node)
+    }
+
+    /// Runs `baton node forget` on this node.
+    package func forget(_ name: String, at node: Int) {
+        let ticket = ticket()
+        machines[node].recordTickets[ticket] = "forgotten"
+        feed(machines[node], .forget(ticket, name))
+    }
+
+    /// The active cluster version of each node; nil for a node that is down.
+    package var activeVersions: [UInt32?] { machines.map { $0.borrow { $0.activeVersion } } }
+
+    /// All nodes are upgraded, and a version is finalized while one node's disk is slow.
+    static func finalizing(_ mutations: Set<Mutation>, seed: UInt64) -> Simulation {
+        let simulation = threeNodes(mutations, seed: seed)
+        for node in 0..<3 { simulation.install(newer, on: node) }
+        simulation.run(for: .seconds(10))
+        simulation.machines[2].slowestSync = .seconds(2)
+        _ = simulation.finalize(at: 0)
+        simulation.run(for: .seconds(5))
+        return simulation
+    }
+}

@@ -1,0 +1,111 @@
+import Foundation
+import Simulator
+
+/// The parsed command line.
+struct Options: Sendable {
+    enum Nodes: Sendable {
+        case some(Int)
+        /// The seed determines the number of nodes.
+        case mix
+    }
+
+    var seed: UInt64?
+    var seeds = 1000
+    var minutes: Double?
+    var first: UInt64 = 1
+    var nodes = Nodes.mix
+    var jobs = 2
+    var shortest = Duration.zero
+    var mutant: String?
+    /// If not empty, each seed runs `Simulation.refusals` with these replies instead of a random plan.
+    var refusals: [Refusal] = []
+    /// Runs `IncidentRun` with the wordings of `refusals` instead.
+    var hasIncidents = false
+    var collectsEvents = false
+    var hasProducers = false
+    var hasKeys = false
+    var traces = false
+    var goesOn = false
+    var lists = false
+    var reportsScaling = false
+
+    var isMixed: Bool { if case .mix = nodes { true } else { false } }
+
+    func nodes(of seed: UInt64) -> Int {
+        switch nodes {
+        case .some(let count): count
+        case .mix: [3, 1, 3, 5][Int(seed % 4)]
+        }
+    }
+
+    static func usage(_ problem: String? = nil) -> Never {
+        if let problem { print("simulate: \(problem)") }
+        print(
+            """
+            usage: ops/simulate [--seeds N] [--nodes 1|3|5|mix] [--from S] [--minutes M] [--jobs J]
+                                [--shortest S] [--go-on] [--events] [--producers] [--keys]
+                   ops/simulate --seed S [--nodes N] [--shortest S] [--trace] [--mutant NAME]
+                   ops/simulate --scaling
+
+            Runs nodes under simulated faults, one seed after another, until an invariant is violated.
+
+              --seeds N     the number of seeds to run (default 1000)
+              --nodes N     nodes per run, or 'mix': three in half of the runs, one and five in a quarter each
+              --from S      the first seed (default 1)
+              --minutes M   runs as many seeds as fit into this many minutes
+              --jobs J      the number of parallel runs (default 2)
+              --seed S      runs only this seed
+              --trace       prints the run's whole timeline
+              --shortest S  the minimum length of a run, in simulated seconds
+              --go-on       continues after a seed fails
+              --events      all mail has events, which must be collected before its frames are dropped
+              --producers   producers add messages to journals of their own, as broadcasts do
+              --keys        most mail has an idempotency key, which nodes look up as in a large cluster
+              --refusals F  upstreams reject some senders with the replies in table F; other mail must not be delayed
+              --incidents F one upstream fails or stalls, with wordings from table F; mail must leave by another in 15 s
+              --mutant NAME disables this safety check and runs until a seed detects it ('--mutants' lists them)
+              --scaling     prints the traffic between 3, 9 and 27 nodes, per message and per idle second
+            """)
+        exit(problem == nil ? 0 : 2)
+    }
+
+    static func parse(_ arguments: ArraySlice<String>) -> Options {
+        var options = Options()
+        var words = arguments
+        func value<Value>(_ name: String, _ read: (String) -> Value?) -> Value {
+            guard let word = words.popFirst(), let value = read(word) else { usage("\(name) needs a value") }
+            return value
+        }
+        while let word = words.popFirst() {
+            switch word {
+            case "--seed": options.seed = value(word) { UInt64($0) }
+            case "--seeds": options.seeds = value(word) { Int($0) }
+            case "--from": options.first = value(word) { UInt64($0) }
+            case "--minutes": options.minutes = value(word) { Double($0) }
+            case "--jobs": options.jobs = value(word) { Int($0).flatMap { $0 > 0 ? $0 : nil } }
+            case "--shortest": options.shortest = .seconds(value(word) { Int64($0) })
+            case "--nodes":
+                options.nodes = value(word) {
+                    $0 == "mix" ? .mix : Int($0).flatMap { [1, 3, 5].contains($0) ? .some($0) : nil }
+                }
+            case "--refusals", "--incidents":
+                options.hasIncidents = word == "--incidents"
+                options.refusals = value(word) { file in
+                    let refusals = (try? String(contentsOfFile: file, encoding: .utf8)).map { Refusal.read($0) }
+                    return refusals?.isEmpty == false ? refusals : nil
+                }
+            case "--mutant": options.mutant = value(word) { $0 }
+            case "--mutants": options.lists = true
+            case "--scaling": options.reportsScaling = true
+            case "--trace": options.traces = true
+            case "--events": options.collectsEvents = true
+            case "--keys": options.hasKeys = true
+            case "--producers": options.hasProducers = true
+            case "--go-on": options.goesOn = true
+            case "--help", "-h": usage()
+            default: usage("unknown option \(word)")
+            }
+        }
+        return options
+    }
+}

@@ -1,0 +1,29 @@
+import Primitives
+import Testing
+
+@testable import Feedback
+
+@Suite("Limits on reported events")
+struct EventLimitsTests {
+    @Test("a record stays within the 8 KiB that older releases read, even if a field is one long character")
+    func recordSize() {
+        let long = "e" + String(repeating: "\u{301}", count: 100_000)
+        var event = ReportedEvent(.bounced, recipient: long)
+        (event.eventID, event.text, event.remoteHost) = (long, long, long)
+        let record = FeedbackRecord(
+            message: MessageID(.zero), recipient: Array(event.recipient.utf8), upstream: "ses", event: event,
+            heard: WallTime(milliseconds: 0), source: "event")
+        #expect(record.encode().count < 8 << 10)
+    }
+
+    @Test("JSON is rejected beyond 32 levels, and beyond the number of values that the caller allows")
+    func jsonSize() {
+        func nested(_ depth: Int) -> [UInt8] {
+            Array((String(repeating: "[", count: depth) + String(repeating: "]", count: depth)).utf8)
+        }
+        #expect(JSON(parsing: nested(32)) != nil)
+        #expect(JSON(parsing: nested(33)) == nil)
+        #expect(JSON(parsing: Array("[1, 2]".utf8), maximumValues: 3) != nil)
+        #expect(JSON(parsing: Array("[1, 2, 3]".utf8), maximumValues: 3) == nil)
+    }
+}

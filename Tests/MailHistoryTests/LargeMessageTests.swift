@@ -1,0 +1,32 @@
+import Journal
+import Primitives
+import Routing
+import Testing
+
+@testable import MailHistory
+
+@Suite("The history of large messages")
+struct LargeMessageTests {
+    @Test("single recipients are found by position and by address among more rows than one search returns")
+    func singleRecipients() throws {
+        let bench = try Bench()
+        let id = bench.id(1)
+        bench.accept(id, to: (0..<12_000).map { "r\($0)@example.net" })
+        bench.accept(bench.id(2), to: ["r7@example.net"])
+        try bench.read()
+        let rows = try bench.history.find([id.ulid], recipients: [id.ulid: [0, 11_999]])
+        #expect(rows.map(\.local) == ["r11999", "r0"])
+        try HistoryWriter(bench.history, classifier: .standard).complained(id, by: "r7@example.net")
+        let complaints = try bench.find { $0.isComplaint = true }
+        #expect(complaints.map(\.id) == [id] && complaints.map(\.recipient) == [7])
+    }
+
+    @Test("a long reason in an older node's frame is not copied whole into every row")
+    func longReason() {
+        var row = MailRow(
+            id: MessageID(.zero), recipient: 0, local: "ann", domain: "example.net", sender: "", user: "", size: 1,
+            messageID: "", changed: WallTime(milliseconds: 0))
+        row.setOperatorNote(by: "ann", reason: String(repeating: "x", count: 900_000))
+        #expect(row.reply == "by ann: " + String(repeating: "x", count: 1000))
+    }
+}

@@ -1,0 +1,16 @@
+import Primitives
+import Testing
+
+@Suite("Measuring JSON")
+struct JSONSizeTests {
+    @Test(
+        "values and levels are counted outside strings only",
+        arguments: [
+            ("1", 1, 0), ("[1, 2, 3]", 4, 1), (#"{"a": [1, {"b": 2}], "c": [3]}"#, 7, 3), (#"["[{,", "\"[,"]"#, 3, 1),
+            (#"["\\", [1]]"#, 4, 2),
+        ])
+    func counts(json: String, values: Int, depth: Int) {
+        let size = JSONSize(of: Array(json.utf8))
+        #expect(size.values == values && size.depth == depth)
+    }
+}

@@ -162,7 +162,7 @@ start_node() {
 
 start_test() {
     pid_of "$1" >/dev/null && return 0
-    launch out "$1" "$baton" sink --listen "$(out_host):$2" --delay "$test_delay" --book "$directory/$1.csv"
+    launch out "$1" "$baton" sink --listen "$(out_host):$2" --delay "$test_delay" --book "$directory/$1.csv" "${@:3}"
 }
 
 # Debian puts it where only root looks.

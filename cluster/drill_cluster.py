@@ -12,6 +12,7 @@ import sys
 import time
 
 import drill_disk
+import drill_upstream
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 BUILDS = [f"{os.path.dirname(HERE)}/{folder}/release/baton" for folder in (".build", ".build-tryout")]
@@ -45,11 +46,12 @@ class Cluster:
         os.makedirs(self.directory)
         if self.given.how == "disk-stall":
             drill_disk.preload(self.directory)
+        rule = drill_upstream.RULES.get(self.given.how)
         # Upstreams that take their time, so that a fault finds mail in flight.
         try:
             run(f"{HERE}/up", "--directory", self.directory, "--nodes", str(len(self.names)), "--network", self.network,
                 "--base-port", str(self.given.base_port), "--uncertain", self.given.uncertain,
-                "--test-delay", self.given.delay)
+                "--test-delay", self.given.delay, *(["--test-fault", rule] if rule else []))
         except BaseException:
             # What came up does not stay behind.
             self.down()

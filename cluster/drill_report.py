@@ -3,12 +3,14 @@
 import datetime
 import math
 
+import drill_upstream
+
 CUTS = {
     "full": "cut off from everything", "peers": "cut off from the other nodes, but not from clients and upstreams",
     "partial": "cut off from one other node", "one-way": "its packets to the other nodes are dropped",
     "delay": "200 ms more each way between all nodes", "loss": "10 % of all frames between nodes are lost",
     "lossy-link": "20 % of its frames to and from one other node are lost"}
-DEFAULT_LENGTH = {"disk-stall": 15, "pause": 10, "partition": 6, "egress": 30}
+DEFAULT_LENGTH = {"disk-stall": 15, "pause": 10, "partition": 6, "egress": 30, "upstream-errors": 40, "upstream-hangs": 40}
 LEASE = 2.0
 # An upstream's answer, a claim and the work of a busy machine on top of what the protocol needs.
 MARGIN = 0.5
@@ -82,6 +84,8 @@ class Report:
         self.row("altered", "0", len(books.altered), "CRC-32C of every message from X-Baton-Number to its end",
                  bool(books.altered))
         self.row("never accepted, came", "0", len(books.invented), "", bool(books.invented))
+        if given.how in drill_upstream.RULES:
+            return self.judge_upstream()
         moved = sum(len(fault.reclaimed) for fault in self.drill.faults)
         if many and not given.all and given.how in ("kill", "wipe", "pause", "egress"):
             self.row("moved", ">= 1", moved, "of the lost node's messages, delivered by another", not moved)
@@ -125,6 +129,21 @@ class Report:
         if many:
             self.time_row("mail moved", STALL_LIMIT + 2 * LEASE + 2 * MARGIN, moved, "until another node owned its journal")
         self.time_row("rejoined", None, [fault.rejoined for fault in faults], "after the disk resumed")
+
+    def judge_upstream(self) -> None:
+        """Mail must leave through the other upstream, and `status` must name the failing one."""
+        fault, limit, goal = self.drill.faults[0], drill_upstream.IN_TIME_SECONDS, drill_upstream.IN_TIME_SHARE
+        waits = drill_upstream.waits(self.books.sent, self.books.came, fault.at, fault.back)
+        in_time = sum(wait <= limit for wait in waits)
+        share = in_time / len(waits) if waits else 0
+        self.row(f"left within {limit} s", f"{100 * goal:.0f} %", f"{100 * share:.2f} %",
+                 f"{in_time:,} of {len(waits):,} accepted during the fault", share < goal, is_time=True)
+        self.time_row("longest wait", None, [max(waits)] if waits else [], "from acceptance to arrival")
+        if fault.sightings:
+            self.time_row("named in status", drill_upstream.REPORT_SECONDS, [fault.sightings[0].after], "after the fault")
+        else:
+            self.row("named in status", f"{drill_upstream.REPORT_SECONDS:.1f} s", "never", "",
+                     self.given.length >= drill_upstream.REPORT_SECONDS)
 
     def judge_stranded(self):
         """Mail that the faulty node keeps accepting must not wait for the repair, unless its final dot was already sent."""
@@ -175,6 +194,9 @@ class Report:
             self.print_cuts()
         else:
             self.print_times()
+        if given.how in drill_upstream.RULES:
+            for sighting in faults[0].sightings:
+                print(*sighting.lines(), "", sep="\n")
         for title, keys in (("LOST", books.lost), ("UNLISTED", books.unlisted), ("ALTERED", books.altered),
                             ("INVENTED", books.invented), ("LATE", self.dots), ("TWICE", books.twice)):
             if keys:
@@ -184,7 +206,7 @@ class Report:
             print(f" MISSED  {', '.join(self.missed)}")
         print(f" LEDGER  {given.directory}/: ledger.csv (one line per message), events.jsonl, status.json, *.log")
         print(f" AGAIN   cluster/drill --seed {given.seed}{self.arguments()}")
-        if given.kills < 100 and given.how not in ("partition", "egress"):
+        if given.kills < 100 and given.how not in ("partition", "egress", *drill_upstream.RULES):
             print(f" HARDER  cluster/drill --kills 100{'' if given.how == 'kill' else ' --how ' + given.how}")
 
     def arguments(self):
@@ -206,7 +228,7 @@ class Report:
             words += f" --node {given.node}"
         if given.all:
             words += " --all"
-        for name, usual in (("messages", 5000), ("rate", "500/s"), ("size", "4KiB"), ("sessions", 20), ("delay", "20ms")):
+        for name, usual in (("messages", 5000), ("rate", given.usual_rate), ("size", "4KiB"), ("sessions", 20), ("delay", "20ms")):
             if getattr(given, name) != usual:
                 words += f" --{name} {getattr(given, name)}"
         return words + (" --uncertain hold" if given.uncertain == "hold" else "")
@@ -234,7 +256,8 @@ class Report:
             events.append((fault.reclaimed[0][0], f"first reclaimed delivery ({fault.reclaimed[0][1]})"))
             events.append((fault.reclaimed[-1][0], "last reclaimed delivery"))
         if fault.back:
-            word = {"disk-stall": "has a working disk again", "pause": "woken", "partition": "healed", "egress": "healed"}.get(self.given.how, "started again")
+            word = {"disk-stall": "has a working disk again", "pause": "woken", "partition": "healed", "egress": "healed",
+                    "upstream-errors": "works again", "upstream-hangs": "works again"}.get(self.given.how, "started again")
             events.append((fault.back, f"{', '.join(fault.nodes)} {word}"))
         end = (fault.back or fault.at) + 5
         for at, node, event, fields in self.books.logs.events:
@@ -249,7 +272,7 @@ class Report:
 
 def details(fields):
     """The few words of an event that fit a line."""
-    wanted = ("journal", "epoch", "peer", "from", "messages", "uncertain", "reason")
+    wanted = ("journal", "epoch", "peer", "from", "messages", "uncertain", "upstream", "reason")
     return "".join(f" {key} {value[-8:] if key == 'journal' else value}" for key in wanted
                    if (value := fields.get(key)) not in (None, ""))
 

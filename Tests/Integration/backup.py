@@ -12,7 +12,8 @@ from contextlib import closing
 from pathlib import Path
 
 from api_client import API, MESSAGE
-from history_storage import ANN, BOB, BUSY, GONE, PATIENCE, SETTINGS, add_day, damage, date, released_program, upstream
+from history_storage import ANN, BOB, BUSY, GONE, PATIENCE, SETTINGS, add_day, damage, date, upstream
+from releases import released_program
 from support import (
     BATON,
     ROOT,
@@ -369,7 +370,7 @@ def not_empty():
 def before_finalization():
     """an upgraded cluster can be saved before it is finalized, with the suppressions in its cluster records"""
     with Stage() as stage:
-        program, path = released_program(stage), f"{stage.directory}/baton.backup"
+        program, path = released_program(stage, "eaf190e"), f"{stage.directory}/baton.backup"
         a = stage.node([upstream(stage).port])
         a.process = stage.spawn([program, "serve", "--config", a.path], a.log_path)
         a.await_ready()
@@ -381,7 +382,7 @@ def before_finalization():
         a.start()
         query(a, "suppressions", "remove", listed.pop())
         equal(query(a, "backup", path)["manifest"]["contents"]["suppressions"], len(listed), "saved suppressions")
-        refused(a, "baton cluster finalize 2", "restore", path, "--merge")
+        refused(a, "baton cluster finalize 3", "restore", path, "--merge")
         (b,) = start(stage, "b", upstream(stage).port)
         query(b, "restore", path)
         equal(suppressed(b), listed, "suppressions")

@@ -88,7 +88,7 @@ def messages():
         identifier = start(service, "--track", "opens,clicks", "--at", "1h")
         equal(service.json("broadcast", "cancel", identifier)["state"], "cancelled", "the scheduled broadcast")
 
-        identifier = start(service, "--track", "opens,clicks", "--at", "4s")
+        identifier = start(service, "--track", "opens,clicks", "--at", "15s")
         equal(service.json("broadcast", "pause", identifier)["state"], "paused", "the state")
         fails(service, "--again", *SEND, "--yes")
         fails(service, f"broadcast cancel {identifier}", "list", "delete", "news", "--yes")

@@ -8,7 +8,7 @@ import signal
 import socket
 import subprocess
 
-from stage import BATON, ROOT, Failed, check, until
+from stage import BATON, PORT_RANGE, ROOT, Failed, check, until
 
 # What a cluster of three takes: balancer, SMTP, cluster, admin, upstreams, HTTP, health, tracking.
 OFFSETS = (0, 1, 2, 3, 10, 11, 12, 20, 21, 22, 30, 31, 40, 41, 42, 43, 50, 51, 52, 60, 61, 62, 63)
@@ -28,7 +28,7 @@ def is_free(port):
 def free_base():
     """A base port below those that the kernel gives to connections, which come and go while the cluster starts."""
     while True:
-        base = random.randrange(10_000, 30_000)
+        base = random.choice(PORT_RANGE[:-OFFSETS[-1]])
         if all(is_free(base + offset) for offset in OFFSETS):
             return base
 
@@ -79,7 +79,7 @@ class Sending:
         self.cluster, self.path = cluster, f"{cluster.directory}/sent.csv"
         self.process = subprocess.Popen(
             [BATON, "send", "--server", f"127.0.0.1:{cluster.port}", "--count", "10000000", "--rate", rate, "--retry",
-             "--sessions", str(sessions), "--run", "failover", "--book", self.path],
+             "--sessions", str(sessions), "--messages-per-session", "20", "--run", "failover", "--book", self.path],
             stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
     def rows(self):

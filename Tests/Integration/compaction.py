@@ -115,7 +115,7 @@ def trace(node, queue_id):
 
 
 def finalize(node):
-    until(lambda: command(node, "cluster", "finalize", "2", "--yes").returncode == 0, "version 2 is finalized")
+    until(lambda: command(node, "cluster", "finalize", "3", "--yes").returncode == 0, "version 3 is finalized")
 
 
 def cluster():
@@ -124,7 +124,7 @@ def cluster():
         traffic = Traffic(stage)
         a, b, c = stage.cluster(traffic.ports, **traffic.settings).start().nodes
         finalize(a)
-        until(lambda: all(b'"format" : 3' in open(f"{node.data}/node.json", "rb").read() for node in (a, b, c)),
+        until(lambda: all(b'"format" : 4' in open(f"{node.data}/node.json", "rb").read() for node in (a, b, c)),
               "all disks are marked")
         if IS_SLOW:
             c.kill()  # The others wait 30 s for it before they compact.

@@ -13,7 +13,8 @@ import dkim
 import small_disks
 from dns.resolver import Resolver
 from nameserver import NameServer
-from store import finalize, released_programs, start_released
+from releases import released_program, start_released
+from store import finalize
 from support import BATON, Stage, Upstream, check, command, connect, equal, free_port, main, submit, until, write_file
 
 MESSAGE = b"From: app@example.com\r\nSubject: %s\r\n\r\nHello\r\n"
@@ -298,10 +299,10 @@ def upgrade():
         a, b, c = site.nodes
         a.launch()
         b.launch()
-        start_released([c], released_programs(stage)["eaf190e"])
+        start_released([c], released_program(stage, "eaf190e"))
         a.await_ready()
-        fail(a, "cluster finalize 2", "user", "add", "app", "--sender", "*")
-        fail(a, "cluster finalize 2", "domain", "add", "example.com")
+        fail(a, "cluster finalize 3", "user", "add", "app", "--sender", "*")
+        fail(a, "cluster finalize 3", "domain", "add", "example.com")
         check("old" in succeed(a, "user", "list"), "the file's user is not listed")
         c.stop()
         c.start()

@@ -42,7 +42,7 @@ def browser_test(test):
 @browser_test
 def files(page):
     """the program serves every file of the dashboard, and no other"""
-    directory = Path(ROOT, "Sources/Admin/Dashboard/Web")
+    directory = Path(ROOT, "Sources/Service/Admin/Dashboard/Web")
     for path in directory.rglob("*.*"):
         equal(page.node.get(f"/{path.relative_to(directory)}"), (200, path.read_bytes()), path.name)
     for path in "/pages", "/missing.js", "/../Dashboard.swift":

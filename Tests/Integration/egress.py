@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
 """Mail is delivered when the node that accepted it cannot use the upstream, but another node can."""
 
-import runpy
 import ssl
 
-from support import BATON, ROOT, Stage, Upstream, certificate, check, equal, free_port, main, submit, until, write_file
+from releases import released_programs
+from support import BATON, Stage, Upstream, certificate, check, equal, free_port, main, submit, until, write_file
 
 MESSAGE = b"Subject: test\r\n\r\nHello\r\n"
 # Far later than any test waits.
@@ -137,7 +137,12 @@ def untrusted_certificate():
 def released_nodes():
     """A released node takes over stranded mail if its own traffic shows that it reaches the upstream"""
     with Stage() as stage:
-        _, released = next(runpy.run_path(f"{ROOT}/Tests/Integration/upgrade")["programs"](stage))
+        for program in released_programs(stage).values():
+            take_over_stranded(program)
+
+
+def take_over_stranded(released):
+    with Stage() as stage:
         upstream = Upstream(stage)
         nodes = a, b, c = stage.cluster([upstream.port], delivery=NO_RETRY).nodes
         cut_off(a)

@@ -26,8 +26,7 @@ from history_storage import (
     upstream,
     wait,
 )
-from stage import Skipped
-from support import BATON, Stage, check, command, equal, main, until
+from support import BATON, Stage, check, command, equal, main, slow, until
 
 CAT = "catherine@example.org"
 # Of the address, a subject and a body.
@@ -174,10 +173,9 @@ def without_history():
         equal([occurrences(node, *SECRETS) for node in nodes], [[], [], []], "occurrences")
 
 
+@slow
 def idle_cluster():
     """delivered content leaves every file of an idle cluster within 16 minutes"""
-    if not os.environ.get("BATON_SLOW_TESTS"):
-        raise Skipped("set BATON_SLOW_TESTS to run it")
     with Stage() as stage:
         cluster = stage.cluster([upstream(stage).port], **SETTINGS)
         cluster.start()

@@ -148,8 +148,8 @@ class Endpoint(ThreadingHTTPServer):
     daemon_threads = True
     request_queue_size = 128
 
-    def __init__(self, stage, respond=lambda _: 200, tls=False):
-        self.respond, self.posts, port = respond, [], free_port()
+    def __init__(self, stage, respond=lambda _: 200, tls=False, port=None):
+        self.respond, self.posts, port = respond, [], port or free_port()
         self.url = f"http://127.0.0.1:{port}"
         super().__init__(("127.0.0.1", port), EndpointHandler)
         if tls:

@@ -2,7 +2,8 @@
 //
 // Each line of the file that FAULTS names is a rule: OPERATION PATH-PART FROM TO ERRNO. An operation on a file whose path has that
 // part fails with that error; reads and writes only where they touch the bytes from FROM to TO. The operation `delay` instead
-// makes each sync wait for as many milliseconds as its last field says, or until the rule is removed.
+// makes each sync wait for as many milliseconds as its last field says, or until the rule is removed; `delay-write` does the
+// same to each write.
 
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -46,6 +47,11 @@ static int fails(const char *operation, int descriptor, long long from, long lon
 
 #define REAL(name) ((__typeof__(&name))dlsym(RTLD_NEXT, #name))
 
+static void delay(const char *operation, int descriptor) {
+    char path[512];
+    for (int waited = 0; waited < failure(operation, path_of(descriptor, path, sizeof path), 0, 1); waited += 20) usleep(20000);
+}
+
 ssize_t pread(int descriptor, void *bytes, size_t count, off_t offset) {
     if (fails("read", descriptor, offset, offset + (long long)count)) return -1;
     return REAL(pread)(descriptor, bytes, count, offset);
@@ -53,6 +59,7 @@ ssize_t pread(int descriptor, void *bytes, size_t count, off_t offset) {
 ssize_t pread64(int descriptor, void *bytes, size_t count, off64_t offset) { return pread(descriptor, bytes, count, offset); }
 
 ssize_t pwrite(int descriptor, const void *bytes, size_t count, off_t offset) {
+    delay("delay-write", descriptor);
     if (fails("write", descriptor, offset, offset + (long long)count)) return -1;
     return REAL(pwrite)(descriptor, bytes, count, offset);
 }
@@ -60,21 +67,16 @@ ssize_t pwrite64(int descriptor, const void *bytes, size_t count, off64_t offset
     return pwrite(descriptor, bytes, count, offset);
 }
 
-static void delay(int descriptor) {
-    char path[512];
-    for (int waited = 0; waited < failure("delay", path_of(descriptor, path, sizeof path), 0, 1); waited += 20) usleep(20000);
-}
-
 int fsync(int descriptor) {
-    delay(descriptor);
+    delay("delay", descriptor);
     return fails("sync", descriptor, 0, 1) ? -1 : REAL(fsync)(descriptor);
 }
 int fdatasync(int descriptor) {
-    delay(descriptor);
+    delay("delay", descriptor);
     return fails("sync", descriptor, 0, 1) ? -1 : REAL(fdatasync)(descriptor);
 }
 ssize_t pwritev2(int descriptor, const struct iovec *vectors, int count, off_t offset, int flags) {
-    delay(descriptor);
+    delay("delay", descriptor);
     return REAL(pwritev2)(descriptor, vectors, count, offset, flags);
 }
 

@@ -135,6 +135,25 @@ def clients():
         listed(report, f"127.0.0.1:{comparison.values['second']}: not converted")
 
 
+def allow_lists():
+    """Networks from a file and a table, and access tables that permit only some senders and recipients"""
+    with Stage() as stage:
+        comparison = Comparison(stage, """
+            relayhost = [127.0.0.1]:@main@
+            mynetworks = @dir@/networks, hash:@dir@/hosts
+            smtpd_sender_restrictions = check_sender_access hash:@dir@/senders, reject
+            smtpd_recipient_restrictions = check_recipient_access regexp:@dir@/recipients""", {
+            "networks": "# The office\n!127.0.1.5\n127.0.0.1 127.0.1.0/24",
+            "hosts": "127.0.2.7 OK",
+            "senders": "example.com OK",
+            "recipients": "/@example\\.net$/ OK\n/^qa@example\\.org$/ OK\n/.*/ REJECT"})
+        letters = [Letter(APP, "to@example.net", f"127.0.{host}") for host in ("1.4", "1.5", "2.7", "2.8")]
+        senders = ["app@sub.example.com", "app@notexample.com", "app@example.org"]
+        letters += [Letter(sender, "to@example.net") for sender in senders]
+        letters.append(Letter(APP, "to@example.net to@sub.example.net qa@example.org customer@example.org"))
+        listed(same(comparison, letters, 5), "accepts the null sender", "also applies to alias targets")
+
+
 def directory(stage, settings, master=MASTER, **tables):
     if not shutil.which("postconf"):
         raise Skipped("needs Postfix")
@@ -222,6 +241,35 @@ smtp unix - - n - - smtp
         listed(convert(stage, source, status=1).stderr, "--replace")
 
 
+def transport_settings():
+    """Direct delivery, certificate verification, limits, postscreen and client certificates become valid settings"""
+    screened = MASTER.replace("- - smtpd", "- 1 postscreen\nsmtpd pass - - n - - smtpd")
+    with Stage() as outer:
+        pem, key = certificate(outer)
+        for main_cf, master, expected, note in (
+            ("relayhost =\nsmtp_tcp_port = 2526\nsmtp_tls_security_level = dane\n"
+             "smtp_destination_concurrency_limit = 3\nsmtp_destination_rate_delay = 1s", MASTER,
+             ['type: "mx"', "port: 2526", 'tls: "opportunistic"', "maximumConnectionsPerDomain: 3"],
+             "smtp_destination_rate_delay = 1s"),
+            ("smtp_destination_rate_delay = 5s\nsmtp_destination_recipient_limit = 7\nsmtp_helo_name = out.example.com",
+             MASTER, ['rate: "12 messages/m"', "maximumRecipients: 7", 'helo: "out.example.com"'], ""),
+            (f"smtp_tls_CAfile = {pem}\nsmtp_tls_policy_maps = static:{{secure match=mx.example.org ciphers=high}}",
+             MASTER, ['tls: "verify"', 'serverName: "mx.example.org"', f'caFile: "{pem}"'], "ciphers=high"),
+            ("relayhost = smtp.example.com:465\nsmtp_tls_wrappermode = yes\nsmtp_tls_security_level = encrypt\n"
+             f"smtp_tls_chain_files = {key}, {pem}", MASTER,
+             ['tls: "required"', "implicitTls: true", 'certificateFile: "client.pem"'], "if that has MX records"),
+            (f"smtpd_tls_chain_files = {key}, {pem}\nsmtpd_tls_security_level = encrypt\nsmtpd_tls_req_ccert = yes\n"
+             f"smtpd_tls_CAfile = {pem}\nsmtpd_recipient_limit = 200", MASTER,
+             ['clientCertificate: "required"', f'clientCaFile: "{pem}"', "maximumRecipients: 200"], ""),
+            ("", screened, ['address: "0.0.0.0:25"'], "the tests of postscreen"),
+            ("postscreen_access_list = reject", screened, ["relayFrom: []"], "postscreen_access_list may reject"),
+        ):
+            with Stage() as stage:
+                # setup checks the result as a node would, and fails if it is invalid.
+                listed(convert(stage, directory(stage, main_cf, master)).stdout, note)
+                listed(Path(stage.directory, "baton.json5").read_text(), *expected)
+
+
 def errors():
     """A missing directory, a broken main.cf and an invalid result leave nothing behind"""
     with Stage() as stage:
@@ -267,4 +315,5 @@ def old_queue():
               ["ann@example.net", "archive@example.org", "archive@example.org", "bob@example.net"], "recipients")
 
 
-main(routing, rewriting, staging, clients, never_wider, listeners, errors, old_queue)
+main(routing, rewriting, staging, clients, allow_lists, never_wider, listeners, transport_settings, errors,
+     old_queue)

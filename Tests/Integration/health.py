@@ -4,7 +4,6 @@
 Tests that take long run only when BATON_SLOW_TESTS is set.
 """
 
-import functools
 import json
 import os
 import resource
@@ -15,30 +14,12 @@ import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from unittest import mock
 
 from clusters import Scripts
 from stage import send
-from support import BATON, ROOT, Skipped, Stage, Upstream, check, command, equal, main, submit, until
+from support import BATON, ROOT, Skipped, Stage, Upstream, check, command, equal, main, preloading, slow, submit, until
 
 FOREVER_MS = 2_000_000_000
-
-
-def slow(test):
-    @functools.wraps(test)
-    def run():
-        if not os.environ.get("BATON_SLOW_TESTS"):
-            raise Skipped("set BATON_SLOW_TESTS to run it")
-        return test()
-
-    return run
-
-
-def preloading(stage, name, **variables):
-    """A context in which nodes start with faults.c or clock.c."""
-    library, source = f"{stage.directory}/{name}.so", f"{ROOT}/Tests/Integration/{name}.c"
-    subprocess.run(["clang", "-shared", "-fPIC", "-o", library, source, "-ldl"], check=True)
-    return mock.patch.dict(os.environ, LD_PRELOAD=library, FAULTS=f"{stage.directory}/faults", **variables)
 
 
 def delay_syncs(stage, nodes, milliseconds):

@@ -4,7 +4,6 @@
 import csv
 import io
 import json
-import runpy
 import sqlite3
 import unicodedata
 from contextlib import closing
@@ -14,8 +13,9 @@ from xml.etree import ElementTree
 from erasure import occurrences
 from event_support import Service
 from history_storage import SETTINGS, add_day, await_rows, date, query
+from releases import released_program
 from stage import send
-from support import BATON, ROOT, Stage, Upstream, check, command, equal, free_port, main, submit, until
+from support import BATON, Stage, Upstream, check, command, equal, free_port, main, submit, until
 
 MESSAGE = b"Subject: test\r\n\r\nHello\r\n"
 PARTS = ["delivered", "bounced", "suppressed", "cancelled", "waiting"]
@@ -167,8 +167,13 @@ def queue_ids():
 
 def released_nodes():
     """queue ids, months and minutes are right beside a released node, in its files, and after a downgrade"""
+    for commit in "eaf190e", "35bd6ba":
+        check_beside(commit)
+
+
+def check_beside(commit):
     with Stage() as stage:
-        released = dict(runpy.run_path(f"{ROOT}/Tests/Integration/upgrade")["programs"](stage))["eaf190e"]
+        released = released_program(stage, commit)
 
         def launch(node, program):
             node.process = stage.spawn([program, "serve", "--config", node.path], node.log_path)

@@ -4,7 +4,6 @@
 import datetime
 import json
 import os
-import runpy
 import shutil
 import sqlite3
 import subprocess
@@ -15,6 +14,7 @@ from email.header import Header
 from pathlib import Path
 
 from api_client import API, MESSAGE
+from releases import released_program
 from support import BATON, ROOT, Stage, Upstream, check, command, equal, free_port, main, submit, until, write_file
 
 ANN, BOB, GONE, BUSY = "annabelle@example.net", "bob@example.org", "gone@example.net", "busy@example.org"
@@ -244,14 +244,11 @@ def large_message():
         equal([row["subject"] for row in query(node, "find", "--subject", "Invoice")["mail"]], ["Invoice"], "subjects")
 
 
-def released_program(stage):
-    return dict(runpy.run_path(f"{ROOT}/Tests/Integration/upgrade")["programs"](stage))["eaf190e"]
-
-
 def released_subjects():
-    """the same in a history that release eaf190e wrote"""
-    with Stage() as stage:
-        check_subjects(stage, released_program(stage))
+    """the same in a history that a release wrote"""
+    for commit in "eaf190e", "35bd6ba":
+        with Stage() as stage:
+            check_subjects(stage, released_program(stage, commit))
 
 
 def journals_contain(node, text):
@@ -517,7 +514,7 @@ def interrupted_copy():
 def released_nodes():
     """beside release eaf190e, wait returns and totals are exact; the history is copied once a source is upgraded"""
     with Stage() as stage:
-        program = released_program(stage)
+        program = released_program(stage, "eaf190e")
         nodes = a, b, c = stage.cluster([upstream(stage).port], **SETTINGS).nodes
         add_day([a, b], 1, 10)
         for node, binary in zip(nodes, (program, program, BATON), strict=True):

@@ -8,9 +8,11 @@
     configuration smtp.listeners[].tls           a key of the configuration, and a value that it takes
     configuration smtp.listeners[].tls = off
     json queue list: messages[].id string        what a command's or a path's answer holds; * is a key that is data
-    http GET /api/v1/status 200                  a path
+    http GET /api/v1/status 200                  a path; `api:` and `tracking:` name other listeners
+    xml api: POST / GetSendQuota: MaxSendRate    an element of a response in XML
     metric baton_messages_accepted_total counter the labels of a metric stand behind it, each on a line of its own
     log accepted client                          a line of the log, and a key in it
+    log-event disk-low, log-key free             the same from the manual and the source of this checkout, which must be the build's
 
 It reads help texts, asks `config check` which keys it knows, and then runs three nodes with mail in every state. What a run
 shows by chance is left out: only what each of three runs shows is listed. `Tests/Integration/upgrade` compares today's build with these lists.
@@ -20,6 +22,7 @@ from __future__ import annotations
 
 import json
 import os
+import pathlib
 import re
 import subprocess
 import sys
@@ -117,6 +120,15 @@ def configuration() -> Iterator[str]:
             yield f"configuration usersFile *.{key}"
 
 
+def log_names(root: str = stages.ROOT) -> Iterator[str]:
+    """The events and keys that the manual lists and the source has as literals. Most need a fault that the scenario lacks."""
+    source = "".join(path.read_text() for path in pathlib.Path(root, "Sources").rglob("*.swift"))
+    for row in re.findall(r"^\| (`.*)", pathlib.Path(root, "ops/docs/logs.md").read_text(), re.MULTILINE):
+        cells = re.sub(r"\(.*?\)", "", row).split("|")
+        for kind, cell in zip(("event", "key"), cells[:2] if len(cells) > 3 else []):
+            yield from (f"log-{kind} {name}" for name in re.findall(r"`([a-z_-]+)`", cell) if f'"{name}"' in source)
+
+
 # What running nodes say
 
 
@@ -132,7 +144,7 @@ def keys(value: Any, place: str = "") -> Iterator[str]:
         for inner in value:
             yield from keys(inner, f"{place}[]")
     else:
-        kind = {bool: "boolean", int: "number", float: "number", str: "string"}[type(value)]
+        kind = {bool: "boolean", int: "number", float: "number", str: "string", type(None): "null"}[type(value)]
         yield f"{place} {kind}"
 
 
@@ -150,6 +162,8 @@ def log_lines(text: str) -> Iterator[str]:
             fields = json.loads(line)
             event = fields["event"]
             yield from (f"log {event} {key} (json)" for key in fields)
+            yield f"log {event}"
+            yield from (f"log {event} {key}" for key in fields if key not in ("time", "event"))
         elif match := re.match(r"\d{4}-\d\d-\d\dT[\d:.]+Z (\S+) ?(.*)$", line):
             yield f"log {match[1]}"
             for key, _ in re.findall(r'(\w+)=("(?:[^"\\]|\\.)*"|\S*)', match[2]):
@@ -167,6 +181,8 @@ def answers(commands: str | None = None) -> Iterator[str]:
             yield f"http {name} {status} {media}"
             if media == "application/json":
                 yield from (f"json {name}: {key}" for key in keys(json.loads(body)))
+            elif media == "text/xml":
+                yield from (f"xml {name}: {tag}" for tag in re.findall(r"<(\w+)", body.decode()))
         else:
             yield from (metrics if kind == "metrics" else log_lines)(what)
 
@@ -175,7 +191,9 @@ def main() -> None:
     lasting = set(answers())
     for _ in range(2):
         lasting &= set(answers())
-    print("\n".join(sorted({*help_texts(), *configuration()} | lasting)))
+    # Only one node logs JSON, and many events happen on any node.
+    lasting = {line for line in lasting if not line.endswith("(json)")}
+    print("\n".join(sorted({*help_texts(), *configuration(), *log_names()} | lasting)))
 
 
 if __name__ == "__main__":

@@ -18,13 +18,14 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import stage as stages
+from interface_features import Features, has_features
 from stage import Failed, Stage, check, free_port, until
 
 TOKEN, SECRET, PASSWORD = "correct-horse", "the secret of the test upstream", "battery staple"
 
 # A recipient's domain says what becomes of the message; each has an upstream of its own.
 FATES = {
-    "good.example": [],
+    "good.example": ["--keep", "{kept}"],
     "later.example": ["--reply", "rcpt=450 4.2.1 later"],
     "bad.example": ["--reply", "rcpt=550 5.1.1 no such user"],
     "lost.example": ["--reply", "dot=lose"],
@@ -111,9 +112,13 @@ def has_history(program: str) -> bool:
 class Scenario:
     def __init__(self, stage: Any, commands: str) -> None:
         self.stage, self.commands = stage, commands
-        ports = [free_port() if options is None else stage.sink(*options).port for options in FATES.values()]
+        self.kept = f"{stage.directory}/kept"
+        os.mkdir(self.kept)
+        sinks = [options and stage.sink(*(word.format(kept=self.kept) for word in options)) for options in FATES.values()]
+        self.sink = sinks[0]
+        ports = [sink.port if sink else free_port() for sink in sinks]
         self.closed = ports[list(FATES).index("closed.example")]
-        self.feedback, self.api = free_port(), free_port()
+        self.feedback, self.api, self.tracking, nobody = free_port(), free_port(), free_port(), free_port()
         certificate, key = f"{stage.directory}/tls.pem", f"{stage.directory}/tls.key"
         subprocess.run(
             ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "9",
@@ -141,9 +146,15 @@ class Scenario:
             changes["feedback"] = {"listen": f"127.0.0.1:{self.feedback if node.name == 'a' else free_port()}"}
             if node.name == "a" and has_history(stages.BATON):
                 changes["api"] = {"listen": f"127.0.0.1:{self.api}"}
+            if has_features(stages.BATON):
+                listen = f"127.0.0.1:{self.tracking if node.name == 'a' else free_port()}"
+                changes["tracking"] = {"listen": listen, "url": f"http://127.0.0.1:{self.tracking}"}
+                # Otherwise they depend on whether the machine has a default route.
+                changes["node"]["publicAddresses"] = ["127.0.0.1"]
+                changes["dns"] = {"servers": [f"127.0.0.1:{nobody}"]}
             node.write()
         self.cluster.start()
-        self.names: dict[str, str] = {"directory": stage.directory, "nobody": str(free_port())}
+        self.names: dict[str, str] = {"directory": stage.directory, "nobody": str(nobody)}
 
     def secret(self, name: str, text: str) -> str:
         path = f"{self.stage.directory}/{name}"
@@ -212,7 +223,7 @@ class Scenario:
         asks = "--data" in subprocess.run([self.commands, *filled, "--help"], capture_output=True, text=True, check=False).stdout
         where = ["--data", self.cluster.nodes[node].data] if asks else []
         done = subprocess.run([self.commands, *filled, *where], capture_output=True, text=True, timeout=120, check=False)
-        check(done.returncode in (0, 1), f"baton {words}: {done.returncode} {done.stdout}{done.stderr}")
+        check(done.returncode == 0 or done.returncode == 1 and done.stdout, f"baton {words}: {done.returncode} {done.stdout}{done.stderr}")
         return done.stdout
 
     def ask(self, method: str, path: str, body: Any = None, port: int | None = None, token: str = TOKEN) -> tuple[int, str, bytes]:
@@ -229,7 +240,8 @@ class Scenario:
     def answers(self, words: list[str]) -> Iterator[tuple[str, Any]]:
         """What each command answers with --json, under its words without what is data."""
         for line in words:
-            said = self.run(f"{line} --json")
+            # A drain asks for confirmation while the history of the latest mail is being copied.
+            said = self.run(f"{line} --json" + " --yes" * (line == "drain b --no-wait"))
             name = " ".join(word for word in line.split() if "{" not in word)
             try:
                 yield name, json.loads(said)
@@ -313,6 +325,8 @@ def run(commands: str | None = None) -> Iterator[tuple[str, Any]]:
         if has_history(scenario.commands):
             until(lambda: scenario.cluster.nodes[1].get("/readyz")[0] == 200, "b has resumed")
             yield from scenario.history()
+        if has_features(scenario.commands):
+            yield from Features(scenario, TOKEN, SECRET).run()
         scenario.lose_one()
         for answer in scenario.answers(["status", "nodes", "leases", "journals", "events --limit 1000"]):
             yield "json", answer
@@ -326,5 +340,9 @@ def run(commands: str | None = None) -> Iterator[tuple[str, Any]]:
         yield "json", ("journal export", json.loads(subprocess.run(
             [scenario.commands, "journal", "export", f"{stage.directory}/offline", "--data", scenario.cluster.nodes[0].data, "--json"],
             capture_output=True, text=True, check=False).stdout))
-        yield "json", ("send", stages.send(stage.sink().port, "--count", 3))
+        sink = stage.sink("--json")
+        yield "json", ("send", stages.send(sink.port, "--count", 3))
+        sink.end()
+        with open(f"{sink.base}.log") as file:
+            yield "json", ("sink", json.loads("{" + file.read().partition("{")[2]))
         yield "log", scenario.logs()

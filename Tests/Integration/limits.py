@@ -11,7 +11,7 @@ import time
 from pathlib import Path
 
 from stage import send
-from support import Stage, Upstream, check, command, equal, free_port, main, until
+from support import Stage, Upstream, check, command, equal, free_port, main, slow, until
 
 
 class Counting(Upstream):
@@ -137,6 +137,23 @@ def daily_burst():
         equal((problem["severity"], len(upstream.mail)), ("degraded", 200), "the severity and the deliveries")
 
 
+def rolling_quota():
+    """A limit for 24 hours holds across a restart, and status describes it"""
+    with Stage() as stage:
+        upstream = Upstream(stage)
+        node = stage.node([upstream.port])
+        node.configuration["upstreams"][0]["rate"] = "20/24h"
+        node.write()
+        fill(node.start().port, 25)
+        until(lambda: len(upstream.mail) == 20, "the permitted mail arrives", 40)
+        node.kill()
+        fill(node.start().port, 1)
+        problem = until(lambda: node.problems().get("upstream-quota-spent"), "status names upstream-quota-spent")
+        check("24 to 25 hours" in problem["effect"], f"the problem is {problem}")
+        check("recipients/24h" in str(node.get("/api/v1/status")[1]), "status does not name the limit")
+        equal(len(upstream.mail), 20, "the deliveries")
+
+
 def quota_reserve():
     """Three nodes that send low-priority mail at once leave the reserve unused"""
     with Stage() as stage:
@@ -153,7 +170,7 @@ def quota_reserve():
 class PeerProxy(socketserver.ThreadingTCPServer):
     """Carries the connections to one node, and stops forwarding those between `isolated` nodes and the others."""
 
-    daemon_threads = True
+    allow_reuse_address = daemon_threads = True
 
     def __init__(self, stage, node, nodes, isolated):
         self.node, self.nodes, self.isolated = node, nodes, isolated
@@ -206,5 +223,4 @@ def partition():
 
 
 if __name__ == "__main__":
-    slow = (budget, rate, daily_quota, partition) if os.environ.get("BATON_SLOW_TESTS") else ()
-    main(connections, daily_burst, quota_reserve, *slow)
+    main(connections, daily_burst, rolling_quota, quota_reserve, *map(slow, (budget, rate, daily_quota, partition)))

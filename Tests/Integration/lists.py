@@ -12,7 +12,8 @@ from pathlib import Path
 
 import small_disks
 from event_support import ANN, BOB, Service
-from store import finalize, released_programs, start_released
+from releases import released_program, start_released
+from store import finalize
 from support import Stage, Upstream, check, command, equal, main, until, write_file
 from templates import save
 
@@ -274,11 +275,11 @@ def upgrade():
     """Lists can be added once a cluster of released nodes is upgraded and finalized"""
     with Stage() as stage:
         node = stage.node([Upstream(stage).port])
-        start_released([node], released_programs(stage)["eaf190e"])
+        start_released([node], released_program(stage, "eaf190e"))
         node.stop()
         node.start()
         command(node, "key", "add", "shop", "--sender", "example.com")
-        check("cluster finalize 2" in command(node, "list", "add", "news", ANN).stderr, "no advice to finalize")
+        check("cluster finalize 3" in command(node, "list", "add", "news", ANN).stderr, "no advice to finalize")
         finalize([node])
         equal(command(node, "list", "add", "news", ANN).returncode, 0, "exit status of list add")
 

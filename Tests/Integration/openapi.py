@@ -246,7 +246,7 @@ def responses():
         events(client)
         broadcasts(client)
         rejections(client)
-        command(client.node, "drain", "--yes", "--no-wait").check_returncode()
+        command(client.node, "drain", "--yes").check_returncode()
         client.send(503, MESSAGE)
         described = {
             (operation["operationId"], status) for methods in client.description["paths"].values()

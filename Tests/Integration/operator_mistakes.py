@@ -2,7 +2,9 @@
 """Mistakes in commands, token files and the configuration get a true result and a remedy."""
 
 import json
+import re
 import subprocess
+import time
 from pathlib import Path
 
 from support import (
@@ -95,5 +97,86 @@ def shared_port():
         fails(command(node, "reload"), 1, "already used by health.listen")
 
 
+def forgotten_reload():
+    """doctor reports a certificate that expires soon, was renewed without a reload, or was deleted"""
+    with Stage() as stage:
+        pem, key = certificate(stage)
+        node = stage.node([Upstream(stage).port], smtp={"certificateFile": pem, "privateKeyFile": key}).start()
+
+        def verdict():
+            (line,) = [line for line in command(node, "doctor").stdout.splitlines() if " certificate  " in line]
+            return line.split()[0].lower()
+
+        def check_expiry(days):
+            metric = re.search(rb"(?m)^baton_certificate_expiry_timestamp_seconds\S+ (\S+)", node.get("/metrics")[1])
+            equal(round((float(metric[1]) - time.time()) / 86400), days, "days until the expiry in the metrics")
+
+        equal(verdict(), "fail", "the verdict two days before the expiry")
+        subprocess.run(["openssl", "req", "-x509", "-key", key, "-days", "90", "-subj", "/CN=localhost", "-out", pem],
+                       check=True, capture_output=True)
+        equal(verdict(), "warn", "the verdict before the reload")
+        check_expiry(2)
+        equal(command(node, "reload").returncode, 0, "exit status of reload")
+        equal(verdict(), "pass", "the verdict after the reload")
+        check_expiry(90)
+        Path(pem).unlink()
+        equal(verdict(), "fail", "the verdict without the file")
+
+
+def damaged_identity():
+    """A node refuses to start without its identity or its ledger, names the remedy, and keeps its mail"""
+    with Stage() as stage:
+        node = stage.node([free_port()]).start()
+        submit(node, "Subject: waiting\r\n\r\nhello\r\n")
+        node.stop()
+        identity = json.loads(Path(node.data, "node.json").read_text())
+        for name, content, remedy in (
+            ("node.json", "{", "restore it from a backup"),
+            ("node.json", json.dumps(identity | {"disk": "?"}), "restore it from a backup"),
+            ("node.json", json.dumps(identity | {"format": 99}), "start the newer version again"),
+            ("ledger", "rubbish", "baton journal export"),
+        ):
+            path = Path(node.data, name)
+            original = path.read_bytes()
+            path.write_text(content)
+            status, said = node.run_to_end()
+            check(status > 0 and remedy in said, f"{name} with {content}: exit status {status}, {said}")
+            equal(path.read_text(), content, f"{name} after the attempt")
+            path.write_bytes(original)
+        node.start()
+        until(lambda: node.queued() == 1, "the message is still queued")
+
+
+def upgrade_check():
+    """upgrade --check passes a running node, and fails for a configuration that this version rejects"""
+    with Stage() as stage:
+        node = stage.node([Upstream(stage).port]).start()
+        fails(command(node, "upgrade"), 2, "--check is missing")
+        fails(command(node, "upgrade", "--check"), 0, "is valid for this version")
+        node.configuration["nonsense"] = 1
+        node.write()
+        done = command(node, "upgrade", "--check", "--json")
+        fails(done, 1, "nonsense")
+        equal([(line["check"], line["result"]) for line in json.loads(done.stdout)["lines"]],
+              [("configuration", "fail")], "the findings")
+
+
+def reply_rules():
+    """classify applies the operator's rules before Baton's, and names the line of a wrong rule"""
+    with Stage() as stage:
+        replies = write_file(stage, "replies.tsv", "code\ttext\n550\tNo such user\n550\tSee the partner contract\n")
+        rules = write_file(stage, "rules.tsv", "# Ours\npolicy-block\tcode=5*\tpartner contract\n")
+        plain = json.loads(run("classify", replies, "--json").stdout)["replies"]
+        own = json.loads(run("classify", replies, "--rules", rules, "--json").stdout)["replies"]
+        equal((own[0], own[0]["against"]), (plain[0], "recipient"), "the reply that no own rule matches")
+        equal((own[1]["line"], own[1]["class"]), (3, "policy-block"), "the reply that the rule matches")
+        check("rules.tsv:2" in own[1]["rule"], f"the rule is {own[1]['rule']}")
+        equal([line.split("\t") for line in run("classify", replies, "--rules", rules).stdout.splitlines()],
+              [[reply["class"], reply["against"], reply["rule"]] for reply in own], "the text")
+        write_file(stage, "rules.tsv", "# Ours\nnonsense\tcode=5*\tpartner contract\n")
+        fails(run("classify", replies, "--rules", rules), 2, "rules.tsv:2")
+
+
 if __name__ == "__main__":
-    main(suppression_dry_run, repeated_import, tokens, shared_port)
+    main(suppression_dry_run, repeated_import, tokens, shared_port, forgotten_reload, damaged_identity, upgrade_check,
+         reply_rules)

@@ -4,7 +4,7 @@
 import json
 import os
 
-from support import Stage, Upstream, command, connect, equal, main, until
+from support import Stage, Upstream, command, connect, equal, main, slow, until
 
 IS_SLOW = bool(os.environ.get("BATON_SLOW_TESTS"))
 COUNT = 500 if IS_SLOW else 60
@@ -86,4 +86,4 @@ def restart():
 
 
 if __name__ == "__main__":
-    main(outage, *([restart] if IS_SLOW else []))
+    main(outage, slow(restart))

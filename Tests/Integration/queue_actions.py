@@ -2,9 +2,9 @@
 """Queue actions apply to exactly the matching recipients, also beside released nodes."""
 
 import json
-import runpy
 
-from support import BATON, ROOT, Stage, Upstream, check, command, equal, main, submit, until
+from releases import released_program
+from support import BATON, Stage, Upstream, check, command, equal, main, submit, until
 
 MESSAGE = b"Subject: x\r\n\r\nx\r\n"
 OTHERS = ["a@bounce.example.org", "joann@cancel.example"]
@@ -80,9 +80,9 @@ def takeover():
 
 
 def released_nodes():
-    """a released node harms no other recipient, as the owner or after a takeover"""
+    """a node of version 0.1.0 harms no other recipient, as the owner or after a takeover"""
     with Stage() as programs:
-        for _, program in runpy.run_path(f"{ROOT}/Tests/Integration/upgrade")["programs"](programs):
+        for program in (released_program(programs, commit) for commit in ("41a8dee", "eaf190e")):
             with Stage() as stage:
                 scene = Scene(stage, [BATON, program, program])
                 spared = [["a@dead.example.org"], ["b@dead.example", "b@live.example"]]
@@ -97,6 +97,17 @@ def released_nodes():
                 scene.act(f"cancel {listed['messages'][0]['id']} --to @dead.example", olderOwner=1)
                 scene.act_on_each(0)
                 scene.deliver([*OTHERS, *spared[0], *spared[1]])
+
+
+def latest_release():
+    """the latest release orders, carries out and takes over actions on single recipients"""
+    with Stage() as programs:
+        released = released_program(programs)
+        for owner, others in (BATON, released), (released, BATON):
+            with Stage() as stage:
+                scene = Scene(stage, [owner, others, others])
+                scene.act_on_each(1)
+                scene.deliver(OTHERS)
 
 
 def suppressions():
@@ -124,4 +135,4 @@ def summary():
         equal(groups("to"), ["slow.example"], "domains")
 
 
-main(takeover, released_nodes, suppressions, summary)
+main(takeover, released_nodes, latest_release, suppressions, summary)

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 from urllib.parse import urlencode
 
 from api_client import API, MESSAGE
-from support import Stage, check, command, equal, free_port, main, until
+from support import Stage, check, command, equal, free_port, main, until, write_file
 
 MIB = 1 << 20
 SENDGRID = "/v3/mail/send"
@@ -55,6 +55,76 @@ def too_large():
             equal(connection.getresponse().status, 413, "compressed line ends")
         equal(api.node.queued(), 0, "queued messages")
         return check_memory(api.node)
+
+
+def expect_rejections(api, cases):
+    for word, path, body in cases:
+        status, text = api.post(path, body)
+        check(400 <= status < 500 and word in text, f"{word}: {status} {text[:300]}")
+    equal(api.node.queued(), 0, "queued messages")
+    return check_memory(api.node)
+
+
+def substituting(request, substitutions):
+    entries = [one | {"substitutions": substitutions} for one in request["personalizations"]]
+    return request | {"personalizations": entries}
+
+
+def mailgun(count, **fields):
+    form = {"from": "shop@example.com", "to": [f"{number}@example.net" for number in range(count)]} | fields
+    return "/v3/example.com/messages", urlencode(form, doseq=True)
+
+
+def too_costly():
+    """a request is rejected if its work grows much faster than its size, even if its messages are small"""
+    padded = [{"filename": "a", "content": "eA==" + " " * 9 * MIB}]
+    tags = [json.dumps({"filters": {"subscriptiontrack": {"settings": {"enable": 1, "replace": f"[{number}]"}}}})
+            for number in range(100)]
+    footer = {"subscription_tracking": {"enable": True, "html": "x" * 100_000}}
+    with Stage() as stage:
+        return expect_rejections(start(stage), [
+            ("steps", SENDGRID, substituting(batch(1000, "x" * 100_000), {"x": ""})),
+            ("steps", SENDGRID, batch(1000, attachments=padded)),
+            ("incomplete placeholders", SENDGRID, substituting(batch(1, "x" * 2 * MIB), {"x" * 255 + "y": ""})),
+            ("together", SENDGRID, substituting(batch(1000, sections={":a": "x" * MIB}), {"x" * 200: ""})),
+            ("together", SENDGRID, batch(1000, headers={"Content-Type": "x" * 60_000})),
+            ("longer than", SENDGRID, batch(1, tracking_settings=footer)),
+            ("Reply-To and Subject", *mailgun(5000, text="x", **{"h:To": ["1@example.net"] * 10_000})),
+            ("control headers", *mailgun(1, text="x", **{"h:X-Mailgun-Dkim": ["yes"] * 10_000})),
+            ("100 names", *mailgun(1, text="x", **{"o:suppress-headers": ["x-a"] * 10_000})),
+            ("too many tags", *mailgun(1, text="x", **{"h:X-SMTPAPI": tags})),
+        ])
+
+
+def costly_templates():
+    """data that a template expands or reads again and again counts against its limits"""
+    templates = {
+        "plain": "x", "lists": "{{#each a}}{{#equals @root.b 1}}{{/equals}}{{/each}}",
+        "names": "{{#each a}}{{#each @root.b}}{{/each}}{{/each}}",
+        "path": "{{#each a}}{{" + "./" * 100_000 + "b}}{{/each}}",
+        "dates": '{{#each a}}{{#if (formatDate 1 "' + "-" * 256 + '")}}{{/if}}{{/each}}',
+    }
+
+    def rendering(name, **data):
+        return "/api/v1/messages", {"from": "shop@example.com", "to": "ann@example.net", "template": name, "data": data}
+
+    with Stage() as stage:
+        api, many = start(stage), [0] * 20_000
+        for name, text in templates.items():
+            command(api.node, "template", "add", name, "--text", write_file(stage, name, text)).check_returncode()
+        command(api.node, "template", "add", "subject", "--dialect", "sendgrid", "--subject", "<%subject%>" * 5000,
+                "--text", write_file(stage, "subject", "x")).check_returncode()
+        variables = {"t:variables": json.dumps({"a": ["%recipient.a%"] * 10_000}),
+                     "recipient-variables": json.dumps({"0@example.net": {"a": "x" * 500_000}})}
+        return expect_rejections(api, [
+            ("steps", *rendering("lists", a=many, b=[[]] * 100_000)),
+            ("steps", *rendering("names", a=many, b={"x" * MIB: 1})),
+            ("steps", *rendering("path", a=many)),
+            ("steps", *rendering("dates", a=many)),
+            ("values", *rendering("plain", a=[[0] * 20_000] * 300)),
+            ("send fewer", *mailgun(1, template="plain", **variables)),
+            ("longer than", SENDGRID, batch(1, template_id="subject", subject="x " * 400_000)),
+        ])
 
 
 def newsletter():
@@ -108,4 +178,4 @@ def resumed():
 
 
 if __name__ == "__main__":
-    main(too_large, newsletter, fairness, resumed)
+    main(too_large, too_costly, costly_templates, newsletter, fairness, resumed)

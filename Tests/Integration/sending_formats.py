@@ -7,15 +7,16 @@ import email.policy
 import json
 import random
 import re
-import runpy
 import smtplib
 import subprocess
+import time
 import uuid
 from contextlib import contextmanager
 from urllib.parse import urlencode
 
 from api_client import API
-from support import BATON, ROOT, Stage, Upstream, check, command, connect, equal, free_port, main, until, write_file
+from releases import released_program
+from support import BATON, Stage, Upstream, check, command, connect, equal, free_port, main, until, write_file
 
 SHOP, ANN, BOB = "shop@example.com", "ann@example.net", "bob@example.net"
 EVENT = "BEGIN:VCALENDAR\r\nMETHOD:REQUEST\r\nEND:VCALENDAR\r\n"
@@ -169,8 +170,13 @@ def copies():
 
 def released_keys():
     """a retry with an idempotency key that a released version stored gets the first response"""
+    for commit in "eaf190e", "35bd6ba":
+        retry_after_upgrade(commit)
+
+
+def retry_after_upgrade(commit):
     with Stage() as stage:
-        program = dict(runpy.run_path(f"{ROOT}/Tests/Integration/upgrade")["programs"](stage))["eaf190e"]
+        program = released_program(stage, commit)
         api = Providers(stage, Upstream(stage), program=program)
         request = {
             "from": {"email": SHOP, "name": "Shöp"}, "subject": "For -n-", "headers": {"X-Order": "42"},
@@ -339,6 +345,46 @@ def control_headers():
         api.rejected(api.sendgrid(to=(ANN, BOB), headers={"X-SMTPAPI": json.dumps({"to": [BOB]})}), "batch")
 
 
+def header_options():
+    """X-SMTPAPI's filters and send_each_at, and o:suppress-headers, are obeyed or rejected"""
+    unknown = {BOB}
+    with providers(lambda _, step, address: step == "RCPT" and address in unknown and "550 5.1.1 no such user") as api:
+
+        def filtered(name, to=ANN, **settings):
+            header = {"filters": {name: {"settings": {"enable": 1} | settings}}}
+            return api.resend(to=[to], headers={"X-SMTPAPI": json.dumps(header)})
+
+        equal(api.sent(api.resend(to=[BOB])), [], "mail to an unknown user")
+        until(lambda: api.get(f"/api/v1/suppressions/{BOB}")[0] == 200, "the bounce is on the list")
+        unknown.clear()
+        for setting, expected in ("spam", []), ("bounce", [BOB]), ("list", [BOB]):
+            equal(everyone(api.sent(filtered(f"bypass_{setting}_management", BOB))), expected, f"bypassing {setting}")
+        mails = api.sent(filtered("bcc", email="archive@example.org"))
+        equal(everyone(mails), [ANN, "archive@example.org"], "recipients with bcc")
+        equal([mail.parsed()["Bcc"] for mail in mails], [None] * len(mails), "the Bcc field")
+        for name, enable in ("bcc", 0), ("footer", "0"), ("ganalytics", 1):
+            equal(everyone(api.sent(filtered(name, enable=enable, email=SHOP))), [ANN], f"recipients with {name}")
+        for name in "footer", "templates", "unheard_of":
+            api.rejected(filtered(name), name)
+
+        fields = {"X-Secret": "a", "X-Public": "b", "From": SHOP, "Subject": "kept"}
+        raw = "".join(f"{name}: {value}\r\n" for name, value in fields.items()) + "\r\nhello\r\n"
+        option = {"o:suppress-headers": "x-SECRET, Subject"}
+        for body, path in ({"message": raw}, "messages.mime"), (
+                {"h:X-Secret": "a", "h:X-Public": "b", "subject": "kept"}, "messages"):
+            message = api.message(api.mailgun(body | option, path))
+            equal([message[name] for name in fields], [None, "b", SHOP, "kept"], f"the fields of {path}")
+
+        def scheduled(*times):
+            return api.resend(headers={"X-SMTPAPI": json.dumps({"to": [ANN, BOB], "send_each_at": times})})
+
+        api.rejected(scheduled("soon", "later"), "expected Unix times")
+        equal(command(api.node, "suppressions", "remove", BOB).returncode, 0, "removing the suppression")
+        equal(scheduled(int(time.time()) + 3600, int(time.time()))[0], 200, "the status with send_each_at")
+        until(lambda: api.upstream.mail and api.node.queued() == 1, "one copy arrives and one waits")
+        equal(everyone(api.upstream.mail), [BOB], "the recipient whose time has come")
+
+
 def smtp():
     """over SMTP, control headers pass through unless the user has providerHeaders"""
     with Stage() as stage:
@@ -422,4 +468,4 @@ def round_trip():
 
 if __name__ == "__main__":
     main(suppressed, bypass, recipients, responses, copies, released_keys, test_token, lenient, parts, variables,
-         control_headers, smtp, round_trip)
+         control_headers, header_options, smtp, round_trip)

@@ -153,5 +153,13 @@ def smtp_mode():
               "bodies")
 
 
+def endless_input():
+    """A program that writes without end is stopped at 1 GiB"""
+    with Stage() as stage, subprocess.Popen(["yes", "x" * 100_000], stdout=subprocess.PIPE) as writer:
+        sendmail = Sendmail(stage, free_port())
+        output = sendmail("ann@example.net", text=None, stdin=writer.stdout, status=65)
+        check("1 GiB" in output and not sendmail.files(), output)
+
+
 if __name__ == "__main__":
-    main(repair, many_recipients, held, relay_denied, full_spool, smtp_mode)
+    main(repair, many_recipients, held, relay_denied, full_spool, smtp_mode, endless_input)

@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
-"""`baton config check` as the node's user, and priorities for systemd's journal."""
+"""`baton config check` as the node's user, priorities for systemd's journal, and notifications to systemd."""
 
 import json
 import os
 import pwd
 import shutil
+import socket
 import subprocess
 from pathlib import Path
 
@@ -110,4 +111,31 @@ def priorities():
                   ["", "<4>", "<3>"] if is_journal else ["", "", ""], "prefixes")
 
 
-main(readability, priorities)
+def notifications():
+    """systemd is told of readiness, liveness and the stop, and finds the admin socket in the runtime directory"""
+    for is_abstract in False, True:
+        with Stage() as stage, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+            path = f"{stage.directory}/notify"
+            systemd.bind("\0" * is_abstract + path)
+            systemd.settimeout(30)
+            node = stage.node([Upstream(stage).port])
+            variables = [f"NOTIFY_SOCKET={'@' * is_abstract}{path}", f"RUNTIME_DIRECTORY={stage.directory}:/none",
+                         "WATCHDOG_USEC=200000"]
+            node.process = stage.spawn(["env", *variables, BATON, "serve", "--config", node.path], node.log_path)
+
+            def await_state(state, systemd=systemd):
+                until(lambda: systemd.recv(100) == state, f"systemd receives {state}")
+
+            await_state(b"READY=1")
+            link = f"{stage.directory}/admin.sock"
+            reload = stage.spawn([BATON, "reload", "--socket", link], f"{stage.directory}/reload.log")
+            # Keep reading meanwhile, because a full socket would block the node.
+            until(lambda one=reload, systemd=systemd: systemd.recv(100) and one.poll() is not None, "reload ends")
+            equal(reload.returncode, 0, "exit status of reload")
+            for _ in range(3):
+                await_state(b"WATCHDOG=1")
+            node.process.terminate()
+            await_state(b"STOPPING=1")
+
+
+main(readability, priorities, notifications)

@@ -67,10 +67,10 @@ def providers():
             (f"sendgrid --password-file {secret}", "smtp.sendgrid.net:587", 'user: "apikey"'),
             (f"mailgun --region eu {password}", "smtp.eu.mailgun.org:587", '"25MB"'),
             (f"mailgun --region us {password}", "smtp.mailgun.org:587"),
-            (f"postmark {password}", "smtp.postmarkapp.com:587", '"10MB"'),
+            (f"postmark {password}", "smtp.postmarkapp.com:587", '"10MB"', "X-PM-KeepID", "X-PM-Message-Stream"),
             (f"microsoft365 --user me@example.com --tenant example.com {oauth}", "smtp.office365.com:587",
-             "30 messages/m", "microsoftonline.com/example.com/oauth2/v2.0/token", "office365.com/.default"),
-            (f"google {password}", "smtp.gmail.com:587", "passwordFile"),
+             "30 messages/m", "/24h", "microsoftonline.com/example.com/oauth2/v2.0/token", "office365.com/.default"),
+            (f"google {password}", "smtp.gmail.com:587", "passwordFile", "2000 messages/24h"),
             (f"google {oauth} --refresh-token-file {token}", "oauth2.googleapis.com/token", f'TokenFile: "{token}"'),
         ):
             setup(stage, f"--provider {words}")
@@ -92,6 +92,24 @@ def providers():
         check("google" not in Path(stage.directory, "baton.json5").read_text(), "another upstream keeps Google's login")
 
 
+def former_presets():
+    """a file with the provider's settings of an earlier version counts as unedited, and gets the present ones"""
+    with Stage() as stage:
+        login = f"--user me --password-file {write_file(stage, 'secret', 'secret')}"
+        for provider, former in {
+            "postmark": 'maximumMessageSize: "10MB", maximumRecipients: 50',
+            "microsoft365": 'maximumConnections: 3, rate: ["30 messages/m", "10000/d"], nullSender: false',
+            "google": 'maximumRecipients: 100, rate: ["2000 messages/d", "10000/d"]',
+        }.items():
+            setup(stage, f"--provider {provider} {login}")
+            file = Path(stage.directory, "baton.json5")
+            present = file.read_text()
+            file.write_text(re.sub(r"(?s)    maximum.*(?=,\n    user:)", f"    {former}", present))
+            check(file.read_text() != present, f"the settings of {provider} are unchanged")
+            setup(stage, f"--provider {provider} {login}")
+            equal(file.read_text(), present, f"the file for {provider}")
+
+
 def invitations():
     """an invitation carries the provider, and one from an earlier version still works"""
     with Stage() as stage, Stage() as other:
@@ -104,4 +122,4 @@ def invitations():
         setup(other, f"{base64.b64encode(json.dumps(plan).encode()).decode()} --node b.example")
 
 
-main(member, refusals, providers, invitations)
+main(member, refusals, providers, former_presets, invitations)

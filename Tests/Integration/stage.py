@@ -83,6 +83,8 @@ def free_port():
         with socket.socket() as probe:
             try:
                 probe.bind(("127.0.0.1", port))
+                # A process that another thread is starting holds the probe until its exec. Let servers bind anyway.
+                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                 return port
             except OSError:
                 continue

@@ -10,6 +10,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
+from releases import released_program, start_released
 from support import BATON, ROOT, Stage, Upstream, check, connect, equal, main, submit, until, write_file
 
 SLOW = bool(os.environ.get("BATON_SLOW_TESTS"))
@@ -54,7 +55,7 @@ def rcpt(node, *recipients):
 
 
 def finalize(nodes):
-    until(lambda: run(nodes[0], "cluster", "finalize", "2", "--yes").returncode == 0, "version 2 is finalized", 60)
+    until(lambda: run(nodes[0], "cluster", "finalize", "3", "--yes").returncode == 0, "version 3 is finalized", 60)
     for node in nodes:
         until(lambda node=node: os.path.exists(f"{node.data}/store/store.db"), f"{node.name} opens its store", 60)
 
@@ -66,21 +67,10 @@ def control_commands(node):
     succeed(node, "resume", node.name)
 
 
-def released_programs(stage):
-    return dict(runpy.run_path(f"{ROOT}/Tests/Integration/upgrade")["programs"](stage))
-
-
-def start_released(nodes, program):
-    for node in nodes:
-        node.process = node.stage.spawn([program, "serve", "--config", node.path], node.log_path)
-    for node in nodes:
-        node.await_ready()
-
-
 def long_list():
     """A list that filled a released node leaves commands working, and grows beyond 100,000 after finalization"""
     with Stage() as stage:
-        program = released_programs(stage)["eaf190e"]
+        program = released_program(stage, "eaf190e")
         node = stage.node([Upstream(stage).port])
         start_released([node], program)
         listed = addresses(100_000)
@@ -110,7 +100,7 @@ def migration():
     """Released nodes' suppressions move to the store despite an absent node, changes and SIGKILL during the move"""
     with Stage() as stage:
         faults = runpy.run_path(f"{ROOT}/Tests/Integration/disks")["Faults"](stage)
-        program = released_programs(stage)["eaf190e"]
+        program = released_program(stage, "eaf190e")
         a, b, c = nodes = stage.cluster([Upstream(stage).port]).nodes
         start_released(nodes, program)
         listed = addresses(3000)
@@ -124,7 +114,7 @@ def migration():
             succeed(node, "suppressions", "add", listed[-1])
             await_list([c], listed)
         check(not glob.glob(f"{stage.directory}/?/store"), "a store exists before finalization")
-        until(lambda: all(node["protocols"] == "1-2" for node in a.status()["nodes"]), "all nodes are upgraded")
+        until(lambda: all(node["protocols"] == "1-3" for node in a.status()["nodes"]), "all nodes are upgraded")
         c.kill()
         succeed(a, "suppressions", "remove", listed.pop(0))
 

@@ -262,5 +262,22 @@ def rejection_log():
         )
 
 
+def rejected_chunk():
+    """The content of a rejected BDAT chunk is discarded and never read as commands"""
+    with Stage() as stage:
+        upstream = Upstream(stage)
+        node = stage.node([upstream.port]).start()
+        hidden = b"MAIL FROM:<app@example.com>\r\nRCPT TO:<hidden@example.net>\r\nDATA\r\nSubject: x\r\n\r\n.\r\n"
+        with connect(node) as client:
+            client.ehlo()
+            # The second chunk takes many reads.
+            for chunk in hidden, hidden * 20_000:
+                client.send(b"BDAT %d LAST\r\n%sNOOP\r\n" % (len(chunk), chunk))
+                equal([client.getreply()[0] for _ in range(2)], [503, 250], "the replies to BDAT and NOOP")
+            client.sendmail("app@example.com", "ann@example.net", "Subject: next\r\n\r\nhello\r\n")
+        node.await_empty()
+        equal([mail.recipients for mail in upstream.mail], [["ann@example.net"]], "recipients")
+
+
 if __name__ == "__main__":
-    main(repairs, full_disk, smuggling, foreign_authors, rejected_authors, international, rejection_log)
+    main(repairs, full_disk, smuggling, rejected_chunk, foreign_authors, rejected_authors, international, rejection_log)

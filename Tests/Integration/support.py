@@ -3,6 +3,7 @@
 import base64
 import email
 import email.policy
+import functools
 import os
 import re
 import smtplib
@@ -12,6 +13,7 @@ import subprocess
 import threading
 from dataclasses import dataclass
 from pathlib import Path
+from unittest import mock
 
 from stage import BATON, ROOT, Skipped, Stage, check, free_port, main, until
 
@@ -20,6 +22,25 @@ __all__ = ["BATON", "ROOT", "Skipped", "Stage", "check", "free_port", "main", "u
 
 def equal(actual, expected, what):
     check(actual == expected, f"{what}: expected {expected!r:.400}, got {actual!r:.400}")
+
+
+def slow(test):
+    """Marks a test that is reported as skipped unless BATON_SLOW_TESTS is set."""
+
+    @functools.wraps(test)
+    def run():
+        if not os.environ.get("BATON_SLOW_TESTS"):
+            raise Skipped("set BATON_SLOW_TESTS to run it")
+        return test()
+
+    return run
+
+
+def preloading(stage, name, **variables):
+    """A context in which nodes start with faults.c or clock.c."""
+    library, source = f"{stage.directory}/{name}.so", f"{ROOT}/Tests/Integration/{name}.c"
+    subprocess.run(["clang", "-shared", "-fPIC", "-o", library, source, "-ldl"], check=True)
+    return mock.patch.dict(os.environ, LD_PRELOAD=library, FAULTS=f"{stage.directory}/faults", **variables)
 
 
 def write_file(stage, name, text, mode=0o600):
@@ -72,7 +93,7 @@ class Upstream(socketserver.ThreadingTCPServer):
     A step is "connect", the first four letters of a command, or "." for the end of the content.
     """
 
-    daemon_threads = True
+    allow_reuse_address = daemon_threads = True
     request_queue_size = 128
 
     def __init__(self, stage, script=lambda *_: None, offers=("PIPELINING", "8BITMIME", "SMTPUTF8"), tls=None):

@@ -3,9 +3,9 @@
 
 import http.client
 import json
-import runpy
 
-from support import ROOT, Stage, Upstream, check, command, connect, equal, free_port, main, submit, until
+from releases import released_programs
+from support import Stage, Upstream, check, command, connect, equal, free_port, main, submit, until
 
 GONE, ANN = "gone@example.net", "ann@example.net"
 
@@ -87,7 +87,7 @@ def take_over(program):
 def released_takeover():
     """Released nodes that take the journal over send the bounce and skip the suppressed address"""
     with Stage() as stage:
-        programs = dict(runpy.run_path(f"{ROOT}/Tests/Integration/upgrade")["programs"](stage))
+        programs = released_programs(stage)
         for program in programs.values():
             take_over(program)
         return ", ".join(programs)

@@ -10,7 +10,8 @@ from textwrap import dedent
 import small_disks
 from event_support import Service
 from frameworks import PYTHON, relay
-from store import finalize, released_programs, start_released
+from releases import released_program, start_released
+from store import finalize
 from support import Stage, Upstream, check, command, equal, main, until, write_file
 
 HTML = "<p>Hello {{name}}</p>{{#each items}}<i>{{this}}</i>{{/each}}"
@@ -334,10 +335,10 @@ def upgrade():
     """Templates can be added once a cluster of released nodes is upgraded and finalized"""
     with Stage() as stage:
         node = stage.node([Upstream(stage).port])
-        start_released([node], released_programs(stage)["eaf190e"])
+        start_released([node], released_program(stage, "eaf190e"))
         node.stop()
         node.start()
-        check("cluster finalize 2" in add(node, "hello", text="x").stderr, "no advice to finalize")
+        check("cluster finalize 3" in add(node, "hello", text="x").stderr, "no advice to finalize")
         finalize([node])
         equal(save(node, "hello", text="x")["template"]["version"], 1, "the version")
 

@@ -177,6 +177,39 @@ def switches():
         equal(links(service.copies("off")[ANN]), {}, "links")
 
 
+def provider_headers():
+    """the providers' header fields switch tracking, name the list, and are removed"""
+
+    def smtpapi(**filters):
+        return {"X-SMTPAPI": json.dumps({"filters": {name: {"settings": one} for name, one in filters.items()}})}
+
+    on, off = {"enable": 1}, {"enable": "0"}
+    # The header fields, the unsubscribe placeholder, the kinds of links, and the list.
+    cases = [
+        ({"X-PM-TrackOpens": "true", "X-PM-TrackLinks": "None"}, "", "o", None),
+        ({"X-PM-Track-Opens": "false", "X-PM-Track-Links": "HtmlOnly"}, "", "c", None),
+        ({"X-PM-Message-Stream": "digest"}, "{{{ pm:unsubscribe }}}", "ou", "digest"),
+        ({"X-PM-Message-Stream": "outbound"}, "", "o", None),
+        ({"X-SES-List-Management-Options": "all; topic=deals"}, "{{amazonSESUnsubscribeUrl}}", "ou", "all/deals"),
+        (smtpapi(opentrack=off, clicktrack=on), "", "c", None),
+        (smtpapi(opentrack=on, clicktrack=off, subscriptiontrack=off), "", "o", None),
+        (smtpapi(subscriptiontrack=on | {"replace": "[leave]"}), "[leave]", "ou", "*"),
+    ]
+    with Stage() as stage:
+        service = Service(stage, tracking={"opens": ["*"]}).start()
+        for number, (headers, placeholder, kinds, name) in enumerate(cases):
+            to = f"reader{number}@example.net"
+            service.send(to, to, headers=headers, html=f'{HTML}<a href="{placeholder}">leave</a>')
+            mail = service.copies(to)[to]
+            equal(set(links(mail)), set(kinds), f"the links with {headers}")
+            equal([field for field in headers if field in mail.parsed()], [], "remaining fields")
+            if name:
+                check(f'{links(mail)["u"]}">leave' in mail.parsed().get_body().get_content(), f"{placeholder} stays")
+                equal(service.visit(links(mail)["u"], "POST", "").status, 200, "the status of unsubscribing")
+                found = service.json("unsubscribes", "list", "--list", name)["unsubscribes"]
+                equal([entry["address"] for entry in found], [to], f"the unsubscribes from {name}")
+
+
 def redirects():
     """any node redirects without a majority and after a key rotation; forged and revoked links get 404"""
     with Stage() as stage:
@@ -362,5 +395,5 @@ def reports():
 
 
 if __name__ == "__main__":
-    main(rewriting, copies_and_signatures, switches, redirects, unsubscribing, crash_between_copies,
+    main(rewriting, copies_and_signatures, switches, provider_headers, redirects, unsubscribing, crash_between_copies,
          one_message, smtp_options, reports)

@@ -1,11 +1,13 @@
 #!/usr/bin/env python3
-"""Upstreams that greylist, limit connections, or need a renewed token."""
+"""Upstreams that greylist, limit connections, fail or hang, or need a renewed token."""
 
+import json
 import os
 import threading
+import time
 from collections import defaultdict
 
-from support import Stage, Upstream, check, command, equal, main, submit, until, write_file
+from support import Stage, Upstream, check, command, connect, equal, main, submit, until, write_file
 
 MESSAGE = b"Subject: test\r\n\r\nHello\r\n"
 
@@ -99,5 +101,56 @@ def token_file():
         check(f"Bearer {token}" in logins[-1], "the long token was not sent")
 
 
+def incidents():
+    """Mail leaves by the fallback when its upstream fails at the final dot or hangs, and status says so"""
+    for step, symptom in (".", "451 4.3.0 Temporary service failure"), ("MAIL", "no reply within"):
+        with Stage() as stage:
+            route_around(stage, step, symptom)
+
+
+def route_around(stage, failing_step, symptom):
+    over = threading.Event()
+
+    def fail(_, step, __):
+        if step == failing_step == "MAIL":
+            over.wait()
+        return "451 4.3.0 Temporary service failure" if step == failing_step else None
+
+    failing, spare = Upstream(stage, fail), Upstream(stage)
+    stage.cleanups.append(over.set)
+    cluster = stage.cluster([failing.port, spare.port])
+    first, second = (upstream["name"] for upstream in cluster.nodes[0].configuration["upstreams"])
+    for node in cluster.nodes:
+        node.configuration["routes"] = [{"upstreams": [first], "fallback": [second]}]
+        node.write()
+    cluster.start()
+    large = MESSAGE + (b"x" * 78 + b"\r\n") * 15_000
+    for number in range(30):
+        with connect(cluster.nodes[number % 3]) as client:
+            client.sendmail("app@example.com", f"ann@firm{number}.example", MESSAGE if number else large)
+    # The retry schedule would take a minute, and the timeout for MAIL five.
+    until(lambda: len(spare.mail) == 30, "the fallback gets all mail", 50)
+    cluster.await_empty()
+    equal((len(failing.mail), len(spare.mail)), (0, 30), "messages at each upstream")
+    status = json.loads(command(cluster.nodes[0], "status", "--json").stdout)
+    [problem] = [problem for problem in status["problems"] if problem["name"].startswith("upstream-")]
+    check(first in problem["summary"] and symptom in problem["says"] and second in problem["effect"], str(problem))
+    check(symptom in command(cluster.nodes[0], "upstreams", "show", first).stdout, "upstreams show has the reply")
+    metrics = "".join(node.get("/metrics")[1].decode() for node in cluster.nodes)
+    for line in (f'baton_upstream_ejected{{upstream="{first}"}} 1', f'baton_upstream_up{{upstream="{second}"}} 1',
+                 f'baton_upstream_failovers_total{{upstream="{first}",to="{second}"}}'):
+        check(line in metrics, f"the metrics lack {line}")
+
+
+def long_envelope():
+    """A transaction whose many recipients take longer than a stall is not abandoned"""
+    with Stage() as stage:
+        slow, spare = Upstream(stage, lambda _, step, __: time.sleep(0.2 if step == "RCPT" else 0)), Upstream(stage)
+        node = stage.node([slow.port, spare.port], routes=[{"upstreams": ["up1"], "fallback": ["up2"]}]).start()
+        submit(node, MESSAGE, to=[f"reader{number}@example.net" for number in range(45)])
+        node.await_empty()
+        equal((len(slow.mail), len(spare.mail)), (1, 0), "messages at each upstream")
+
+
 if __name__ == "__main__":
-    main(greylisting, concurrency_limit, token_file)
+    main(greylisting, concurrency_limit, incidents, long_envelope, token_file)

@@ -15,8 +15,9 @@ from erasure import occurrences
 from event_support import ANN, BOB, BUSY, GONE, KEY, Endpoint, Service, links
 from health import preloading
 from history_storage import complain
+from releases import released_program, start_released
 from stage import send
-from store import finalize, released_programs, start_released
+from store import finalize
 from support import BATON, Skipped, Stage, check, command, equal, main, submit, until
 
 SLOW = bool(os.environ.get("BATON_SLOW_TESTS"))
@@ -349,7 +350,7 @@ def upgrade():
     """in an upgraded cluster, webhooks and unsubscribe links wait for cluster finalize"""
     with Stage() as stage:
         service, endpoint = Service(stage, count=3, tracking=False), Endpoint(stage)
-        start_released(service.nodes, released_programs(stage)["eaf190e"])
+        start_released(service.nodes, released_program(stage, "eaf190e"))
         service.run("key", "add", "shop", "--sender", "example.com", "--take-over", stdin=KEY)
         for node in service.nodes:
             node.stop()

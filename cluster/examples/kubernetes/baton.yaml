@@ -86,7 +86,7 @@ spec:
               labelSelector: { matchLabels: { app: baton } }
       initContainers:
         - name: configuration
-          image: baton:0.2.0
+          image: baton:0.3.0
           command: [sh, -c, 'sed "s/@POD@/$POD/g" /configuration/baton.json5 >/etc/baton/baton.json5']
           env: [{ name: POD, valueFrom: { fieldRef: { fieldPath: metadata.name } } }]
           securityContext: &restricted
@@ -98,7 +98,7 @@ spec:
             - { name: etc, mountPath: /etc/baton }
       containers:
         - name: baton
-          image: baton:0.2.0
+          image: baton:0.3.0
           ports:
             - { name: smtp, containerPort: 2525 }
             - { name: cluster, containerPort: 7400 }
@@ -112,7 +112,7 @@ spec:
             failureThreshold: 300
           readinessProbe:
             httpGet: { path: /readyz, port: health }
-            periodSeconds: 5
+            periodSeconds: 2                          # a draining node waits until three probes have failed
             timeoutSeconds: 3
           livenessProbe:
             httpGet: { path: /healthz, port: health }
@@ -125,7 +125,7 @@ spec:
               exec:
                 # No pod goes before the one that was replaced last has its copies again. A readiness probe that waited for that
                 # would take all pods from the service when one is dead. Meanwhile, and for the seconds in which the service may
-                # still send clients here, the node goes on; SIGTERM then hands its work over.
+                # still send clients here, the node goes on; after SIGTERM it lets busy clients finish and hands over.
                 command: [sh, -c, "baton wait --for can-lose-one --timeout 10m; sleep 5"]
           volumeMounts:
             - { name: data, mountPath: /var/lib/baton }

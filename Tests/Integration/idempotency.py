@@ -1,0 +1,122 @@
+#!/usr/bin/env python3
+"""An idempotency key that is reused on another route, in another API or for part of a batch gets a true response."""
+
+import json
+from concurrent.futures import ThreadPoolExecutor
+from urllib.parse import urlencode
+
+from api_client import API, KEY, APIClient
+from releases import released_program
+from support import Stage, Upstream, check, command, equal, main, until
+
+SHOP, FOREIGN = "shop@example.com", "shop@other.example.org"
+INVALID = {"from": SHOP, "text": "hello"}
+
+
+def mail(name, sender=SHOP):
+    return {"from": sender, "to": f"{name}@example.net", "text": "hello"}
+
+
+def once(name):
+    return {"Idempotency-Key": name}
+
+
+def batch(api, name, *entries):
+    """Each entry gets its own result."""
+    status, text = api.post("/api/v1/messages/batch", {"messages": entries}, once(name))
+    return status, json.loads(text)
+
+
+def alone(message):
+    """The same message as a request to each API that accepts all or nothing."""
+    sender, to, text = message["from"], message["to"], message["text"]
+    return {
+        "/api/v1/messages": message, "/emails": message, "/emails/batch": [message],
+        "/email": {"From": sender, "To": to, "TextBody": text},
+        "/v3/mail/send": {"from": {"email": sender}, "personalizations": [{"to": [{"email": to}]}],
+                          "content": [{"type": "text/plain", "value": text}]},
+        "/v3/example.com/messages": urlencode(message),
+        "/v2/email/outbound-emails": {"FromEmailAddress": sender, "Destination": {"ToAddresses": [to]},
+                                      "Content": {"Simple": {"Body": {"Text": {"Data": text}}}}},
+    }.items()
+
+
+def first_requests(api):
+    return {name: batch(api, name, *entries) for name, entries in FIRST.items()}
+
+
+FIRST = {
+    "rejected": [mail("ann", FOREIGN)], "accepted": [mail("bob")], "second": [INVALID, mail("eve")],
+    "mixed": [mail("joe"), mail("joe", FOREIGN)], "shifted": [INVALID, mail("kim"), mail("lea", FOREIGN)],
+}
+
+
+def check_retries(api, first):
+    for name, entries in FIRST.items():
+        equal(batch(api, name, *entries), first[name], f"the same batch {name}")
+    for path, body in alone(mail("ann", FOREIGN)):
+        status, text = api.post(path, body, once("rejected"))
+        check(400 <= status < 500 and "may not send" in text, f"a rejected entry at {path}: {status} {text}")
+    for path, body in alone(mail("bob")):
+        check(api.post(path, body, once("accepted"))[0] in (200, 202), f"an accepted entry at {path}")
+    for path, body in alone(mail("eve")):
+        status, text = api.post(path, body, once("second"))
+        check(400 <= status < 500 and "different content" in text, f"part of a batch at {path}: {status} {text}")
+    equal(batch(api, "second", mail("eve"), INVALID)[0], 409, "the entries in another order")
+    equal(batch(api, "accepted", mail("bob"), INVALID)[0], 409, "a longer batch")
+    equal(batch(api, "shifted", mail("kim"), mail("lea", FOREIGN), INVALID)[0], 409, "shifted entries")
+    equal(api.post("/emails/batch", FIRST["mixed"], once("mixed"))[0], 409, "a partly sent batch as a strict one")
+
+
+def check_sent(upstream, nodes):
+    for node in nodes:
+        node.await_empty()
+    equal(sorted(to[:3] for one in upstream.mail for to in one.recipients), ["bob", "eve", "joe", "kim"], "recipients")
+
+
+def reused():
+    """every node answers a reused key with the first result or a conflict, and sends nothing twice"""
+    with Stage() as stage:
+        upstream = Upstream(stage)
+        cluster = stage.cluster([upstream.port])
+        apis = [APIClient(node) for node in cluster.nodes]
+        cluster.start()
+        command(apis[0].node, "key", "add", "shop", "--sender", "example.com", "--take-over", stdin=KEY)
+        until(lambda: all(api.post("/api/v1/messages", {})[0] != 401 for api in apis), "every node knows the key")
+        first = first_requests(apis[0])
+        for api in apis:
+            check_retries(api, first)
+        check_sent(upstream, cluster.nodes)
+
+
+def released():
+    """the same holds for responses that the last release stored"""
+    with Stage() as stage:
+        upstream = Upstream(stage)
+        api = API(stage, upstream, program=released_program(stage))
+        first = first_requests(api)
+        api.node.await_empty()
+        api.node.stop()
+        api.node.start()
+        until(lambda: api.post("/api/v1/messages", {})[0] != 401, "the key is known")
+        check_retries(api, first)
+        check_sent(upstream, [api.node])
+
+
+def simultaneous():
+    """a single request that waits for a batch with its key does not get the result of another entry"""
+    with Stage() as stage, ThreadPoolExecutor(2) as pool:
+        upstream = Upstream(stage)
+        api = API(stage, upstream)
+        for number in range(50):
+            name = f"order-{number}"
+            whole = pool.submit(batch, api, name, INVALID, mail(name))
+            single = pool.submit(api.post, "/emails", mail(name), once(name))
+            statuses = whole.result()[0], single.result()[0]
+            check(statuses in ((207, 409), (409, 200)), f"{statuses}")
+        api.node.await_empty()
+        equal(len(upstream.mail), 50, "messages")
+
+
+if __name__ == "__main__":
+    main(reused, released, simultaneous)

@@ -1,0 +1,187 @@
+#!/usr/bin/env python3
+"""Commands as an operator types them: prompts on a terminal, commands that follow a node, and bash completion."""
+
+import json
+import os
+import pty
+import re
+import select
+import subprocess
+import termios
+from pathlib import Path
+
+from support import BATON, Stage, Upstream, check, command, connect, equal, free_port, main, submit, until, write_file
+
+
+class Running:
+    """A command whose input and output are a terminal, or whose output is a pipe."""
+
+    def __init__(self, stage, *words, is_terminal=True):
+        own, theirs = pty.openpty() if is_terminal else os.pipe()
+        self.process = subprocess.Popen(
+            [BATON, *words], stdin=theirs if is_terminal else subprocess.DEVNULL, stdout=theirs, stderr=theirs)
+        os.close(theirs)
+        self.file, self.output, self.position = open(own, "r+b" if is_terminal else "rb", buffering=0), b"", 0
+        stage.cleanups += [self.file.close, self.process.wait, self.process.kill]
+
+    def read(self):
+        """Returns the output after the last expected text."""
+        while select.select([self.file], [], [], 0)[0]:
+            try:
+                chunk = self.file.read(65536)
+            except OSError:
+                break  # A terminal reports the end of the output as EIO.
+            if not chunk:
+                break
+            self.output += chunk
+        return self.output[self.position:]
+
+    def expect(self, text):
+        until(lambda: self.process.poll() is not None or text.encode() in self.read(), f"the output has {text!r}")
+        check(text.encode() in self.read(), f"the command ended without {text!r}: {self.output!r}")
+        self.position += self.read().index(text.encode()) + len(text.encode())
+
+    def answer(self, prompt, line):
+        self.expect(prompt)
+        self.file.write(f"{line}\n".encode())
+
+    def finish(self, status):
+        """Waits for this exit status, and returns all output."""
+
+        def has_ended():
+            self.read()
+            return self.process.poll() is not None
+
+        until(has_ended, "the command ends")
+        self.read()
+        equal(self.process.returncode, status, f"exit status after {self.output!r}")
+        return self.output.decode()
+
+
+def passwords():
+    """A typed password is hidden, must be repeated, and then works for a login"""
+    with Stage() as stage:
+
+        def type_twice(second):
+            hashing = Running(stage, "user", "hash", "ann")
+            hashing.answer("Enter the password", "correct horse")
+            hashing.answer("Repeat the password", second)
+            output = hashing.finish(0 if second == "correct horse" else 1)
+            check("horse" not in output, f"the password is shown: {output}")
+            check(termios.tcgetattr(hashing.file)[3] & termios.ECHO, "the terminal's echo stays off")
+            return output
+
+        check("do not match" in type_twice("wrong horse"), "the reason is missing")
+        users = write_file(stage, "users.json5", "{" + type_twice("correct horse").splitlines()[-1] + "}")
+        node = stage.node([Upstream(stage).port], smtp={"usersFile": users})
+        node.configuration["smtp"]["listeners"][0].update(authentication="optional", authenticationWithoutTls=True)
+        node.write()
+        with connect(node.start()) as client:
+            equal(client.login("ann", "correct horse")[0], 235, "the reply to the login")
+
+
+def confirmations():
+    """Bulk changes show a preview and ask, and only a yes applies them"""
+    with Stage() as stage:
+        node = stage.node([free_port()]).start()
+        for number in range(2):
+            submit(node, f"Subject: {number}\r\n\r\nhello\r\n")
+        file = write_file(stage, "list.csv", "address\na@example.org\nb@example.org\nc@example.org\n")
+
+        def suppressed():
+            return json.loads(command(node, "suppressions", "list", "--json").stdout)["matched"]
+
+        for words, prompt, count, before, after in (
+            (["queue", "cancel", "--all", "--now"], "cancel 2 messages?", node.queued, 2, 0),
+            (["suppressions", "import", file], "3 addresses?", suppressed, 0, 3),
+        ):
+            for reply in "", "n":
+                declined = Running(stage, *words, "--config", node.path)
+                declined.answer(prompt, reply)
+                check("nothing was done" in declined.finish(1), f"{words}: {declined.output}")
+                equal(count(), before, f"the count after {reply!r}")
+            confirmed = Running(stage, *words, "--config", node.path)
+            confirmed.answer(prompt, "y")
+            confirmed.finish(0)
+            until(lambda count=count, after=after: count() == after, f"{words} takes effect")
+
+
+def setup():
+    """setup asks for what is missing, finds this host by its address, and writes what the options would write"""
+    with Stage() as stage:
+        hosts, password = "192.0.2.1,127.0.0.1,192.0.2.3", write_file(stage, "password", "secret")
+        common = ["setup", "--directory", stage.directory, "--data", f"{stage.directory}/data"]
+        dialogue = [
+            ("hosts", "All hosts", hosts), ("upstream", "Upstream server", "smtp.example.com:587"),
+            ("user", "User name", "me"), ("password-file", "contains the password", password),
+            ("relay-from", "may relay", "10.0.0.20, 10.0.0.21"), ("balancer", "load balancer", "10.0.0.9"),
+        ]
+        asking = Running(stage, *common)
+        for _, prompt, reply in dialogue:
+            asking.answer(prompt, reply)
+        check("on 192.0.2.1, 192.0.2.3" in asking.finish(0), f"the other hosts are not named: {asking.output}")
+        path = Path(stage.directory, "baton.json5")
+        asked = path.read_text()
+        path.unlink()
+        Path(stage.directory, "cluster.secret").unlink()
+        options = [word for option, _, reply in dialogue for word in (f"--{option}", reply)]
+        Running(stage, *common, *options, "--node", "127.0.0.1").finish(0)
+        equal(asked, path.read_text(), "the configuration")
+        elsewhere = Running(stage, *common, "--replace", "--hosts", "a.example,b.example,c.example", is_terminal=False)
+        check("name this host with --node" in elsewhere.finish(1), f"the remedy is missing: {elsewhere.output}")
+
+
+def following():
+    """status --watch and events --follow outlive a restart, show each event once, and end with their reader"""
+    with Stage() as stage:
+        node = stage.node([Upstream(stage).port]).start()
+        status = Running(stage, "status", "--watch", "--json", "--config", node.path, is_terminal=False)
+        events = Running(stage, "events", "--follow", "--json", "--config", node.path, is_terminal=False)
+
+        def suspend(sender):
+            equal(command(node, "queue", "suspend", "--from", sender, "--reason", "x", "--yes").returncode, 0, sender)
+            events.expect(sender)
+
+        status.expect('"healthy"')
+        # More events than the next process will have, so that the cursor is ahead of it.
+        for _ in range(8):
+            equal(command(node, "reload").returncode, 0, "exit status of reload")
+        suspend("first@example.com")
+        node.stop()
+        for running in status, events:
+            running.expect("admin.sock")
+        node.start()
+        status.expect('"verdict"')
+        suspend("second@example.com")
+        suspend("third@example.com")
+        lines = [line for line in events.output.splitlines()[:-1] if line.startswith(b"{")]
+        equal([line for line in lines if lines.count(line) > 1], [], "repeated events")
+        for running in status, events:
+            running.file.close()
+            until(lambda running=running: running.process.poll() == 0, f"{running.process.args[1]} ends")
+
+
+def completion():
+    """bash completes commands, verbs, files, and the options that each command's help lists"""
+    with Stage() as stage:
+        script = subprocess.check_output([BATON, "completions", "bash"], text=True)
+        write_file(stage, "replies.tsv", "")
+
+        def complete(line):
+            call = 'COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); _baton; echo "${COMPREPLY[@]}"'
+            words = ["bash", "-c", script + call, "bash", "baton", *line.split(" ")]
+            return sorted(subprocess.check_output(words, cwd=stage.directory, text=True).split())
+
+        for line, expected in {
+            "qu": ["quarantine", "queue"], "queue ret": ["retry"], "bans l": ["lift"],
+            "queue list --ol": ["--older-than"], "trace 01JD --json --di": ["--dialogue"],
+            "classify rep": ["replies.tsv"], "classify ./r": ["./replies.tsv"],
+        }.items():
+            equal(complete(line), expected, line)
+        for line in "status", "queue cancel", "bans", "bans lift", "upstreams", "completions bash":
+            text = subprocess.check_output([BATON, *line.split(), "--help"], text=True)
+            equal(complete(f"{line} --"), sorted({"--help", *re.findall(r"(?m)^  (--[\w-]+)", text)}), line)
+
+
+if __name__ == "__main__":
+    main(passwords, confirmations, setup, following, completion)

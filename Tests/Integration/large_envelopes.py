@@ -1,0 +1,148 @@
+#!/usr/bin/env python3
+"""Messages whose envelopes, bounces or commands reach the limits of a journal's frames."""
+
+import os
+import smtplib
+from collections import Counter
+from pathlib import Path
+
+from releases import released_program, start_released
+from support import Stage, Upstream, check, equal, main, submit, until
+
+HELLO = b"Subject: Hello\r\n\r\nHello\r\n"
+# The header is not ASCII, so a bounce returns the message as quoted-printable, three times as long.
+CYRILLIC = ("Subject: Отчёт\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Transfer-Encoding: 8bit\r\n\r\n"
+            + ("Отчёт" * 8 + "\r\n") * 3180).encode()
+FULL = [f"full{number}@example.net" for number in range(50)]
+LONG_REJECTION = "550-5.2.2 The mailbox cannot take this message; see the postmaster pages for details.\r\n" * 26
+LONG_REJECTION += "550 5.2.2 full"
+
+
+def reject_full(_, step, argument):
+    return LONG_REJECTION if step == "RCPT" and argument.startswith("full") else None
+
+
+def department(name="first.last"):
+    """The settings for an alias of 1,000 addresses. Each of its extensions leads to another 1,000."""
+    members = [f"{name}{number}@example.com" for number in range(1000)]
+    return {"aliases": {"department@example.com": members}, "delimiter": "+"}
+
+
+def departments(count):
+    return [f"department+{number}@example.com" for number in range(count)]
+
+
+def start_cluster(stage, upstream, **settings):
+    """With a long lease, since an unoptimised build on a busy machine needs seconds for one large message."""
+    cluster = stage.cluster([upstream.port], **settings)
+    for node in cluster.nodes:
+        node.configuration["cluster"]["lease"] = "20s"
+        node.write()
+    return cluster.start(90)
+
+
+def submit_once_finalized(node, to):
+    """A new cluster activates its version a moment after it is ready."""
+    def is_accepted():
+        try:
+            submit(node, HELLO, to=to)
+        except smtplib.SMTPDataError as error:
+            check(b"limit is 1048576" in error.smtp_error, f"rejected with {error}")
+            return False
+        return True
+
+    until(is_accepted, "the message is accepted")
+
+
+def cpu_seconds(node):
+    fields = Path(f"/proc/{node.process.pid}/stat").read_text().split()
+    return (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
+
+
+def check_bounce(upstream):
+    report = upstream.find(b"full0@example.net", bounce=True).parsed()
+    named = [fields["Final-Recipient"].split()[1] for fields in report.get_payload(1).get_payload()[1:]]
+    equal(named, FULL, "the recipients in the bounce")
+
+
+def long_bounce():
+    """A bounce that would exceed a frame is shortened, and names every recipient"""
+    with Stage() as stage:
+        upstream = Upstream(stage, reject_full)
+        cluster = start_cluster(stage, upstream)
+        submit(cluster.nodes[0], CYRILLIC, to=FULL, options=["RET=FULL", "BODY=8BITMIME"])
+        check_bounce(upstream)
+        cluster.await_empty()
+
+
+def crash_loop_of_a_release():
+    """A data directory on which release 35bd6ba crashes at every start drains"""
+    with Stage() as stage:
+        upstream = Upstream(stage, reject_full)
+        node = stage.node([upstream.port])
+        program = released_program(stage, "35bd6ba")
+        start_released([node], program)
+        submit(node, CYRILLIC, to=FULL, options=["RET=FULL", "BODY=8BITMIME"])
+        check(node.process.wait(60) < 0, "the release did not crash")
+        again = stage.spawn([program, "serve", "--config", node.path], node.log_path)
+        check(again.wait(60) < 0, "the release did not crash again")
+        node.start()
+        check_bounce(upstream)
+        node.await_empty()
+
+
+def through_aliases():
+    """20,000 recipients from aliases are all delivered, by another node than the one that accepted them"""
+    with Stage() as stage:
+        is_open = []
+        upstream = Upstream(stage, lambda *_: None if is_open else "421 4.3.2 closed")
+        cluster = start_cluster(stage, upstream, recipients=department())
+        submit_once_finalized(cluster.nodes[0], departments(20))
+        cluster.nodes[0].kill()
+        is_open.append(True)
+        expected = {f"first.last{number}+{group}@example.com" for number in range(1000) for group in range(20)}
+        until(lambda: {address for mail in upstream.mail for address in mail.recipients} == expected,
+              "all are delivered", 120)
+        cluster.nodes[1].await_empty()
+
+
+def linear_cost():
+    """50,000 recipients get one copy each, for about five times the CPU time of 10,000"""
+    with Stage() as stage:
+        upstream = Upstream(stage)
+        node = stage.node([upstream.port], recipients=department())
+        node.configuration["upstreams"][0]["maximumRecipients"] = 5
+        node.write()
+        node.start()
+        costs = []
+        for count in 10, 50:
+            upstream.mail.clear()
+            before = cpu_seconds(node)
+            submit_once_finalized(node, departments(count))
+            until(lambda count=count: len(upstream.mail) >= count * 200, "all are delivered", 240)
+            node.await_empty()
+            costs.append(cpu_seconds(node) - before)
+            copies = Counter(address for mail in upstream.mail for address in mail.recipients)
+            equal((len(copies), set(copies.values())), (count * 1000, {1}), "recipients, and copies for each")
+        # Quadratic work would cost 25 times as much.
+        check(costs[1] < 12 * costs[0], f"seconds of CPU for 10,000 and 50,000 recipients: {costs}")
+        return f"{costs[0]:.1f} s and {costs[1]:.1f} s of CPU, {node.memory('VmHWM') >> 20} MiB"
+
+
+def too_large():
+    """An envelope that no frame can hold is rejected with a remedy, and the node goes on"""
+    with Stage() as stage:
+        upstream = Upstream(stage)
+        node = stage.node([upstream.port], recipients=department(name="n" * 55)).start()
+        try:
+            submit(node, HELLO, to=departments(45))
+            check(False, "the message was accepted")
+        except smtplib.SMTPDataError as error:
+            check(error.smtp_code == 550 and b"send to fewer recipients" in error.smtp_error, f"rejected with {error}")
+        submit(node, HELLO)
+        upstream.find(b"Hello")
+        equal(len(upstream.mail), 1, "delivered messages")
+
+
+if __name__ == "__main__":
+    main(long_bounce, crash_loop_of_a_release, through_aliases, linear_cost, too_large)

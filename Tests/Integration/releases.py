@@ -1,0 +1,49 @@
+"""The released programs, for tests that run them beside today's build.
+
+A program, baton-COMMIT or baton-COMMIT.xz, is looked for in $BATON_RELEASED, in ../shared/released and in
+.build-released, where `Tests/Integration/upgrade --build` puts it. It needs the Swift libraries of its toolchain.
+"""
+
+import lzma
+import os
+import shutil
+from pathlib import Path
+
+from stage import ROOT, Skipped
+
+# The commit of each release, oldest first, and the highest cluster version that it supports.
+RELEASES = {"41a8dee": 1, "eaf190e": 1, "35bd6ba": 2}
+LATEST = list(RELEASES)[-1]
+# The highest cluster version of today's build.
+NEWEST = 3
+BUILT = f"{ROOT}/.build-released"
+PLACES = [place for place in (os.environ.get("BATON_RELEASED"), f"{ROOT}/../shared/released", BUILT) if place]
+
+
+def find_program(commit):
+    paths = (Path(place, f"baton-{commit}{ending}") for place in PLACES for ending in ("", ".xz"))
+    return next((path for path in paths if path.exists()), None)
+
+
+def released_program(stage, commit=LATEST):
+    """Unpacks the program into the stage's directory and returns its path. Skips the test if the program is missing."""
+    target = f"{stage.directory}/baton-{commit}"
+    if os.path.exists(target):
+        return target
+    if not (found := find_program(commit)):
+        raise Skipped(f"baton-{commit} is not in {' or '.join(PLACES)}; Tests/Integration/upgrade --build builds it")
+    with (lzma.open if found.suffix == ".xz" else open)(found, "rb") as source, open(target, "wb") as file:
+        shutil.copyfileobj(source, file)
+    os.chmod(target, 0o755)
+    return target
+
+
+def released_programs(stage):
+    return {commit: released_program(stage, commit) for commit in RELEASES}
+
+
+def start_released(nodes, program):
+    for node in nodes:
+        node.process = node.stage.spawn([program, "serve", "--config", node.path], node.log_path)
+    for node in nodes:
+        node.await_ready()

@@ -1,0 +1,75 @@
+"""Finds the suites that cover changed files. Run as a program, it checks the table in coverage.tsv."""
+
+import re
+import subprocess
+import sys
+from fnmatch import fnmatchcase
+from pathlib import Path
+
+import suites
+
+TABLE = Path(__file__).with_name("coverage.tsv")
+
+
+def git(*words: str) -> list[str]:
+    done = subprocess.run(["git", *words], stdout=subprocess.PIPE, text=True, check=False)
+    if done.returncode != 0:
+        sys.exit(f"ops/test: git {' '.join(words)} failed")
+    return done.stdout.split("\0")[:-1]
+
+
+def files(revision: str) -> list[str]:
+    """The files that differ from this revision, including deleted and untracked ones."""
+    changed = git("diff", "-z", "--name-only", "--no-renames", revision, "--")
+    return sorted({*changed, *git("ls-files", "-z", "--others", "--exclude-standard")})
+
+
+def rules() -> list[tuple[str, list[str]]]:
+    rows = (line.split("\t") for line in TABLE.read_text().splitlines() if line and not line.startswith("#"))
+    return [(pattern, names.split()) for pattern, names in rows]
+
+
+def users(path: Path) -> set[str]:
+    """The integration suites that import or name this file of theirs, directly or not."""
+    found, new = {path}, [path]
+    while new:
+        name = re.escape(new.pop().stem)
+        mention = re.compile(rf"^(?:from|import) {name}\b|[/\"]{name}(?:\.c|\.py)?\"", re.MULTILINE)
+        for other in path.parent.iterdir():
+            if other.is_file() and other not in found and mention.search(other.read_text()):
+                found.add(other)
+                new.append(other)
+    return {name for name, file in suites.INTEGRATION.items() if file in found}
+
+
+def covering(paths: list[str]) -> list[str]:
+    names: set[str] = set()
+    table = rules()
+    for path in map(Path, paths):
+        names.update(next((names for pattern, names in table if fnmatchcase(str(path), pattern)), []))
+        match path.parts:
+            case ("Tests", "Integration", _):
+                names |= users(path)
+            case ("Tests", target, *_):
+                names.add(target)
+            case ("Sources", _, target, *_):
+                names.add(f"{target}Tests")
+    return [name for name in suites.NAMES if name in names]
+
+
+def main() -> int:
+    table, paths = rules(), git("ls-files", "-z", "--cached", "--others", "--exclude-standard")
+    first_match = {path: next((pattern for pattern, _ in table if fnmatchcase(path, pattern)), None) for path in paths}
+    named = {name for _, names in table for name in names}
+    errors = [f"no pattern matches {path}" for path, pattern in first_match.items()
+              if not pattern and path.startswith("Sources/")]
+    errors += [f"{pattern} applies to no file" for pattern, _ in table if pattern not in first_match.values()]
+    errors += [f"{name} is not a suite" for name in sorted(named - set(suites.NAMES))]
+    errors += [f"no pattern leads to the suite {name}" for name in suites.INTEGRATION if name not in named]
+    for error in errors:
+        print(f"{TABLE.name}: {error}")
+    return 1 if errors else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

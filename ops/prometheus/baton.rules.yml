@@ -24,6 +24,12 @@ groups:
         annotations:
           summary: "the cluster is degraded"
           description: "baton status shows the cause and the remedy."
+      - alert: BatonCrashed
+        expr: max by (name) (baton_problem{name=~"quarantined|node-crashed"}) == 1
+        labels: { severity: page }
+        annotations:
+          summary: "a node has crashed"
+          description: "For details, run: baton quarantine list"
       - alert: BatonProblem
         expr: baton_problem == 1
         for: 5m

@@ -191,11 +191,14 @@ let service = layer(
         """),
     part("ClusterStatus", "Primitives Cluster Node EventStore SendingAPI Relay NodeServices History"),
     part(
+        "AdminTypes", "Primitives SMTP Routing Node MailHistory Configuration Relay Backup ClusterStatus",
+        settings: unoptimised),
+    part(
         "Admin",
         """
         CEmbeddedFiles Primitives Crashes Platform EventLoop HTTP SMTP Feedback Cluster Routing Node MailHistory
         Configuration Submission SendingAPI Relay NodeServices QueueControl History Campaigns Events Accounts Backup
-        ClusterStatus
+        ClusterStatus AdminTypes
         """, exclude: ["Dashboard/Web"]))
 
 let programs = layer(
@@ -206,13 +209,19 @@ let programs = layer(
     part("LoadGenerator", "Primitives Platform EventLoop CommandSupport CLinux"),
     part("Sendmail", "Primitives SMTP Platform EventLoop CommandSupport CLinux"),
     // Code that loops over bulk data belongs in the targets above.
+    part(
+        "Commands",
+        """
+        Primitives SMTP Journal Cluster Node Routing Authentication Platform EventLoop DNS HTTP Configuration Logging
+        Relay CEmbeddedFiles MailHistory SQLiteDatabase EventStore Submission Templates PostfixImport MailAPI
+        MailEvents Contacts CommandSupport ListFiles LoadGenerator Sendmail CLinux NodeServices QueueControl History
+        Campaigns Events Accounts Backup ClusterStatus AdminTypes
+        """, settings: unoptimised),
     program(
         "baton",
         """
-        Primitives SMTP Journal Cluster Node Routing Authentication Platform EventLoop DNS HTTP Configuration Logging
-        SendingAPI Relay CEmbeddedFiles MailHistory SQLiteDatabase EventStore Submission Templates PostfixImport
-        MailAPI MailEvents Contacts CommandSupport ListFiles LoadGenerator Sendmail CJemalloc CLinux NodeServices
-        QueueControl History Campaigns Events Accounts Backup ClusterStatus Admin
+        Primitives Platform EventLoop HTTP Configuration Logging SendingAPI Relay Events ClusterStatus Admin
+        CommandSupport Commands CJemalloc
         """, settings: unoptimised))
 
 let testTargets: [Target] = [
@@ -251,12 +260,15 @@ let testTargets: [Target] = [
     tests("HTTPTests", "HTTP"),
     tests(
         "AdminTests",
-        "Crashes Cluster Feedback Relay Node EventLoop Primitives NodeServices QueueControl Events ClusterStatus Admin"),
+        """
+        Crashes Cluster Feedback Relay Node EventLoop Primitives NodeServices QueueControl Events ClusterStatus
+        AdminTypes Admin
+        """),
     tests(
         "BatonTests",
         """
-        baton CommandSupport ListFiles LoadGenerator Sendmail DNS EventLoop HTTP Relay SMTP Primitives QueueControl
-        Backup ClusterStatus Admin
+        baton Commands CommandSupport ListFiles LoadGenerator Sendmail DNS EventLoop HTTP Relay SMTP Primitives
+        QueueControl Backup ClusterStatus AdminTypes Admin
         """),
 ]
 

@@ -6,6 +6,7 @@ import SMTP
 import Synchronization
 
 @testable import Admin
+@testable import AdminTypes
 @testable import ClusterStatus
 @testable import Logging
 @testable import Node

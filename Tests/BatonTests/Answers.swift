@@ -1,6 +1,6 @@
 import FoundationEssentials
 
-@testable import baton
+@testable import Commands
 
 /// Status answers as a node gives them.
 enum Answers {

@@ -1,6 +1,6 @@
 import Foundation
 
-@testable import baton
+@testable import Commands
 
 let repositoryRoot = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
     .deletingLastPathComponent()
@@ -28,7 +28,7 @@ func complaint(_ words: [String]) -> String? {
     if words.count == 1, Baton.commands.contains(where: { $0.path[0] == words[0] }) { return nil }
     guard let command = matching else { return "baton \(words.joined(separator: " ")) is no command" }
     // `send` and `sink` read their own options.
-    guard command.runWords == nil else { return nil }
+    if case .words = command.action { return nil }
     for word in words where word.hasPrefix("--") && word != "--help" {
         let name = String(word.dropFirst(2).prefix { $0 != "=" })
         guard command.options.contains(where: { $0.name == name }) else {

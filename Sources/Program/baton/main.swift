@@ -1,4 +1,5 @@
 internal import CJemalloc
+internal import Commands
 internal import EventLoop
 internal import Glibc
 internal import Platform
@@ -19,5 +20,5 @@ OpenFiles.raiseLimit()
 let words = Array(CommandLine.arguments.dropFirst())
 // The task is detached because an `await` here would put the main thread into `dispatch_main`. That waits with all
 // signals unblocked (`sigsuspend` with an empty set), so SIGTERM would kill the node without a drain.
-Task.detached { exit(await Baton.run(words)) }
+Task.detached { exit(await Baton.run(words, serve: serve)) }
 while true { pause() }

@@ -1,3 +1,4 @@
+internal import AdminTypes
 internal import HTTP
 internal import Primitives
 

@@ -1,4 +1,5 @@
 package import Accounts
+internal import AdminTypes
 package import Campaigns
 internal import Events
 internal import History

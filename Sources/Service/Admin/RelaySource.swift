@@ -1,3 +1,4 @@
+internal import AdminTypes
 package import Cluster
 internal import Crashes
 internal import EventLoop

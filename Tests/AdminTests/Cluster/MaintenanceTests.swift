@@ -4,6 +4,7 @@ import Primitives
 import Testing
 
 @testable import Admin
+@testable import AdminTypes
 @testable import ClusterStatus
 @testable import Node
 @testable import NodeServices

@@ -1,6 +1,7 @@
 import Testing
 
 @testable import Admin
+@testable import AdminTypes
 @testable import HTTP
 
 @Suite("Why mail goes where it goes, and how far upstreams are trusted")

@@ -3,6 +3,7 @@ import HTTP
 import Testing
 
 @testable import Admin
+@testable import AdminTypes
 
 @Suite("The admin API's routes")
 struct AdminRoutesTests {

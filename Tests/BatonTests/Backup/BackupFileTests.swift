@@ -3,7 +3,7 @@ import FoundationEssentials
 import Primitives
 import Testing
 
-@testable import baton
+@testable import Commands
 
 @Suite("The backup file")
 struct BackupFileTests {

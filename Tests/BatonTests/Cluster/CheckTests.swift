@@ -1,8 +1,8 @@
 import Testing
 
-@testable import Admin
+@testable import AdminTypes
 @testable import ClusterStatus
-@testable import baton
+@testable import Commands
 
 @Suite("baton check, wait and doctor")
 struct CheckTests {

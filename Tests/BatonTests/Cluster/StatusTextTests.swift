@@ -2,7 +2,7 @@ import ClusterStatus
 import FoundationEssentials
 import Testing
 
-@testable import baton
+@testable import Commands
 
 @Suite("What baton status says")
 struct StatusTextTests {

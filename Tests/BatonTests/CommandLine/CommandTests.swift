@@ -1,6 +1,6 @@
 import Testing
 
-@testable import baton
+@testable import Commands
 
 private let options = [OptionSpec("limit", "N", ""), OptionSpec("json", nil, "")]
 

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import baton
+@testable import Commands
 
 @Suite("baton --help")
 struct HelpTests {
@@ -40,7 +40,8 @@ struct HelpTests {
 
     @Test("descriptions are plain text, with tables as lists and without sample output")
     func descriptions() throws {
-        for command in Baton.commands where command.runWords == nil {
+        for command in Baton.commands {
+            if case .words = command.action { continue }
             let text = Help.text(of: command)
             for markup in ["`", "](", "**", "| ---", "<!--"] { #expect(!text.contains(markup), "\(command.name)") }
         }

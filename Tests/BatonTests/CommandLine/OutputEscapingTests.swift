@@ -2,8 +2,8 @@ import ListFiles
 import Primitives
 import Testing
 
+@testable import Commands
 @testable import LoadGenerator
-@testable import baton
 
 @Suite struct OutputEscapingTests {
     private let samples: [String] = {

@@ -5,7 +5,7 @@ import Sendmail
 import Testing
 
 @testable import Admin
-@testable import baton
+@testable import Commands
 
 /// Generates ops/docs/commands.md, and the route tables of http.md and lists.md.
 @Suite("The generated pages of the manual")

@@ -5,8 +5,8 @@ import Relay
 import SMTP
 import Testing
 
-@testable import Admin
-@testable import baton
+@testable import AdminTypes
+@testable import Commands
 
 /// Zone lines `name TYPE value` as the only DNS there is.
 private struct Zone {

@@ -1,8 +1,8 @@
 import CommandSupport
 import Testing
 
+@testable import Commands
 @testable import ListFiles
-@testable import baton
 
 @Suite("Tables as people and programs save them")
 struct SeparatedTableTests {

@@ -2,7 +2,7 @@ import FoundationEssentials
 import QueueControl
 import Testing
 
-@testable import baton
+@testable import Commands
 
 private let message = """
     {"id":"01JD9Q4X7M2TAAAAAAAAAAAAAA","journal":"01JD9Q4X7M2TAAAAAAAAAA8V3K","state":"waiting for upstream",

@@ -1,10 +1,10 @@
-import Admin
 import FoundationEssentials
 import QueueControl
 import Testing
 
+@testable import AdminTypes
+@testable import Commands
 @testable import ListFiles
-@testable import baton
 
 @Suite("Suppression lists as text")
 struct SuppressionTests {

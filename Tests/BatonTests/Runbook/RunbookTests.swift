@@ -2,7 +2,7 @@ import Foundation
 import Node
 import Testing
 
-@testable import baton
+@testable import Commands
 
 /// Every Swift file below Sources.
 private func sources() throws -> [String: String] {

@@ -1,8 +1,8 @@
 import Relay
 import Testing
 
+@testable import Commands
 @testable import Configuration
-@testable import baton
 
 @Suite("baton setup")
 struct SetupTests {

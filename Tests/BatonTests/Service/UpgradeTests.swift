@@ -1,6 +1,6 @@
 import Testing
 
-@testable import baton
+@testable import Commands
 
 @Suite("baton upgrade")
 struct UpgradeTests {

@@ -1,15 +1,9 @@
+internal import AdminTypes
 internal import FoundationEssentials
 internal import HTTP
-package import MailHistory
+internal import MailHistory
 internal import NodeServices
 internal import Primitives
-
-/// `GET /api/v1/audit`
-package struct AuditAnswer: Codable, Hashable, Sendable {
-    /// Newest first.
-    package var entries: [AuditEntry]
-    package var silent: [String]
-}
 
 /// The audit log. Every node stores all of it: a node sends each new entry to its peers before it responds, and a node that
 /// was down fetches what it missed.

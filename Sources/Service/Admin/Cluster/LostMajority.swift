@@ -1,50 +1,17 @@
-package import ClusterStatus
+internal import AdminTypes
+internal import ClusterStatus
 internal import FoundationEssentials
 internal import HTTP
 internal import NodeServices
 internal import Primitives
-
-/// `GET /api/v1/salvage`: the journals that have lost their majority, and the effect of giving up the lost copies.
-package struct SalvageAnswer: Codable, Hashable, Sendable {
-    package struct Lost: Codable, Hashable, Sendable {
-        package var node: String
-        package var disk: String
-        /// When it was last heard; nil when this node has not heard it since its own start.
-        package var heard: String?
-    }
-
-    package var from: String
-    package var journals: Int
-    package var messages: Int
-    package var lost: [Lost]
-    /// Messages whose last attempt has no outcome here: they may have been delivered.
-    package var uncertain: [String]
-    /// Nodes that did not answer and are not known to be lost.
-    package var silent: [String]
-
-    /// The names of the nodes in `lost`, without duplicates.
-    package var lostNodes: [String] { Set(lost.map(\.node)).sorted() }
-}
-
-/// `POST /api/v1/salvage`: the disks to give up, which must be those of the plan.
-package struct SalvageRequest: Codable, Hashable, Sendable {
-    package var lost: [SalvageAnswer.Lost]
-    package init(lost: [SalvageAnswer.Lost]) { self.lost = lost }
-}
 
 extension AdminAPI {
     func salvagePlan(_ request: HTTPRequest) async -> SalvageAnswer {
         let status = await status(request)
         let stuck = status.journals.filter(\.hasLostMajority)
         let ids = Set(stuck.compactMap { ULID(text: $0.id).map { JournalID($0) } })
-        let copies = Set(stuck.flatMap { $0.copies.filter { !$0.alive || $0.lost }.map { [$0.node, $0.disk] } })
-        let lost = copies.map { copy in
-            SalvageAnswer.Lost(node: copy[0], disk: copy[1], heard: status.lastHeard(of: copy[0]))
-        }.sorted { ($0.node, $0.disk) < ($1.node, $1.disk) }
-        return SalvageAnswer(
-            from: status.from, journals: stuck.count, messages: stuck.reduce(0) { $0 + $1.unfinished }, lost: lost,
-            uncertain: await services.queue.undecidedMessages(in: ids).map(\.description),
-            silent: status.silent.filter { name in !lost.contains { $0.node == name } })
+        let uncertain = await services.queue.undecidedMessages(in: ids)
+        return SalvageAnswer(status, stuck: stuck, uncertain: uncertain.map(\.description))
     }
 
     func salvage(_ request: HTTPRequest) async throws(ServiceError) -> DoneAnswer {
@@ -69,22 +36,5 @@ extension AdminAPI {
             done: true,
             text: "recovered \(plan.messages) messages without \(plan.lostNodes.joined(separator: " and "))",
             silent: plan.silent)
-    }
-}
-
-extension StatusAnswer.JournalAnswer {
-    /// Whether no node can own it until lost copies return or are given up.
-    package var hasLostMajority: Bool {
-        owner == nil && copies.count > 1 && copies.count { $0.alive && !$0.lost } <= copies.count / 2
-    }
-}
-
-extension StatusAnswer {
-    /// When a node that is down was last heard.
-    fileprivate func lastHeard(of node: String) -> String? {
-        guard let found = nodes.first(where: { $0.name == node }), !found.alive, let silent = found.silentSeconds,
-            let now = WallTime(rfc3339: time)
-        else { return nil }
-        return (now + .milliseconds(-Int64(silent * 1000))).rfc3339
     }
 }

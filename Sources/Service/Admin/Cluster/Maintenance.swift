@@ -1,3 +1,4 @@
+internal import AdminTypes
 internal import ClusterStatus
 internal import FoundationEssentials
 internal import HTTP
@@ -137,50 +138,5 @@ extension AdminAPI {
     static func unknown(_ node: String, _ status: StatusAnswer) -> ServiceError {
         ServiceError(
             "no node is named \(node); known: \(status.nodes.map(\.name).joined(separator: ", "))", .notFound)
-    }
-}
-
-extension DrainCheckAnswer {
-    init(_ found: StatusAnswer.NodeAnswer, _ status: StatusAnswer) {
-        let name = found.name
-        let owned = status.journals.filter { $0.owner == name }
-        // A node with a stalled disk counts as failed.
-        let live = Set(status.nodes.filter { $0.alive && $0.state != "stalled" && $0.name != name }.map(\.name))
-        let liveAfter = live.count
-        let serving = status.nodes.count { $0.state == "serving" && $0.name != name }
-        var reasons: [String] = []
-        if serving == 0 { reasons.append("no other node is serving, so no node would accept mail") }
-        if liveAfter < status.copies.needed, status.copies.wanted > 1 {
-            reasons.append(
-                "\(liveAfter) of \(status.copies.nodes) nodes would be left, but \(status.copies.needed) are needed")
-        }
-        let short = status.journals.filter { journal in
-            let left = journal.copies.count { !$0.lost && live.contains($0.node) }
-            return journal.copies.contains { $0.node == name } && journal.unfinished > 0
-                && left < journal.copies.count / 2 + 1
-        }
-        if !short.isEmpty {
-            let messages = short.reduce(0) { $0 + $1.unfinished }
-            reasons.append(
-                "\(messages) messages would wait: \(short.count) journals have no majority of copies without \(name)")
-        }
-        let healing = short.filter(\.isLackingCopy).reduce(0) { $0 + $1.unfinished }
-        if healing > 0 {
-            reasons.append(
-                "\(healing) messages would be lost with the disk of \(name), because copies lost on other "
-                    + "nodes are still being rebuilt; wait for them with: baton wait --for can-lose-one")
-        }
-        // Draining is unsafe while another node is copying the history, because the drained node may be its source.
-        let copying = status.nodes.filter { $0.name != name && $0.history?.state == .copying }.map(\.name)
-        if !copying.isEmpty {
-            reasons.append(
-                "the message history is still being copied to \(copying.joined(separator: ", ")), and could be lost "
-                    + "with the disk of \(name); wait for the copy with: baton wait --for can-lose-one")
-        }
-        self.init(
-            node: name, state: found.state, safe: reasons.isEmpty, reasons: reasons,
-            drained: status.drainedNodes.contains(name), liveNodesAfter: liveAfter, needed: status.copies.needed,
-            journals: owned.count, messages: owned.reduce(0) { $0 + $1.unfinished },
-            clients: found.clientConnections ?? 0, drain: found.drain)
     }
 }

@@ -1,3 +1,4 @@
+internal import AdminTypes
 internal import ClusterStatus
 internal import HTTP
 internal import Node
@@ -104,31 +105,5 @@ extension NodeServices {
             offsets[one.node] = (time - (now + one.took / 2)).inSeconds
         }
         return offsets
-    }
-}
-
-extension NodesAnswer {
-    init(_ status: StatusAnswer) {
-        self.init(time: status.time, from: status.from, nodes: status.nodes, silent: status.silent)
-    }
-}
-
-extension LeasesAnswer {
-    init(_ status: StatusAnswer) {
-        let leases = status.journals.map { journal in
-            Lease(
-                journal: journal.id, epoch: journal.epoch, owner: journal.owner, state: journal.state,
-                leaseSeconds: ["open", "sealed"].contains(journal.state) ? journal.leaseSeconds : nil,
-                members: journal.copies.map(\.node), unfinished: journal.unfinished)
-        }
-        self.init(time: status.time, from: status.from, leases: leases, silent: status.silent)
-    }
-}
-
-extension JournalsAnswer {
-    init(_ status: StatusAnswer) {
-        self.init(
-            time: status.time, from: status.from, wanted: status.copies.wanted, journals: status.journals,
-            silent: status.silent)
     }
 }

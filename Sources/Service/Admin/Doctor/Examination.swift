@@ -1,3 +1,4 @@
+internal import AdminTypes
 internal import ClusterStatus
 internal import HTTP
 internal import NodeServices

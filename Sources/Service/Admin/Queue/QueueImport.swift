@@ -1,38 +1,9 @@
-package import Backup
-package import FoundationEssentials
+internal import AdminTypes
+internal import Backup
+internal import FoundationEssentials
 internal import HTTP
 internal import NodeServices
 internal import Submission
-
-/// `POST /api/v1/queue/import`: one message of a directory that `baton journal export` or `baton queue export` wrote.
-package struct ImportRequest: Codable, Hashable, Sendable {
-    /// Its id in the directory: a message that is imported twice is queued once.
-    package var id: String
-    /// Empty for the null reverse-path.
-    package var sender: String
-    package var recipients: [String]
-    package var user: String?
-    /// The `.eml` file.
-    package var content: Data
-    /// If set, the message is held with this reason until `baton queue release`. Otherwise it is delivered at once.
-    package var hold: String?
-    /// The options, list, tags and labels that the message had.
-    package var stored: BackupMessage?
-
-    package init(id: String, sender: String, recipients: [String], content: Data) {
-        self.id = id
-        self.sender = sender
-        self.recipients = recipients
-        self.content = content
-    }
-}
-
-package struct ImportAnswer: Codable, Hashable, Sendable {
-    /// Its id in this cluster.
-    package var id: String
-    /// It was imported before, and was not queued again. Older nodes omit it.
-    package var repeated: Bool?
-}
 
 extension AdminAPI {
     func importMessage(_ request: HTTPRequest) async throws(ServiceError) -> ImportAnswer {

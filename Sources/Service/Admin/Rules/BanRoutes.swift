@@ -1,40 +1,10 @@
+internal import AdminTypes
 internal import Cluster
 internal import FoundationEssentials
 internal import HTTP
-package import Node
+internal import Node
 internal import NodeServices
 internal import Primitives
-
-/// `GET /api/v1/bans`: addresses from which logins are refused for a while. The keys are stable.
-package struct BansAnswer: Codable, Hashable, Sendable {
-    package struct One: Codable, Hashable, Sendable {
-        /// `192.0.2.1`, or an IPv6 network.
-        package var address: String
-        package var reason: String
-        package var at: String
-        package var until: String
-
-        package init(_ ban: Ban) {
-            address = ban.address
-            reason = ban.reason
-            at = ban.at.rfc3339
-            until = ban.until.rfc3339
-        }
-    }
-
-    package var bans: [One]
-}
-
-/// `POST /api/v1/bans/lift`.
-package struct BansRequest: Codable, Hashable, Sendable {
-    package var addresses: [String]
-    package var by: String?
-
-    package init(_ addresses: [String], by: String?) {
-        self.addresses = addresses
-        self.by = by
-    }
-}
 
 /// Every node has all bans, so no other node is asked.
 extension AdminAPI {

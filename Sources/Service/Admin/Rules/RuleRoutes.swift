@@ -1,34 +1,10 @@
+internal import AdminTypes
 internal import Cluster
-package import ClusterStatus
+internal import ClusterStatus
 internal import HTTP
 internal import Node
 internal import NodeServices
 internal import Primitives
-
-/// `GET /api/v1/rules`.
-package struct RulesAnswer: Codable, Hashable, Sendable {
-    package var rules: [RuleAnswer]
-}
-
-/// The body of `POST /api/v1/rules`. `POST /api/v1/rules/remove` needs only `mail`, `value` and `action`.
-package struct RuleRequest: Codable, Hashable, Sendable {
-    package var mail: String
-    package var value: String
-    package var action: String
-    /// Limits a user or client rule to mail for this mailbox provider or domain. Such mail can be held, but not rejected.
-    package var provider: String?
-    package var upstream: String?
-    /// When the rule expires: a duration, date or time. Nil means never.
-    package var until: String?
-    package var by: String?
-    package var reason: String?
-
-    package init(mail: String, value: String, action: String) {
-        self.mail = mail
-        self.value = value
-        self.action = action
-    }
-}
 
 /// Administrative rules for future mail: who is suspended, which destinations are held or redirected. Every node has all of them.
 extension AdminAPI {

@@ -1,0 +1,169 @@
+internal import AdminTypes
+internal import ClusterStatus
+internal import Configuration
+internal import EventLoop
+internal import Glibc
+internal import Primitives
+internal import Relay
+
+let checkCommands = [
+    CommandSpec(
+        ["check"], "runs health checks for a monitoring system", arguments: "[CHECK…]",
+        options: [
+            OptionSpec("format", "text", "output format: text, nagios, json or prometheus"),
+            OptionSpec("warning", "5m", "the queue-age check warns if a message has been due for longer than this"),
+            OptionSpec("critical", "30m", "the queue-age check is critical if a message has been due for longer"),
+        ] + AdminClient.options,
+        examples: ["baton check", "baton check quorum copies --format nagios"], run: check),
+    CommandSpec(
+        ["wait"], "waits until the cluster reaches a given state",
+        options: [
+            OptionSpec("for", "ready", "the state to wait for: ready, can-lose-one or empty"),
+            OptionSpec("timeout", "60s", "the maximum time to wait"),
+        ] + AdminClient.options,
+        examples: ["baton wait --for can-lose-one --timeout 5m", "baton wait --for empty"], run: wait),
+    CommandSpec(
+        ["doctor"], "checks disks, clocks, peer connections, limits and upstreams",
+        options: AdminClient.options, examples: ["baton doctor"], run: doctor),
+]
+
+private func check(_ arguments: Arguments) async throws -> Int32 {
+    let format = arguments.has("json") ? "json" : arguments.text("format") ?? "text"
+    guard ["text", "nagios", "json", "prometheus"].contains(format) else {
+        throw UsageError("--format: expected text, nagios, json or prometheus, got \(format)")
+    }
+    let names = arguments.plain.isEmpty ? Checks.names : arguments.plain
+    for name in names where !Checks.names.contains(name) {
+        let hint = nearest(name, of: Checks.names).map { "; did you mean \($0)?" } ?? ""
+        throw UsageError("unknown check \(name)\(hint); the checks are: \(Checks.names.joined(separator: ", "))")
+    }
+    var limits = Checks.Limits()
+    if let warning = try arguments.duration("warning") { limits.queueWarning = warning.inSeconds }
+    if let critical = try arguments.duration("critical") { limits.queueCritical = critical.inSeconds }
+    let status: StatusAnswer
+    do {
+        status = try AdminClient(arguments).get("/api/v1/status")
+    } catch let failure as CommandFailure where format == "nagios" && failure.code == 3 {
+        Output.line("BATON CRITICAL - \(failure.text)")
+        return 2
+    }
+    let checks = Checks(status: status, limits: limits)
+    let results = names.map(checks.result)
+    let worst = results.map(\.state).max() ?? .ok
+    switch format {
+    case "nagios": Output.write(CheckText.nagios(results))
+    case "prometheus": Output.write(CheckText.prometheus(results))
+    case "json": Output.write(try JSONText.bytes(CheckAnswer(state: worst, checks: results)))
+    default: Output.write(CheckText.text(results))
+    }
+    return format == "nagios" ? Int32(worst.rank) : worst == .critical ? 1 : 0
+}
+
+private struct CheckAnswer: Codable {
+    var state: CheckResult.State
+    var checks: [CheckResult]
+}
+
+private struct WaitAnswer: Codable {
+    var reached: Bool
+    var text: String
+    var waitedSeconds: Double
+}
+
+/// What `baton wait` waits for.
+enum WaitGoal: String, CaseIterable {
+    case ready
+    case canLoseOne = "can-lose-one"
+    case empty
+
+    /// Describes why the goal is not reached yet; nil once it is.
+    func missing(_ status: StatusAnswer) -> String? {
+        if self != .empty, status.ready, status.version?.automatic == true {
+            return
+                "the new cluster is not finalized yet; it finalizes itself once all nodes of cluster.peers have started"
+        }
+        switch self {
+        case .ready: return status.ready ? nil : "the cluster does not accept mail: \(status.summary)"
+        case .canLoseOne:
+            let copies = status.copies
+            let absent = status.nodes.filter { !$0.alive || $0.state == "no answer" }.map(\.name)
+            if !absent.isEmpty { return "\(listed(absent)) \(absent.count == 1 ? "is" : "are") not responding" }
+            let behind = status.nodes.filter { $0.storeCurrent == false }.map(\.name)
+            if !behind.isEmpty { return "the store is still being copied to \(listed(behind))" }
+            if copies.mayFail > 0, status.ready {
+                let pending = status.nodes.compactMap(StatusText.history)
+                return pending.isEmpty ? nil : pending.joined(separator: "; ")
+            }
+            return
+                "every message is on at least \(copies.fewest) of \(counted(copies.wanted, "disk")), and \(copies.mayFail) nodes may fail"
+        case .empty:
+            if status.queue.messages > 0 { return "\(counted(status.queue.messages, "message")) queued" }
+            // Other nodes have copies of an unreachable node's journals, and report their unfinished messages until one
+            // of them takes over.
+            let left = status.journals.filter { journal in
+                journal.state != "blind" && journal.owner.map { status.silent.contains($0) } ?? true
+            }.reduce(0) { $0 + $1.unfinished }
+            if left > 0 { return "\(counted(left, "message")) in journals whose owner does not respond" }
+            // Each message is on a majority of its journal's copies, so the counts above can miss one only if more than `most`
+            // nodes are unreachable.
+            let most = status.copies.wanted - status.copies.needed
+            return status.silent.count <= most ? nil : "\(listed(status.silent)) did not respond"
+        }
+    }
+}
+
+private func wait(_ arguments: Arguments) async throws -> Int32 {
+    _ = try arguments.plain(0...0, "no arguments")
+    let name = arguments.text("for") ?? "ready"
+    guard let goal = WaitGoal(rawValue: name) else {
+        let names = WaitGoal.allCases.map(\.rawValue).joined(separator: ", ")
+        throw UsageError("--for: expected one of \(names), got \(name)")
+    }
+    let client = try AdminClient(arguments)
+    let began = Clock.instant()
+    let end = began + (try arguments.duration("timeout") ?? .seconds(60))
+    var last = ""
+    while true {
+        var text = ""
+        var isSilent = false
+        let asked = Clock.instant()
+        do {
+            let status: StatusAnswer = try client.get("/api/v1/status")
+            guard let missing = goal.missing(status) else {
+                return try told(arguments, reached: true, "\(name): \(status.summary)", since: began)
+            }
+            text = missing
+        } catch let failure as CommandFailure where failure.code == 3 {
+            text = failure.text
+            isSilent = true
+        }
+        guard Clock.instant() < end else {
+            let code = try told(arguments, reached: false, "timed out waiting for \(name): \(text)", since: began)
+            return isSilent ? 3 : code
+        }
+        if text != last, isatty(STDERR_FILENO) == 1 { Output.error("waiting: \(text)") }
+        last = text
+        // Poll less often if responses are slow: with thousands of journals, a status is expensive for the nodes.
+        usleep(UInt32(clamping: min(max(200, (Clock.instant() - asked).milliseconds), 2000) * 1000))
+    }
+}
+
+private func told(_ arguments: Arguments, reached: Bool, _ text: String, since: Instant) throws -> Int32 {
+    let waited = (Clock.instant() - since).inSeconds
+    try arguments.output(WaitAnswer(reached: reached, text: text, waitedSeconds: waited)) { Output.line(text) }
+    return reached ? 0 : 1
+}
+
+private func doctor(_ arguments: Arguments) async throws -> Int32 {
+    _ = try arguments.plain(0...0, "no arguments")
+    let answer: ExaminationAnswer = try AdminClient(arguments).report("/api/v1/examination", arguments) {
+        Output.write(DoctorText.text($0))
+    }
+    return answer.lines.contains { $0.result == .fail } ? 1 : 0
+}
+
+enum DoctorText {
+    static func text(_ answer: ExaminationAnswer) -> String {
+        Finding.text(answer.lines.map { Finding(result: $0.result, columns: [$0.node, $0.check], text: $0.text) })
+    }
+}

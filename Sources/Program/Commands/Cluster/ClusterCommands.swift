@@ -1,0 +1,116 @@
+internal import AdminTypes
+internal import FoundationEssentials
+internal import Glibc
+internal import Primitives
+
+let clusterCommands = [
+    CommandSpec(
+        ["nodes"], "lists the nodes, their state and which peers can reach them", options: AdminClient.options,
+        examples: ["baton nodes", "baton nodes --json | jq '.nodes[] | {name, state, seenBy}'"], run: nodes),
+    CommandSpec(
+        ["leases"], "shows each journal's owner, epoch and lease time", options: AdminClient.options,
+        examples: ["baton leases"], run: leases),
+    CommandSpec(
+        ["journals"], "shows the location and lag of each journal's copies",
+        options: [OptionSpec("lacking", nil, "lists only journals that have too few live copies")]
+            + AdminClient.options,
+        examples: ["baton journals", "baton journals --lacking"], run: journals),
+    CommandSpec(
+        ["events"], "lists recent node, takeover and upstream events",
+        options: [
+            OptionSpec("follow", nil, "keeps printing new events until interrupted"),
+            OptionSpec("limit", "100", "the maximum number of events to list"),
+        ] + AdminClient.options,
+        examples: ["baton events --limit 20", "baton events --follow"], run: events),
+]
+
+private func nodes(_ arguments: Arguments) async throws -> Int32 {
+    _ = try arguments.plain(0...0, "no arguments")
+    let answer: NodesAnswer = try AdminClient(arguments).report("/api/v1/nodes", arguments) {
+        Output.write(NodesText.table($0))
+    }
+    return answer.nodes.allSatisfy { $0.alive && $0.state != "no answer" } ? 0 : 1
+}
+
+private func leases(_ arguments: Arguments) async throws -> Int32 {
+    _ = try arguments.plain(0...0, "no arguments")
+    let answer: LeasesAnswer = try AdminClient(arguments).report("/api/v1/leases", arguments) {
+        Output.write(JournalsText.leases($0) + silence($0.silent))
+    }
+    return answer.leases.contains { $0.owner == nil && $0.unfinished > 0 } ? 1 : 0
+}
+
+private func journals(_ arguments: Arguments) async throws -> Int32 {
+    _ = try arguments.plain(0...0, "no arguments")
+    let client = try AdminClient(arguments)
+    var answer: JournalsAnswer = try client.get("/api/v1/journals")
+    let wanted = answer.wanted
+    let lacking = answer.journals.filter { journal in
+        journal.copies.count { $0.alive && !$0.lost } < max(wanted, journal.copies.count)
+    }
+    if arguments.has("lacking") { answer.journals = lacking }
+    try arguments.output(answer) {
+        Output.write(JournalsText.table(answer.journals, wanted: wanted) + silence(answer.silent))
+    }
+    return lacking.isEmpty ? 0 : 1
+}
+
+private func events(_ arguments: Arguments) async throws -> Int32 {
+    _ = try arguments.plain(0...0, "no arguments")
+    let limit = try arguments.integer("limit", in: 1...10_000) ?? 100
+    let client = try AdminClient(arguments)
+    let path = "/api/v1/events?limit=\(limit)"
+    guard arguments.has("follow") else {
+        try client.report(path, arguments, text: show)
+        return 0
+    }
+    var answer: EventsAnswer = try client.get(path)
+    while true {
+        if arguments.has("json") {
+            for event in answer.events { Output.write(try JSONText.bytes(event)) }
+        } else {
+            Output.write(answer.events.map(EventText.line).joined())
+        }
+        guard Output.staysOpen(forMilliseconds: 500) else { return 0 }
+        do {
+            answer = try client.get("/api/v1/events?after=\(encoded(answer.cursor))")
+        } catch let failure as CommandFailure where failure.code == 3 {
+            // The node may be restarting, so keep following. A restart resets its events.
+            Output.error(failure.text)
+            answer.events = []
+            sleep(1)
+        }
+    }
+}
+
+private func show(_ answer: EventsAnswer) {
+    Output.write(answer.events.isEmpty ? "no events since the nodes started\n" : EventText.text(answer.events))
+    Output.write(silence(answer.silent))
+}
+
+enum EventText {
+    static func text(_ events: [EventsAnswer.Event]) -> String { events.map(line).joined() }
+
+    /// `2026-11-24 12:06:56.118Z  b  takeover     …`
+    static func line(_ event: EventsAnswer.Event) -> String {
+        let stamp = event.time.replacing("T", with: " ")
+        let left = "\(stamp)  \(padded(event.node, 4))  \(padded(event.name, 13))  "
+        let parts = folded(event.text, max(20, TextTable.width - left.count))
+        return parts.enumerated().map { index, part in
+            printable((index == 0 ? left : String(repeating: " ", count: left.count)) + part) + "\n"
+        }.joined()
+    }
+
+    private static func padded(_ text: String, _ width: Int) -> String {
+        text + String(repeating: " ", count: max(0, width - text.count))
+    }
+}
+
+/// Encodes responses that a command modifies before printing them.
+enum JSONText {
+    static func bytes(_ value: some Encodable) throws -> [UInt8] {
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+        return Array(try encoder.encode(value)) + [0x0a]
+    }
+}

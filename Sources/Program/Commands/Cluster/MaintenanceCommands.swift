@@ -1,0 +1,201 @@
+internal import AdminTypes
+internal import ClusterStatus
+internal import Glibc
+internal import NodeServices
+internal import Primitives
+internal import Relay
+
+private let reason = OptionSpec("reason", "TEXT", "a reason to record with the change")
+
+let maintenanceCommands = [
+    CommandSpec(
+        ["drain"], "moves a node's work to the other nodes, until baton resume", arguments: "[NODE]",
+        options: [
+            OptionSpec("check", nil, "only reports whether the cluster can run without the node"),
+            OptionSpec("no-wait", nil, "returns without waiting for the drain to finish"),
+            OptionSpec("timeout", "DURATION", "replaces delivery.drainTimeout, to wait longer for busy clients"),
+            OptionSpec("yes", nil, "drains even if the cluster cannot run without the node"), reason,
+        ] + AdminClient.options,
+        examples: ["baton drain --check b", "baton drain b --reason 'new disk'", "baton drain b --timeout 10m"],
+        run: drain),
+    CommandSpec(
+        ["resume"], "returns a drained node to service", arguments: "[NODE]", options: [reason] + AdminClient.options,
+        examples: ["baton resume b"], run: resume),
+    CommandSpec(
+        ["node", "forget"], "removes a node from the cluster permanently", arguments: "NODE",
+        options: [OptionSpec("yes", nil, "skips the confirmation")] + AdminClient.options,
+        examples: ["baton node forget c"], run: forget),
+    CommandSpec(
+        ["reload"], "reloads the node's configuration file", options: AdminClient.options,
+        examples: ["baton reload"], run: reload),
+    CommandSpec(
+        ["cluster", "finalize"], "completes an upgrade by enabling newer data formats",
+        arguments: "[VERSION]", options: [OptionSpec("yes", nil, "skips the confirmation")] + AdminClient.options,
+        examples: ["baton cluster finalize", "baton cluster finalize 3"], run: finalize),
+]
+
+/// The node given as an argument, or else the responding node.
+private func subject(_ arguments: Arguments, _ client: AdminClient) throws -> String {
+    let names = try arguments.plain(0...1, "the name of one node")
+    if let name = names.first { return name }
+    return (try client.get("/api/v1/status?scope=local", as: StatusAnswer.self)).from
+}
+
+private func drain(_ arguments: Arguments) async throws -> Int32 {
+    _ = try arguments.duration("timeout")
+    let client = try AdminClient(arguments)
+    let node = try subject(arguments, client)
+    let path = "/api/v1/nodes/\(encoded(node))/drain"
+    if arguments.has("check") {
+        let check: DrainCheckAnswer = try client.report(path, arguments) { Output.write(DrainText.check($0)) }
+        return check.safe ? 0 : 1
+    }
+    let check: DrainCheckAnswer = try client.get(path)
+    if !check.safe, !check.drained, !arguments.has("yes") {
+        Output.error(DrainText.check(check) + "")
+        guard isatty(STDIN_FILENO) == 1, Output.confirm("drain \(node) anyway?") else {
+            throw CommandFailure("nothing was done; to drain \(node) anyway, add --yes")
+        }
+    }
+    var request = CommandBody(by: invoker, reason: arguments.text("reason"))
+    request.timeout = arguments.text("timeout")
+    _ = try client.perform(path, request, arguments)
+    guard !arguments.has("no-wait") else { return 0 }
+    return try follow(node, client, isQuiet: arguments.has("json"))
+}
+
+/// Shows progress until the drain finishes, is cancelled, or the node goes down.
+private func follow(_ node: String, _ client: AdminClient, isQuiet: Bool) throws -> Int32 {
+    var (last, wasRequested) = ("", false)
+    while true {
+        let check: DrainCheckAnswer = try client.get("/api/v1/nodes/\(encoded(node))/drain")
+        if wasRequested, !check.drained { throw CommandFailure("\(node) was resumed before its drain had finished") }
+        wasRequested = check.drained
+        // Print only when this state changes, not for the counters, which change constantly.
+        let state = check.drain.map { "\($0.awaitsBalancer) \($0.connections)" } ?? DrainText.progress(check)
+        if state != last, !isQuiet {
+            for line in [DrainText.progress(check)] + DrainText.waiting(check) { Output.line(line) }
+        }
+        last = state
+        if check.state == "drained" || check.state == "down" { return 0 }
+        usleep(250_000)
+    }
+}
+
+enum DrainText {
+    static func check(_ check: DrainCheckAnswer) -> String {
+        var lines = [
+            check.safe
+                ? "safe: \(check.node) can be drained, \(counted(check.liveNodesAfter, "node")) would remain, "
+                    + "\(check.needed) needed" : "not safe to drain \(check.node)"
+        ]
+        for reason in check.reasons { lines += folded(reason, TextTable.width - 2).map { "  \($0)" } }
+        lines.append("current work: \(progress(check))")
+        return (lines + waiting(check)).joined(separator: "\n") + "\n"
+    }
+
+    /// Lines that describe what the drain still waits for before the node hands over its journals.
+    static func waiting(_ check: DrainCheckAnswer) -> [String] {
+        guard let drain = check.drain else { return [] }
+        let subjects =
+            (drain.awaitsBalancer ? ["the load balancer"] : [])
+            + (drain.connections > 0 ? [counted(drain.connections, "connection")] : [])
+        guard !subjects.isEmpty else { return [] }
+        var lines = ["  waiting up to \(drain.secondsLeft) s for \(subjects.joined(separator: " and "))"]
+        for client in drain.busy {
+            let address = client.address.isEmpty ? "local client" : client.address
+            let user = client.user.isEmpty ? "" : " (\(client.user))"
+            lines.append("    \(address)\(user) on \(client.listener), \(grouped(client.sent)) sent")
+        }
+        if drain.connections > drain.busy.count { lines.append("    and \(drain.connections - drain.busy.count) more") }
+        if drain.connections > 0 { lines.append("  to wait longer: baton drain \(check.node) --timeout DURATION") }
+        return lines
+    }
+
+    static func progress(_ check: DrainCheckAnswer) -> String {
+        "\(check.node) is \(check.state) · owns \(counted(check.journals, "journal")), "
+            + "\(counted(check.messages, "message")) · \(counted(check.clients, "client"))"
+    }
+}
+
+private func resume(_ arguments: Arguments) async throws -> Int32 {
+    let client = try AdminClient(arguments)
+    let node = try subject(arguments, client)
+    return try command(client, "/api/v1/nodes/\(encoded(node))/resume", arguments)
+}
+
+private func confirm(_ question: String, _ arguments: Arguments) throws {
+    guard !arguments.has("yes") else { return }
+    try requireTerminal(orAdd: "--yes")
+    guard Output.confirm(question) else { throw CommandFailure("nothing was done") }
+}
+
+private func forget(_ arguments: Arguments) async throws -> Int32 {
+    let node = try arguments.plain(1...1, "the name of one node")[0]
+    let client = try AdminClient(arguments)
+    try confirm("remove \(node) permanently, and lose any mail that is only on its disk?", arguments)
+    return try command(client, "/api/v1/nodes/\(encoded(node))/forget", arguments)
+}
+
+private func finalize(_ arguments: Arguments) async throws -> Int32 {
+    let client = try AdminClient(arguments)
+    guard let text = try arguments.plain(0...1, "a version").first else { return try tellVersion(client, arguments) }
+    guard let version = Int(text), version > 0 else { throw UsageError("expected a version such as 3, got \(text)") }
+    try confirm("switch to version \(version)? Older binaries will no longer start on this data", arguments)
+    return try command(client, "/api/v1/cluster/finalize", arguments, version: version)
+}
+
+private func tellVersion(_ client: AdminClient, _ arguments: Arguments) throws -> Int32 {
+    let status: StatusAnswer = try client.get("/api/v1/status")
+    guard let version = status.version else {
+        throw CommandFailure("\(status.from) is too old to report its cluster version; upgrade it or ask another node")
+    }
+    Output.write(arguments.has("json") ? try JSONText.bytes(version) : Array(VersionText.say(version).utf8))
+    return 0
+}
+
+enum VersionText {
+    static func say(_ version: VersionAnswer) -> String {
+        var lines = ["active: version \(version.active), which all nodes write"]
+        if version.newest == version.active {
+            lines.append("no node supports a newer version")
+        } else if version.automatic == true {
+            lines.append("this new cluster switches to version \(version.newest) once all configured nodes have met")
+            lines.append("to switch without waiting for them, run: baton cluster finalize \(version.newest)")
+        } else if version.keptBackBy.isEmpty {
+            lines.append(
+                "all nodes support version \(version.newest); to switch, run: baton cluster finalize \(version.newest)")
+        } else {
+            lines.append(
+                "version \(version.newest) is not yet supported by \(version.keptBackBy.joined(separator: ", "))")
+            lines.append("upgrade those nodes, or remove any that are permanently gone: baton node forget NODE")
+        }
+        return lines.joined(separator: "\n") + "\n"
+    }
+}
+
+private func command(
+    _ client: AdminClient, _ path: String, _ arguments: Arguments, version: Int? = nil
+) throws -> Int32 {
+    let body = CommandBody(by: invoker, reason: arguments.text("reason"), version: version)
+    let answer: DoneAnswer = try client.report(path, posting: body, arguments) {
+        Output.write($0.text + "\n" + silence($0.silent))
+    }
+    return answer.done ? 0 : 1
+}
+
+private func reload(_ arguments: Arguments) async throws -> Int32 {
+    _ = try arguments.plain(0...0, "no arguments")
+    let client = try AdminClient(arguments, invalidConfiguration: 1)
+    let answer: ReloadAnswer = try client.post("/api/v1/reload", [String: String]())
+    if arguments.has("json") {
+        Output.write(try JSONText.bytes(answer))
+        return 0
+    }
+    Output.line(
+        answer.changed.isEmpty ? "reloaded; no setting changed" : "changed: \(answer.changed.joined(separator: ", "))")
+    if !answer.restart.isEmpty {
+        Output.line("takes effect at the next start: \(answer.restart.joined(separator: ", "))")
+    }
+    return 0
+}

@@ -1,0 +1,121 @@
+internal import Configuration
+internal import Relay
+
+/// One command of `baton`. Dispatch, help, completions and ops/docs/commands.md are generated from the table of commands.
+/// A command's description is in Sources/Program/help.md.
+struct CommandSpec: Sendable {
+    /// `["queue", "list"]`.
+    var path: [String]
+    var summary: String
+    /// The positional arguments, as the help shows them.
+    var arguments = ""
+    var options: [OptionSpec] = []
+    var examples: [String]
+    var action: Action
+
+    /// Each returns the exit status: 0 success, 1 failure, 2 usage error, 3 no node responded.
+    enum Action {
+        case parsed(@Sendable (Arguments) async throws -> Int32)
+        /// Parses its own options and prints its own help.
+        case words(@Sendable ([String]) async -> Int32)
+        case serve
+    }
+
+    /// `queue list`.
+    var name: String { path.joined(separator: " ") }
+
+    /// `baton queue list [options] [ID…]`.
+    var usage: String {
+        "baton \(name)\(options.isEmpty ? "" : " [options]")\(arguments.isEmpty ? "" : " \(arguments)")"
+    }
+}
+
+extension CommandSpec {
+    init(
+        _ path: [String], _ summary: String, arguments: String = "", options: [OptionSpec] = [], examples: [String],
+        run: @escaping @Sendable (Arguments) async throws -> Int32
+    ) {
+        self.init(
+            path: path, summary: summary, arguments: arguments, options: options, examples: examples,
+            action: .parsed(run))
+    }
+
+    init(_ path: [String], _ summary: String, examples: [String], words: @escaping @Sendable ([String]) async -> Int32)
+    {
+        self.init(path: path, summary: summary, examples: examples, action: .words(words))
+    }
+}
+
+package enum Baton {
+    /// Runs a node from a configuration file. The program supplies it, so that the commands do not depend on the servers.
+    package typealias Serve = (_ path: String) async throws -> Int32
+
+    static let commands: [CommandSpec] =
+        serveCommands + setupCommands + upgradeCommands + statusCommands + checkCommands + clusterCommands
+        + maintenanceCommands + queueCommands + quarantineCommands + suppressionCommands + traceCommands + findCommands
+        + reportCommands + auditCommands + upstreamCommands + routingCommands + classifyCommands + journalCommands
+        + backupCommands + userCommands + banCommands + keyCommands + templateCommands + listCommands + segmentCommands
+        + broadcastCommands + webhookCommands + unsubscribeCommands + dkimCommands + domainCommands
+        + domainCheckCommands + loadGeneratorCommands + miscellaneousCommands
+
+    /// Runs the command line that follows the program's name, and returns the exit status.
+    package static func run(_ words: [String], serve: Serve) async -> Int32 {
+        guard let first = words.first, first != "--help", first != "-h", first != "help" || words.count > 1 else {
+            Output.write(Output.isTerminal ? Help.screen : Help.overview)
+            return words.isEmpty ? 2 : 0
+        }
+        if first == "--version" { return await run(["version"], serve: serve) }
+        if first == "help" { return await run(Array(words.dropFirst()) + ["--help"], serve: serve) }
+        if words.count == 2, ["--help", "-h"].contains(words[1]), let list = Help.list(ofGroup: first) {
+            Output.write(list)
+            return 0
+        }
+        let matching = commands.filter { words.starts(with: $0.path) }.max { $0.path.count < $1.path.count }
+        guard let command = matching else { return unknown(words) }
+        let rest = Array(words.dropFirst(command.path.count))
+        if case .words(let run) = command.action { return await run(rest) }
+        if rest.prefix(while: { $0 != "--" }).contains(where: { $0 == "--help" || $0 == "-h" }) {
+            Output.write(Help.text(of: command))
+            return 0
+        }
+        return await perform(command, rest, serve)
+    }
+
+    private static func perform(_ command: CommandSpec, _ rest: [String], _ serve: Serve) async -> Int32 {
+        let name = "baton \(command.name)"
+        do {
+            let arguments = try Arguments(rest, command.options)
+            if case .parsed(let run) = command.action { return try await run(arguments) }
+            _ = try arguments.plain(0...0, "no arguments")
+            guard let path = arguments.text("config") else { throw UsageError("--config FILE is missing") }
+            return try await serve(path)
+        } catch let error as UsageError {
+            Output.error("\(name): \(error.text)\n  see: \(name) --help")
+            return 2
+        } catch let error as CommandFailure {
+            Output.error("\(name): \(error.text)")
+            return error.code
+        } catch {
+            Output.error("\(name): \(error)")
+            return 1
+        }
+    }
+
+    private static func unknown(_ words: [String]) -> Int32 {
+        // A first word such as `queue` without a subcommand lists its subcommands.
+        let group = commands.filter { $0.path.first == words.first }
+        guard group.isEmpty else {
+            if words.count > 1, !words[1].hasPrefix("-") {
+                let known = group.compactMap { $0.path.count > 1 ? $0.path[1] : nil }
+                let hint = nearest(words[1], of: known).map { "; did you mean \($0)?" } ?? ""
+                Output.error("baton \(words[0]): unknown command \(words[1])\(hint)")
+                return 2
+            }
+            Output.write(Help.list(of: group))
+            return words.contains("--help") || words.contains("-h") ? 0 : 2
+        }
+        let hint = nearest(words[0], of: commands.map { $0.path[0] }).map { "; did you mean \($0)?" } ?? ""
+        Output.error("baton: unknown command \(words[0])\(hint)\n  see: baton --help")
+        return 2
+    }
+}

@@ -1,0 +1,185 @@
+internal import AdminTypes
+internal import DNS
+internal import EventLoop
+internal import Primitives
+
+/// Checks that SPF (RFC 7208) authorizes every node and upstream, because after a takeover mail leaves from another
+/// node.
+extension DomainCheck {
+    /// A sending host, and the SPF term that would allow it.
+    private struct Need {
+        var who: String
+        var term: String
+        /// Samples of its addresses.
+        var addresses: [IPAddress]
+    }
+
+    /// The number of a provider's addresses that are tested.
+    private static let samples = 12
+
+    /// The SPF terms that large providers tell customers to include, by the suffix of their relay's host name.
+    private static let knownTerms = [
+        ("amazonaws.com", "include:amazonses.com"), ("sendgrid.net", "include:sendgrid.net"),
+        ("mailgun.org", "include:mailgun.org"), ("postmarkapp.com", "include:spf.mtasv.net"),
+        ("mailjet.com", "include:spf.mailjet.com"), ("mandrillapp.com", "include:spf.mandrillapp.com"),
+        ("brevo.com", "include:spf.brevo.com"), ("sendinblue.com", "include:spf.brevo.com"),
+        ("gmail.com", "include:_spf.google.com"), ("google.com", "include:_spf.google.com"),
+        ("office365.com", "include:spf.protection.outlook.com"), ("outlook.com", "include:spf.protection.outlook.com"),
+    ]
+
+    mutating func checkPolicy(of sender: String, _ upstreams: [SendingAnswer.Upstream]) async {
+        let records: [String]
+        do throws(DNSError) {
+            records = try await SenderPolicy.record(of: sender, lookUp)
+        } catch {
+            return addFinding(.fail, "spf", "\(error)")
+        }
+        var policy = SenderPolicy(lookUp)
+        var missing: [Need] = []
+        var allowed: [String] = []
+        var lookups = 0
+        for need in await needs(of: upstreams) {
+            var refusal: SenderPolicy.Verdict?
+            for address in need.addresses where refusal == nil {
+                let verdict = await policy.check(address, for: sender)
+                lookups = max(lookups, verdict.lookups)
+                if verdict.result == .permanentError || verdict.result == .temporaryError {
+                    return addFinding(
+                        .fail, "spf",
+                        "\(sender): receivers get an error (\(verdict.result.rawValue)): \(verdict.reason)")
+                }
+                if verdict.result != .pass { refusal = verdict }
+            }
+            if refusal == nil { allowed.append(need.who) } else { missing.append(need) }
+        }
+        if let everybody = IPAddress("192.0.2.1"), await policy.check(everybody, for: sender).result == .pass {
+            addFinding(
+                .fail, "spf", "\(sender) authorizes every host on the internet: end its record with ~all or -all")
+        }
+        if !missing.isEmpty {
+            let value = SPFText.adding(missing.map(\.term), to: records.first)
+            addFinding(
+                .fail, "spf",
+                "\(sender) does not authorize \(listed(missing.map(\.who))): receivers may reject mail sent from there. Publish:",
+                publish: .init(name: sender, value: value))
+        } else if !allowed.isEmpty {
+            let count = "\(lookups) of \(SenderPolicy.maximumLookups) lookups"
+            addFinding(
+                lookups > SenderPolicy.maximumLookups - 2 ? .warn : .pass, "spf",
+                "\(sender) authorizes \(listed(allowed)), using \(count)")
+        } else if records.isEmpty {
+            addFinding(
+                .fail, "spf",
+                "\(sender) has no SPF record: publish one with the terms that your upstreams require, ending in ~all")
+        }
+    }
+
+    private mutating func needs(of upstreams: [SendingAnswer.Upstream]) async -> [Need] {
+        var needs: [Need] = []
+        if upstreams.contains(where: \.addresses.isEmpty) {
+            for node in sending.nodes { needs += ownNeeds(of: node) }
+        }
+        for upstream in upstreams where !upstream.addresses.isEmpty {
+            let hosts = upstream.addresses.compactMap { SocketAddress.splitHostPort($0)?.host.lowercased() }
+            let terms = DomainCheck.spfTerms(of: upstream)
+            for term in terms {
+                let addresses = await samples(of: term)
+                if addresses.isEmpty {
+                    addFinding(.warn, "spf", "\(upstream.name): \(term) resolves to no address, so it was not checked")
+                } else {
+                    needs.append(Need(who: upstream.name, term: term, addresses: addresses))
+                }
+            }
+            if terms.isEmpty { needs += await guessedNeeds(of: upstream, hosts) }
+        }
+        return needs
+    }
+
+    /// The SPF terms that authorize a relay host; empty if they are unknown.
+    static func spfTerms(of upstream: SendingAnswer.Upstream) -> [String] {
+        let hosts = upstream.addresses.compactMap { SocketAddress.splitHostPort($0)?.host.lowercased() }
+        let known = knownTerms.first { known in hosts.contains { $0.hasSuffix(known.0) } }
+        return upstream.spf.isEmpty ? known.map { [$0.1] } ?? [] : upstream.spf
+    }
+
+    /// The SPF terms that a node needs in order to deliver directly to MX hosts.
+    private mutating func ownNeeds(of node: SendingAnswer.Node) -> [Need] {
+        let addresses = node.addresses.compactMap { IPAddress($0) }
+        let visible = addresses.filter { !$0.isPrivate }
+        if visible.isEmpty {
+            addFinding(
+                .warn, "spf",
+                "\(node.name) connects from \(addresses.first.map { "\($0)" } ?? "an unknown address"), which is not "
+                    + "public: set its node.publicAddresses to the addresses that receivers see")
+        }
+        return visible.map { Need(who: "\(node.name) (\($0))", term: SPFText.term(for: $0), addresses: [$0]) }
+    }
+
+    /// The SPF terms for a relay host of an unknown provider, assuming that it sends from the addresses that it listens on.
+    private mutating func guessedNeeds(of upstream: SendingAnswer.Upstream, _ hosts: [String]) async -> [Need] {
+        var addresses: [IPAddress] = []
+        for host in hosts {
+            if let address = IPAddress(host) {
+                addresses.append(address)
+            } else {
+                for type in [DNSRecordType.a, .aaaa] { addresses += (try? await lookUp(host, type))?.addresses ?? [] }
+            }
+        }
+        let visible = addresses.filter { !$0.isPrivate }
+        guard !visible.isEmpty else {
+            addFinding(
+                .warn, "spf",
+                "\(upstream.name): its public sending addresses are unknown: set spf for this upstream, such as "
+                    + "spf: [\"ip4:203.0.113.7\"]")
+            return []
+        }
+        return visible.map { Need(who: "\(upstream.name) (\($0))", term: SPFText.term(for: $0), addresses: [$0]) }
+    }
+
+    /// Returns sample addresses that an SPF term allows, one from each range.
+    private func samples(of term: String) async -> [IPAddress] {
+        guard let record = try? SPFRecord("v=spf1 \(term)") else { return [] }
+        var found: [IPAddress] = []
+        var rest = [record]
+        var lookups = 0
+        while let record = rest.popLast(), lookups < 2 * SenderPolicy.maximumLookups {
+            var domains = record.redirect.map { [$0] } ?? []
+            for term in record.terms where term.qualifier == .pass {
+                switch term.mechanism {
+                case .ip(let range): found.append(range.base)
+                case .include(let domain): domains.append(domain)
+                case .a(let host?, _, _):
+                    lookups += 1
+                    found += (try? await lookUp(host, .a))?.addresses ?? []
+                default: break
+                }
+            }
+            for domain in domains {
+                lookups += 1
+                let texts = (try? await SenderPolicy.record(of: domain, lookUp)) ?? []
+                rest += texts.compactMap { try? SPFRecord($0) }
+            }
+        }
+        let step = max(1, found.count / DomainCheck.samples)
+        return stride(from: 0, to: found.count, by: step).map { found[$0] }
+    }
+}
+
+enum SPFText {
+    static func term(for address: IPAddress) -> String {
+        if case .v4 = address { "ip4:\(address)" } else { "ip6:\(address)" }
+    }
+
+    /// Inserts terms before the record's `all` or `redirect=`. Without a record, it starts a new one.
+    static func adding(_ terms: [String], to record: String?) -> String {
+        var words = (record ?? "v=spf1 ~all").split(separator: " ").map(String.init)
+        let end = words.firstIndex { word in
+            let word = word.lowercased()
+            return word.hasSuffix("all") && word.count <= 4 || word.hasPrefix("redirect=")
+        }
+        var new: [String] = []
+        for term in terms where !new.contains(term) { new.append(term) }
+        words.insert(contentsOf: new, at: end ?? words.count)
+        return words.joined(separator: " ")
+    }
+}

@@ -1,0 +1,32 @@
+internal import AdminTypes
+
+
+/// The result of one check, printed with PASS, WARN or FAIL by `doctor` and `domain check`.
+struct Finding {
+    var result: ExaminationAnswer.Result
+    /// The columns that identify the check, such as its node and name.
+    var columns: [String]
+    var text: String
+    /// A line for the operator to copy, which is never wrapped.
+    var paste = ""
+
+    static func text(_ findings: [Finding]) -> String {
+        let widths = (findings.first?.columns.indices ?? 0..<0).map { column in
+            findings.map(\.columns[column].count).max() ?? 0
+        }
+        var text = ""
+        for finding in findings {
+            let columns = zip(finding.columns, widths).map { $0 + String(repeating: " ", count: $1 - $0.count + 2) }
+            let lead = "  " + columns.joined()
+            let indent = String(repeating: " ", count: 4 + lead.count)
+            let tone: Output.Tone = finding.result == .pass ? .good : finding.result == .warn ? .warning : .bad
+            text += Output.tinted(finding.result.rawValue.uppercased(), tone) + lead
+            text += folded(finding.text, TextTable.width - indent.count).joined(separator: "\n" + indent) + "\n"
+            if !finding.paste.isEmpty { text += "\n  \(finding.paste)\n\n" }
+        }
+        let failed = findings.count { $0.result == .fail }
+        let warned = findings.count { $0.result == .warn }
+        let count = counted(findings.count, "check")
+        return text + "\(count): \(failed == 0 ? "none failed" : "\(failed) failed"), \(counted(warned, "warning"))\n"
+    }
+}

@@ -1,0 +1,96 @@
+internal import AdminTypes
+internal import Backup
+internal import FoundationEssentials
+internal import Glibc
+internal import Platform
+internal import QueueControl
+internal import Relay
+
+let importCommand = CommandSpec(
+    ["journal", "import"], "queues the output of journal export or queue export", arguments: "DIR",
+    options: AdminClient.options, examples: ["baton journal import /tmp/rescued"], run: importMessages)
+
+private struct ImportFigures: Codable {
+    var directory: String
+    var queued = 0
+    var held = 0
+    var repeated = 0
+    var failed = 0
+}
+
+private func importMessages(_ arguments: Arguments) async throws -> Int32 {
+    let directory = try arguments.plain(1...1, "one directory with exported messages")[0]
+    let client = try AdminClient(arguments)
+    let names: [String]
+    do throws(FileError) {
+        names = try directoryEntries(directory).filter { $0.hasSuffix(".json") }.sorted()
+    } catch {
+        throw CommandFailure(error.description)
+    }
+    guard !names.isEmpty else {
+        throw CommandFailure(
+            "\(directory) contains no ID.json files; give a directory written by baton journal export or baton queue export"
+        )
+    }
+    var figures = ImportFigures(directory: directory)
+    var hasWarned = false
+    for name in names {
+        do {
+            let path = "\(directory)/\(name)"
+            guard let request = try importRequest(path) else { continue }
+            if request.stored == nil, !exchange(&hasWarned, with: true) {
+                Output.error(
+                    "warning: \(name) has no \"stored\" key; such mail loses its list, tags and options, "
+                        + "so unsubscribes do not apply to it")
+            }
+            let answer: ImportAnswer = try client.post("/api/v1/queue/import", request)
+            if answer.repeated == true {
+                figures.repeated += 1
+            } else if request.hold == nil {
+                figures.queued += 1
+            } else {
+                figures.held += 1
+            }
+        } catch let failure as CommandFailure where failure.code != 3 {
+            Output.error("\(name): \(failure.text)")
+            figures.failed += 1
+        }
+    }
+    try arguments.output(figures) {
+        let held = figures.held > 0 ? ", \(grouped(figures.held)) held: baton queue list --state held" : ""
+        let repeated = figures.repeated > 0 ? ", \(grouped(figures.repeated)) skipped as already imported" : ""
+        let failed = figures.failed > 0 ? ", \(grouped(figures.failed)) failed" : ""
+        Output.line("\(counted(figures.queued, "message")) queued\(repeated)\(held)\(failed)")
+    }
+    return figures.failed == 0 ? 0 : 1
+}
+
+/// Nil for a message with no pending recipients.
+private func importRequest(_ path: String) throws -> ImportRequest? {
+    let file: ExportedMessage
+    do {
+        file = try JSONDecoder().decode(ExportedMessage.self, from: Data(try FileContent.require(path)))
+    } catch DecodingError.typeMismatch(_, let context) where !context.codingPath.isEmpty {
+        let key = context.codingPath.map(\.stringValue).joined(separator: ".")
+        throw CommandFailure("not a message exported by baton: \(key): \(context.debugDescription)")
+    } catch is DecodingError {
+        throw CommandFailure("not a message exported by baton")
+    }
+    let message = file.message
+    let finished: Set = ["delivered", "failed", "cancelled", "expired"]
+    let recipients = message.recipients.filter { !finished.contains($0.state) }
+    guard !recipients.isEmpty else { return nil }
+    let content = try FileContent.require(path.dropLast(".json".count) + ".eml")
+    var request = ImportRequest(
+        id: message.id, sender: message.sender, recipients: recipients.map(\.address),
+        content: Data(FileContent.withCRLF(content)))
+    (request.user, request.stored) = (message.user, file.stored)
+    if message.uncertain {
+        request.hold = "it may have been delivered before it was imported"
+    } else if recipients.contains(where: { $0.state == "held" }) {
+        request.hold = "it was held when it was exported"
+    } else if message.state == "scheduled", file.stored?.sendAt ?? 0 <= 0 {
+        request.hold = "it was scheduled, but the export lacks its send time"
+    }
+    return request
+}

@@ -1,0 +1,117 @@
+internal import AdminTypes
+internal import Primitives
+internal import QueueControl
+
+let quarantineCommands = [
+    CommandSpec(
+        ["quarantine", "list"], "lists recorded crashes, and the items that caused them",
+        options: AdminClient.options, examples: ["baton quarantine list"], run: list),
+    CommandSpec(
+        ["quarantine", "show"], "shows a quarantined item and its crash records", arguments: "ID",
+        options: AdminClient.options, examples: ["baton quarantine show 01JD3X"], run: show),
+    CommandSpec(
+        ["quarantine", "export"], "writes a quarantined item and its crash records to files", arguments: "ID DIR",
+        options: AdminClient.options, examples: ["baton quarantine export 01JD3X /tmp/bug-report"], run: export),
+    CommandSpec(
+        ["quarantine", "release"], "lets a quarantined item continue", arguments: "ID",
+        options: AdminClient.options, examples: ["baton quarantine release 01JD3X"]
+    ) { try decide("release", $0) },
+    CommandSpec(
+        ["quarantine", "cancel"], "cancels a quarantined item", arguments: "ID",
+        options: AdminClient.options, examples: ["baton quarantine cancel 01JD3X"]
+    ) { try decide("cancel", $0) },
+]
+
+private func route(of id: String) throws(UsageError) -> String {
+    guard ULID.range(prefix: id) != nil, !id.isEmpty else {
+        throw UsageError("expected an id from baton quarantine list, got \"\(id.prefix(100))\"")
+    }
+    return "/api/v1/quarantine/\(id)"
+}
+
+private func list(_ arguments: Arguments) async throws -> Int32 {
+    _ = try arguments.plain(0...0, "no arguments")
+    return try AdminClient(arguments).show("/api/v1/quarantine", arguments) { (answer: QuarantineAnswer) in
+        var table = TextTable(["ID", "KIND", "CRASHED", "NODES", "STATE"].map { ($0, .left) })
+        for item in answer.items {
+            table.add([
+                item.id, item.kind, item.crashes.first.map { "\($0.at.prefix(16))Z" } ?? "",
+                item.crashes.map(\.node).joined(separator: ","), item.state,
+            ])
+        }
+        (answer.items.isEmpty ? ["nothing is quarantined"] : table.lines).forEach(Output.line)
+    }
+}
+
+private func show(_ arguments: Arguments) async throws -> Int32 {
+    let path = try route(of: arguments.plain(1...1, "one id")[0])
+    return try AdminClient(arguments).show(path, arguments) { (item: QuarantineAnswer.Item) in
+        let name = item.kind == "none" ? "crash" : item.kind
+        var lines = ["\(name) \(item.id)\(item.client.map { " from \($0)" } ?? ""): \(item.state)"]
+        for crash in item.crashes {
+            lines += [
+                "",
+                "\(crash.node) (\(crash.version)) crashed at \(crash.at) with \(crash.signal) in the thread \(crash.thread)"
+                    + (crash.stage.map { ", stage \($0)" } ?? ""),
+                "  " + crash.stack.joined(separator: " "),
+            ]
+        }
+        if let command = ["message": "trace", "broadcast": "broadcast show"][item.kind] {
+            lines += ["", "details: baton \(command) \(item.id)"]
+        }
+        lines.forEach(Output.line)
+    }
+}
+
+private func decide(_ verb: String, _ arguments: Arguments) throws -> Int32 {
+    let path = try route(of: arguments.plain(1...1, "one id")[0]) + "/" + verb
+    return try AdminClient(arguments).perform(path, ["by": invoker], arguments)
+}
+
+private func export(_ arguments: Arguments) async throws -> Int32 {
+    struct Answer: Codable {
+        var directory: String
+        var files: [String]
+    }
+    let words = try arguments.plain(2...2, "an id and an output directory")
+    let client = try AdminClient(arguments)
+    let record = try client.ask("GET", route(of: words[0]))
+    let item: QuarantineAnswer.Item = try client.decode(record)
+    let writer = try ExportWriter(words[1])
+    var answer = Answer(directory: words[1], files: ["\(item.id).crash.json"])
+    if item.kind == "broadcast" {
+        answer.files.append("\(item.id).broadcast.json")
+        try writer.put(answer.files[1], client.ask("GET", "/api/v1/broadcasts/\(item.id)"))
+    } else if item.kind == "message" {
+        let queued: QueueListAnswer = try client.get("/api/v1/queue?id=\(item.id)")
+        for message in queued.messages {
+            try writer.write(message, from: client)
+            answer.files += ["\(item.id).eml", "\(item.id).json"]
+        }
+        if queued.messages.isEmpty { Output.error("the message is no longer queued, so its content is not exported") }
+    }
+    try writer.put(answer.files[0], record)
+    try arguments.output(answer) {
+        Output.line("written to \(answer.directory): \(answer.files.joined(separator: ", "))")
+    }
+    return 0
+}
+
+extension AdminClient {
+    /// Prints how to release a message or broadcast, if it is quarantined.
+    func noteQuarantine(of id: String) {
+        // The route returns 404 if the item is not quarantined, or if the node's release has no quarantine.
+        guard let item: QuarantineAnswer.Item = try? get("/api/v1/quarantine/\(encoded(id))"), !item.cancelled else {
+            return
+        }
+        Output.line("\nquarantined after a crash; see: baton quarantine show \(item.id)")
+        Output.line("to release it, run: baton quarantine release \(item.id)")
+    }
+}
+
+extension QuarantineAnswer.Item {
+    fileprivate var state: String {
+        if cancelled { return "cancelled" }
+        return until.map { "until \($0.prefix(16))Z" } ?? "until released"
+    }
+}

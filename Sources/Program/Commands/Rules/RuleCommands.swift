@@ -1,0 +1,251 @@
+internal import AdminTypes
+internal import FoundationEssentials
+internal import Glibc
+internal import NodeServices
+internal import Primitives
+internal import QueueControl
+
+private let subjects = [
+    OptionSpec("user", "NAME", "mail submitted by this user"),
+    OptionSpec("from", "SENDER", "mail from an address, a domain, or '<>' for bounces"),
+    OptionSpec("to-domain", "DOMAIN", "mail to a domain"),
+    OptionSpec("client", "ADDRESS", "with --at: mail submitted from this IP address without a login"),
+    OptionSpec("at", "PROVIDER", "with --user or --client: only mail to this mailbox provider or domain"),
+]
+
+let ruleOptions = [
+    OptionSpec("to-domain", "DOMAIN", "applies to all current and future mail to this domain"),
+    OptionSpec("until", "7d", "when the --to-domain rule expires: 7d, a date, or 2026-12-01T12:00Z"),
+]
+
+let ruleCommands = [
+    CommandSpec(
+        ["queue", "suspend"], "rejects or holds new mail, such as from a compromised account",
+        options: subjects + [
+            OptionSpec("reject", nil, "rejects the mail (default); the reply is 550, or 450 with --until"),
+            OptionSpec("hold", nil, "accepts the mail and holds it for an operator"),
+            OptionSpec("until", "7d", "when the rule expires: a duration, a date, or 2026-12-01T12:00Z"),
+            OptionSpec("reason", "TEXT", "required: a reason, shown in baton status and the log but not to clients"),
+            OptionSpec("list", nil, "lists all rules (the default without options)"),
+            OptionSpec("dry-run", nil, "shows what would be done, and changes nothing"),
+            OptionSpec("yes", nil, "skips the confirmation"),
+        ] + AdminClient.options,
+        examples: [
+            "baton queue suspend --user shop --reason 'stolen password'",
+            "baton queue suspend --from ann@example.com --hold --until 2d --reason 'look at it first'",
+        ], run: suspend),
+    CommandSpec(
+        ["queue", "resume"], "ends a suspension", options: subjects + AdminClient.options,
+        examples: ["baton queue resume --user shop"], run: resume),
+]
+
+/// The operator who runs the command, for the log.
+let invoker = Output.environment("SUDO_USER") ?? Output.environment("USER") ?? "admin"
+
+private func subject(_ arguments: Arguments, action: String) throws -> RuleRequest? {
+    let names = [("user", "user"), ("client", "client"), ("from", "from"), ("to-domain", "toDomain")]
+    let given = names.compactMap { option, mail in
+        arguments.text(option).map { RuleRequest(mail: mail, value: $0, action: action) }
+    }
+    guard given.count <= 1 else { throw UsageError("give only one of --user, --client, --from and --to-domain") }
+    guard var rule = given.first else {
+        if arguments.has("at") { throw UsageError("--at requires --user or --client") }
+        return nil
+    }
+    rule.provider = arguments.text("at")
+    let takesProvider = rule.mail == "user" || rule.mail == "client"
+    if rule.provider != nil, !takesProvider { throw UsageError("--at requires --user or --client") }
+    if rule.provider == nil, rule.mail == "client" { throw UsageError("--client requires --at PROVIDER") }
+    return rule
+}
+
+/// The filter for queued messages that the rule matches.
+private func filter(_ rule: RuleRequest) -> ActionRequest.Filter {
+    var filter = ActionRequest.Filter()
+    filter.provider = rule.provider
+    let value = rule.value
+    switch rule.mail {
+    case "user": filter.user = value
+    case "client": filter.client = value
+    case "from": filter.from = value.contains(bytes: "@") || value == "<>" ? value : "@" + value
+    default: filter.to = value.hasPrefix(bytes: "@") ? value : "@" + value
+    }
+    return filter
+}
+
+private func suspend(_ arguments: Arguments) async throws -> Int32 {
+    _ = try arguments.plain(0...0, "options only")
+    let client = try AdminClient(arguments)
+    let action = arguments.has("hold") ? "hold" : "reject"
+    guard var rule = try subject(arguments, action: action), !arguments.has("list") else {
+        for option in ["reject", "hold", "until", "reason"] where arguments.has(option) {
+            throw UsageError("--\(option) requires --user, --from or --to-domain")
+        }
+        return try client.show("/api/v1/rules", arguments) { Output.write(RuleText.list($0)) }
+    }
+    guard !arguments.has("hold") || !arguments.has("reject") else {
+        throw UsageError("--hold cannot be combined with --reject")
+    }
+    guard let reason = arguments.text("reason"), !reason.isEmpty else {
+        throw UsageError("--reason is missing: say why the mail is suspended")
+    }
+    rule.until = arguments.text("until")
+    rule.reason = reason
+    return try set(rule, "suspend", client, arguments, note: "are not affected")
+}
+
+private func resume(_ arguments: Arguments) async throws -> Int32 {
+    _ = try arguments.plain(0...0, "options only")
+    guard let rule = try subject(arguments, action: "reject") else {
+        throw UsageError("expected --user, --from or --to-domain")
+    }
+    return try remove(rule, try AdminClient(arguments), arguments)
+}
+
+/// Handles `queue release --user shop --at google`: removes the rule that holds this sender's mail to the provider, and
+/// releases the mail. Returns nil if there is no such rule.
+func releaseSender(_ arguments: Arguments) throws -> Int32? {
+    // With a further filter the command selects messages, and the rule stays.
+    let filters = ["to", "from", "message-id", "upstream", "older-than", "uncertain"]
+    guard arguments.plain.isEmpty, !filters.contains(where: arguments.has), let provider = arguments.text("at"),
+        let (mail, value) = ["user", "client"].compactMap({ mail in arguments.text(mail).map { (mail, $0) } }).first
+    else { return nil }
+    let client = try AdminClient(arguments)
+    let answer: RulesAnswer = try client.get("/api/v1/rules")
+    guard answer.rules.contains(where: { $0.mail == mail && $0.value == value && $0.provider == provider }) else {
+        return nil
+    }
+    var rule = RuleRequest(mail: mail, value: value, action: "hold")
+    rule.provider = provider
+    rule.reason = arguments.text("reason") ?? ""
+    return try release(rule, client, arguments)
+}
+
+/// Handles `queue hold|release|redirect --to-domain`: changes the rule, and applies it to queued mail. Returns nil
+/// without that option.
+func actOnDestination(_ verb: String, _ arguments: Arguments) throws -> Int32? {
+    guard let domain = arguments.text("to-domain") else {
+        if arguments.has("until") { throw UsageError("--until requires --to-domain") }
+        if arguments.has("off") { throw UsageError("--off requires --to-domain") }
+        return nil
+    }
+    var others = ["to", "from", "user", "client", "at", "message-id", "state", "older-than", "uncertain", "all"]
+    if verb != "redirect" { others.append("upstream") }
+    if let other = others.first(where: { arguments.has($0) }) ?? arguments.plain.first {
+        throw UsageError("--to-domain cannot be combined with \(other)")
+    }
+    let client = try AdminClient(arguments)
+    var rule = RuleRequest(mail: "toDomain", value: domain, action: verb == "release" ? "hold" : verb)
+    rule.until = arguments.text("until")
+    rule.reason = arguments.text("reason") ?? ""
+    switch verb {
+    case "hold": return try set(rule, "hold", client, arguments, note: "will be held by their next delivery attempt")
+    case "redirect":
+        guard !arguments.has("off") else { return try remove(rule, client, arguments) }
+        guard let upstream = arguments.text("upstream") else {
+            throw UsageError("expected --upstream NAME, or --off to remove the redirect")
+        }
+        rule.upstream = upstream
+        return try set(rule, "redirect", client, arguments, note: "will be redirected from their next attempt on")
+    case "release": return try release(rule, client, arguments)
+    default: return nil
+    }
+}
+
+/// Removes a rule and releases what it held.
+private func release(_ rule: RuleRequest, _ client: AdminClient, _ arguments: Arguments) throws -> Int32 {
+    var action = ActionRequest(verb: "release")
+    action.filter = filter(rule)
+    action.filter?.state = "held"
+    action.by = invoker
+    action.reason = rule.reason
+    guard try confirmChange("release", action, client, arguments, note: "will be released") else {
+        return arguments.has("dry-run") ? 0 : 1
+    }
+    // Do a dry run first, so that a node that cannot release the mail fails before the rule is removed.
+    var preview = action
+    preview.dryRun = true
+    _ = try client.perform(preview)
+    // Remove the rule first. Otherwise a message that arrives between the two steps would be held and never released.
+    var removal = rule
+    removal.by = invoker
+    let removed: DoneAnswer = try client.post("/api/v1/rules/remove", removal)
+    let answer = try client.perform(action)
+    try arguments.output(answer) {
+        Output.line(removed.text)
+        if answer.matched > 0 { Output.write(QueueText.outcomes(answer)) }
+    }
+    return answer.outcomes.keys.allSatisfy { $0 == "done" } ? 0 : 1
+}
+
+private func set(
+    _ rule: RuleRequest, _ verb: String, _ client: AdminClient, _ arguments: Arguments, note: String
+) throws -> Int32 {
+    var queued = ActionRequest(verb: "retry")
+    queued.filter = filter(rule)
+    guard try confirmChange(verb, queued, client, arguments, note: note) else {
+        return arguments.has("dry-run") ? 0 : 1
+    }
+    var rule = rule
+    rule.by = invoker
+    _ = try client.perform("/api/v1/rules", rule, arguments)
+    return 0
+}
+
+private func remove(_ rule: RuleRequest, _ client: AdminClient, _ arguments: Arguments) throws -> Int32 {
+    if arguments.has("dry-run") {
+        var queued = ActionRequest(verb: "retry")
+        queued.filter = filter(rule)
+        _ = try confirmChange("remove", queued, client, arguments, note: "would use their route again")
+        return 0
+    }
+    var rule = rule
+    rule.by = invoker
+    _ = try client.perform("/api/v1/rules/remove", rule, arguments)
+    return 0
+}
+
+/// Prints the count and three samples of the affected messages, and asks for confirmation.
+private func confirmChange(
+    _ verb: String, _ queued: ActionRequest, _ client: AdminClient, _ arguments: Arguments, note: String
+) throws -> Bool {
+    if arguments.has("yes"), !arguments.has("dry-run") { return true }
+    if !arguments.has("dry-run") { try requireTerminal() }
+    var question = queued
+    question.dryRun = true
+    let answer = try client.perform(question)
+    if arguments.has("dry-run"), arguments.has("json") {
+        Output.write(try JSONText.bytes(answer))
+        return false
+    }
+    let text = RuleText.queued(answer, note)
+    if arguments.has("dry-run") {
+        Output.write(text)
+        return false
+    }
+    Output.error(text + "")
+    return Output.confirmChange("\(verb)?")
+}
+
+enum RuleText {
+    static func list(_ answer: RulesAnswer) -> String {
+        guard !answer.rules.isEmpty else { return "no mail is suspended, held or redirected\n" }
+        var table = TextTable([
+            ("MAIL", .left), ("ACTION", .left), ("SINCE", .left), ("UNTIL", .left), ("BY", .left), ("REASON", .left),
+        ])
+        for rule in answer.rules {
+            table.add([
+                rule.subject.replacing("mail ", with: "", maxReplacements: 1),
+                rule.action + (rule.upstream.map { " to \($0)" } ?? ""), "\(rule.at.prefix(16))Z",
+                rule.until.map { "\($0.prefix(16))Z" } ?? "-", rule.by, rule.reason.isEmpty ? "-" : rule.reason,
+            ])
+        }
+        return table.text
+    }
+
+    static func queued(_ answer: ActionAnswer, _ note: String) -> String {
+        guard answer.matched > 0 else { return "queued now: no message\n" }
+        let samples = QueueText.selection(answer).split(separator: "\n").dropFirst().map { "\($0)\n" }.joined()
+        return "queued now: \(counted(answer.matched, "message")), which \(note), such as\n" + samples
+    }
+}

@@ -1,0 +1,92 @@
+internal import AdminTypes
+internal import Cluster
+internal import ClusterStatus
+internal import Configuration
+internal import Glibc
+internal import Relay
+
+let upgradeCommands = [
+    CommandSpec(
+        ["upgrade"], "checks whether a node can be upgraded to this binary now",
+        options: [OptionSpec("check", nil, "required; the command only checks, and installs nothing")]
+            + AdminClient.options,
+        examples: ["./baton upgrade --check"], run: upgrade)
+]
+
+struct UpgradeAnswer: Codable, Equatable {
+    struct Line: Codable, Equatable {
+        var check: String
+        var result: ExaminationAnswer.Result
+        var text: String
+    }
+
+    var lines: [Line] = []
+
+    mutating func addFinding(_ check: String, _ result: ExaminationAnswer.Result, _ text: String) {
+        lines.append(Line(check: check, result: result, text: text))
+    }
+
+    mutating func examine(_ path: String, _ reading: Configuration.Reading) {
+        for error in reading.errors { addFinding("configuration", .fail, "\(path): \(error)") }
+        for warning in reading.warnings { addFinding("configuration", .warn, "\(path): \(warning)") }
+        if reading.errors.isEmpty, reading.warnings.isEmpty {
+            addFinding("configuration", .pass, "\(path) is valid for this version")
+        }
+    }
+
+    mutating func examine(_ status: StatusAnswer, readable: ClosedRange<UInt32>, version: String) {
+        let old = status.nodes.filter { $0.version != version }.map { "\($0.name) (\($0.version ?? "unknown"))" }
+        addFinding(
+            "version", .pass,
+            old.isEmpty ? "all nodes run \(version)" : "\(version) would replace the version on \(listed(old))")
+        let others = status.nodes.filter { node in
+            // Skip a node that announces no protocols: it is down, or is the cluster's only node.
+            VersionGate.announced(node.protocols).map { !$0.overlaps(readable) || $0.lowerBound > readable.upperBound }
+                ?? false
+        }
+        if others.isEmpty {
+            addFinding("protocol", .pass, "this version can communicate with every node and read their data")
+        } else {
+            let names = listed(others.map { "\($0.name) (\($0.protocols))" })
+            addFinding(
+                "protocol", .fail,
+                "this version supports protocols \(readable.lowerBound)-\(readable.upperBound) and cannot communicate with \(names); upgrade to an intermediate version first"
+            )
+        }
+        if status.nodes.count == 1 {
+            addFinding("copies", .warn, "this is a single node: clients get 421 while it restarts, and try again later")
+        } else if let missing = WaitGoal.canLoseOne.missing(status) {
+            addFinding("copies", .fail, "\(missing); first run: baton wait --for can-lose-one")
+        } else {
+            addFinding("copies", .pass, "any one node can be stopped; begin with baton drain, as upgrades.md describes")
+        }
+    }
+}
+
+private func upgrade(_ arguments: Arguments) async throws -> Int32 {
+    _ = try arguments.plain(0...0, "no arguments")
+    guard arguments.has("check") else {
+        throw UsageError(
+            "--check is missing: this command only checks; install with the package manager (apt install ./baton_….deb)"
+        )
+    }
+    var answer = UpgradeAnswer()
+    let usual = "/etc/baton/baton.json5"
+    let isElsewhere = ["data", "socket", "node"].contains(where: arguments.has)
+    let path = arguments.text("config") ?? (!isElsewhere && access(usual, F_OK) == 0 ? usual : nil)
+    var client: AdminClient?
+    if let path {
+        let reading = try ServiceCheck.load(path)
+        answer.examine(path, reading)
+        client = reading.configuration.map { AdminClient(.unix($0.adminSocketPath)) }
+    }
+    if isElsewhere || path == nil { client = try AdminClient(arguments) }
+    if let client {
+        answer.examine(
+            try client.get("/api/v1/status"), readable: VersionGate.readable, version: BatonVersion.current)
+    }
+    try arguments.output(answer) {
+        Output.write(Finding.text(answer.lines.map { Finding(result: $0.result, columns: [$0.check], text: $0.text) }))
+    }
+    return answer.lines.contains { $0.result == .fail } ? 1 : 0
+}

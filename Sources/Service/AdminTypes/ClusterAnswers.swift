@@ -1,0 +1,122 @@
+package import ClusterStatus
+package import Node
+
+/// `GET /api/v1/nodes`.
+package struct NodesAnswer: Codable, Hashable, Sendable {
+    package var time: String
+    package var from: String
+    package var nodes: [StatusAnswer.NodeAnswer]
+    package var silent: [String]
+}
+
+extension NodesAnswer {
+    package init(_ status: StatusAnswer) {
+        self.init(time: status.time, from: status.from, nodes: status.nodes, silent: status.silent)
+    }
+}
+
+/// `GET /api/v1/leases`: the owner of each journal.
+package struct LeasesAnswer: Codable, Hashable, Sendable {
+    package struct Lease: Codable, Hashable, Sendable {
+        package var journal: String
+        package var epoch: UInt64
+        /// Nil while it has no owner.
+        package var owner: String?
+        package var state: String
+        /// The time left on the lease; nil if it never ends (a journal with one copy), or the owner did not respond.
+        package var leaseSeconds: Double?
+        package var members: [String]
+        package var unfinished: Int
+    }
+
+    package var time: String
+    package var from: String
+    package var leases: [Lease]
+    package var silent: [String]
+}
+
+extension LeasesAnswer {
+    package init(_ status: StatusAnswer) {
+        let leases = status.journals.map { journal in
+            Lease(
+                journal: journal.id, epoch: journal.epoch, owner: journal.owner, state: journal.state,
+                leaseSeconds: ["open", "sealed"].contains(journal.state) ? journal.leaseSeconds : nil,
+                members: journal.copies.map(\.node), unfinished: journal.unfinished)
+        }
+        self.init(time: status.time, from: status.from, leases: leases, silent: status.silent)
+    }
+}
+
+/// `GET /api/v1/journals`: the copies of each journal, and their progress.
+package struct JournalsAnswer: Codable, Hashable, Sendable {
+    package var time: String
+    package var from: String
+    /// The number of copies of a new journal.
+    package var wanted: Int
+    package var journals: [StatusAnswer.JournalAnswer]
+    package var silent: [String]
+}
+
+extension JournalsAnswer {
+    package init(_ status: StatusAnswer) {
+        self.init(
+            time: status.time, from: status.from, wanted: status.copies.wanted, journals: status.journals,
+            silent: status.silent)
+    }
+}
+
+/// `GET /api/v1/upstreams`.
+package struct UpstreamsAnswer: Codable, Hashable, Sendable {
+    package var upstreams: [UpstreamStatus]
+    package var silent: [String]
+
+    package init(upstreams: [UpstreamStatus], silent: [String]) { (self.upstreams, self.silent) = (upstreams, silent) }
+}
+
+/// `GET /api/v1/events`: what happened to nodes, journals and upstreams, each as one node saw it.
+package struct EventsAnswer: Codable, Hashable, Sendable {
+    package struct Event: Codable, Hashable, Sendable {
+        /// Counts the reporting node's events, and restarts with its process.
+        package var sequence: UInt64
+        package var time: String
+        package var node: String
+        /// Stable: `takeover`, `peer-down`, `upstream-down`, …
+        package var name: String
+        package var text: String
+
+        package init(sequence: UInt64, time: String, node: String, name: String, text: String) {
+            (self.sequence, self.time, self.node, self.name, self.text) = (sequence, time, node, name, text)
+        }
+    }
+
+    package var events: [Event]
+    /// The `after` of the next request.
+    package var cursor: String
+    package var silent: [String]
+
+    package init(events: [Event], cursor: String, silent: [String]) {
+        (self.events, self.cursor, self.silent) = (events, cursor, silent)
+    }
+}
+
+/// `GET /api/v1/examination`, what `baton doctor` prints.
+package struct ExaminationAnswer: Codable, Hashable, Sendable {
+    package enum Result: String, Codable, Sendable { case pass, warn, fail }
+
+    package struct Line: Codable, Hashable, Sendable {
+        package var node: String
+        package var result: Result
+        /// `sync`, `space`, `files`, `clock`, `peer`, `upstream`, `name`, …
+        package var check: String
+        package var text: String
+
+        package init(_ node: String, _ result: Result, _ check: String, _ text: String) {
+            (self.node, self.result, self.check, self.text) = (node, result, check, text)
+        }
+    }
+
+    package var lines: [Line]
+    package var silent: [String]
+
+    package init(lines: [Line], silent: [String]) { (self.lines, self.silent) = (lines, silent) }
+}

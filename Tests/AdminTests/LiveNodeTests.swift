@@ -1,5 +1,6 @@
 import EventLoop
 import Foundation
+import Node
 import Relay
 import Testing
 
@@ -150,6 +151,21 @@ struct LiveNodeTests {
             #expect(await ask("/api/v1/upstreams/nobody").1.contains("\"state\":\"disabled\""))
             #expect(await ask("/api/v1/upstreams/moon/disable", "").0 == 404)
             #expect(await ask("/metrics").1.contains("baton_messages_accepted_total 1\n"))
+        }
+    }
+
+    @Test("a suppression that is written as a cluster record just after the move to the store is listed at once")
+    func lateSuppression() async throws {
+        try await withNode { runner, _, _ in
+            let features = Features(runner.handle)
+            while await runner.handle.suppressionStore() == nil { await Task.yield() }
+            let entry = Suppression(
+                address: "ann@example.net", cause: .hand, reason: "", by: "test", upstream: "", at: Clock.wall(),
+                until: nil)
+            #expect(await features.services.records.write([entry.write], by: "test") == .done)
+            let answer = await AdminAPI(features, scope: .local).answer(
+                HTTPRequest(method: "GET", path: "/api/v1/suppressions"))
+            #expect(String(decoding: answer.body, as: UTF8.self).contains("\"matched\":1"))
         }
     }
 }

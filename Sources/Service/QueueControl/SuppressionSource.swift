@@ -13,7 +13,12 @@ package enum SuppressionSource {
     package init(_ services: NodeServices) async {
         // Read the records before asking for the store, because they disappear once the store is open.
         let records = await services.records.records(prefix: Suppression.prefix)
-        self = await services.state.suppressionStore().map { .store($0) } ?? .records(records, services.records)
+        guard let store = await services.state.suppressionStore() else {
+            self = .records(records, services.records)
+            return
+        }
+        await store.includeLateRecords()
+        self = .store(store)
     }
 
     /// The entries in force among these keys.

@@ -85,13 +85,27 @@ package final class SuppressionStore: @unchecked Sendable {
         let host = host
         let records = host.borrow { $0.suppressionRecords() }
         guard !records.isEmpty else { return moveRecords(after: StoreHost.tickInterval) }
+        merge(records) { [self] in
+            guard moveFailure == nil else { return moveRecords(after: SuppressionStore.retry) }
+            loop.spawnLocal { await self.drop(records, in: host) }
+        }
+    }
+
+    /// Copies the records that have arrived since the last pass, so that the reads which follow see them.
+    package func includeLateRecords() async {
+        await loop.perform { [self] in
+            let records = host.borrow { $0.suppressionRecords() }
+            if !records.isEmpty { merge(records) {} }
+        }
+    }
+
+    private func merge(_ records: [ClusterRecord], then next: @escaping @Sendable () -> Void) {
         store.merge {
             records.map { StoreEntry($0.key, $0.value, $0.expiry, time: $0.version.wall) }
         } done: { [self] failure in
             loop.post { [self] _ in
                 moveFailure = failure
-                guard failure == nil else { return moveRecords(after: SuppressionStore.retry) }
-                loop.spawnLocal { await self.drop(records, in: host) }
+                next()
             }
         }
     }

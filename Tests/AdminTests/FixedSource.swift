@@ -74,6 +74,7 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
     func feedback(on id: MessageID) async -> [FeedbackRecord] { [] }
 
     func time() async -> WallTime { state.withLock { $0.status.time } }
+    func systemTime() async -> WallTime { await time() }
 
     func facts() async -> NodeFacts { state.withLock { $0.facts } }
 

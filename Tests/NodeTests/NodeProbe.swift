@@ -312,13 +312,16 @@ final class NodeProbe {
 
     // MARK: Restart
 
-    /// Another process on what the disk has: with everything that was written, or with what was synced only.
+    /// Another process on what the disk has: with everything that was written, or with what was synced only. With
+    /// `clockError`, its wall clock is wrong by that much, and the time is not agreed yet.
     func restarted(
         losingUnsynced: Bool = false, after pause: Duration = .seconds(1), isFull: Bool = false,
-        answers: DiskAnswers = .atOnce, change: (inout NodeConfiguration) -> Void = { _ in },
+        answers: DiskAnswers = .atOnce, clockError: Duration? = nil,
+        change: (inout NodeConfiguration) -> Void = { _ in },
         damage: (inout [JournalID: [UInt8]]) -> Void = { _ in }
     ) throws -> NodeProbe {
-        let next = NodeProbe(configuration, now: now, pause, change)
+        let next = NodeProbe(
+            configuration, now: Now(instant: now.instant, wall: now.wall + (clockError ?? .zero)), pause, change)
         next.isFull = isFull
         next.diskAnswers = answers
         next.files = files
@@ -345,6 +348,7 @@ final class NodeProbe {
                 next.files[journal] = Array(bytes.prefix(Int(end)))
             }
         }
+        if clockError != nil { next.feed(.timeAgreed(false)) }
         next.started()
         // What was due is due at once.
         if answers == .atOnce { next.advance(.zero) }

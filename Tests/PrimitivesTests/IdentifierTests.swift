@@ -63,7 +63,7 @@ struct IdentifierTests {
         #expect(ULID.range(prefix: String(repeating: "0", count: 27)) == nil)
     }
 
-    @Test("generated ids only increase, whatever the wall clock does")
+    @Test("generated ids only increase while the wall clock goes back by less than a minute")
     func generator() {
         var generator = ULIDGenerator(seed: 7)
         var random = SeededRandom(seed: 8)
@@ -72,7 +72,7 @@ struct IdentifierTests {
         for _ in 0..<5000 {
             switch Int.random(in: 0..<10, using: &random) {
             case 0: wall = wall + .milliseconds(1)
-            case 1: wall = WallTime(milliseconds: Int64.random(in: -1000...2_000_000_000_000, using: &random))
+            case 1: wall = WallTime(milliseconds: 1_700_000_000_000 + Int64.random(in: 0...50_000, using: &random))
             case 2: generator.raise(to: ULID(high: last.high, low: last.low &+ 5))
             default: break
             }
@@ -80,10 +80,22 @@ struct IdentifierTests {
             #expect(next > last)
             last = next
         }
-        generator.raise(to: ULID(high: 1 << 63, low: 5))
-        let raised = generator.next(at: wall)
-        #expect(raised > ULID(high: 1 << 63, low: 5))
-        #expect(generator.next(at: wall) == raised.successor)
+    }
+
+    @Test("an id from the future, generated or found on disk, does not misdate later ones")
+    func future() {
+        let today = WallTime(milliseconds: 1_700_000_000_000)
+        var (wrong, healthy) = (ULIDGenerator(seed: 1), ULIDGenerator(seed: 2))
+        healthy.raise(to: wrong.next(at: today + .days(365)))
+        #expect(wrong.next(at: today).time == today)
+        #expect(healthy.next(at: today).time == today)
+    }
+
+    @Test("a clock outside the range of ids repeats none", arguments: [Int64.min, -1, .max])
+    func extremeClock(milliseconds: Int64) {
+        var generator = ULIDGenerator(seed: 3)
+        let ids = (0..<100).map { _ in generator.next(at: WallTime(milliseconds: milliseconds)) }
+        #expect(Set(ids).count == 100 && ids == ids.sorted())
     }
 
     @Test("a new millisecond gives a time of its own and fresh chance")

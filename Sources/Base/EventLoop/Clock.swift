@@ -1,14 +1,52 @@
 internal import Glibc
 package import Primitives
+internal import Synchronization
 
-/// The system's clocks. Each call reads them again, which takes about 20 ns and no system call.
+/// The process's clocks. Each call reads them again, which takes about 20 ns and no system call.
+///
+/// The wall time is the system's, unless that disagrees with the majority of the nodes (`protocol.md`, 'Time').
 package enum Clock {
-    package static func now() -> Now { Now(instant: instant(), wall: wall()) }
+    /// The `Now.origin` of the time that a majority last agreed on, in milliseconds.
+    private static let agreedOrigin = Atomic(none)
+    /// When the agreed time was first known or last stepped, in nanoseconds.
+    private static let agreedSince = Atomic(none)
+    private static let none = Int64.min
+
+    package static func now() -> Now {
+        let system = systemNow()
+        let origin = agreedOrigin.load(ordering: .acquiring)
+        if origin == none || system.origin.agrees(with: WallTime(milliseconds: origin)) { return system }
+        return Now(
+            instant: system.instant, wall: WallTime(milliseconds: origin) + .nanoseconds(system.instant.nanoseconds))
+    }
 
     /// Reads `CLOCK_BOOTTIME`, which is monotonic and includes suspended time.
     package static func instant() -> Instant { Instant(nanoseconds: read(CLOCK_BOOTTIME)) }
 
-    package static func wall() -> WallTime { WallTime(milliseconds: read(CLOCK_REALTIME) / 1_000_000) }
+    package static func wall() -> WallTime { now().wall }
+
+    /// The system's own reading, which nodes compare.
+    package static func systemNow() -> Now {
+        Now(instant: instant(), wall: WallTime(milliseconds: read(CLOCK_REALTIME) / 1_000_000))
+    }
+
+    /// The time by which stored data may be deleted. Nil until a majority has agreed on the time, and for `grace` after that
+    /// or after a step.
+    package static func agreedWall(grace: Duration = .zero) -> WallTime? {
+        // Read in the opposite order of `adopt`, so that a new time never appears with the old start.
+        let isAgreed = agreedOrigin.load(ordering: .acquiring) != none
+        let now = now()
+        return isAgreed && instant() >= Instant(nanoseconds: agreedSince.load(ordering: .acquiring)) + grace
+            ? now.wall : nil
+    }
+
+    /// Follows the time that a majority agrees on. It runs on with the monotonic clock until the next call.
+    package static func adopt(origin: WallTime) {
+        if !origin.agrees(with: WallTime(milliseconds: agreedOrigin.load(ordering: .acquiring))) {
+            agreedSince.store(instant().nanoseconds, ordering: .releasing)
+        }
+        agreedOrigin.store(origin.milliseconds, ordering: .releasing)
+    }
 
     private static func read(_ clock: clockid_t) -> Int64 {
         var time = timespec()

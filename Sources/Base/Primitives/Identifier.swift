@@ -119,8 +119,10 @@ private func crockfordValue(_ byte: UInt8) -> UInt8? {
     return (0..<32).first { crockfordDigits.utf8Start[Int($0)] == upper }
 }
 
-/// Generates strictly increasing IDs, even if the wall clock goes backwards. The random bits come from the caller's
-/// seed.
+/// Generates increasing IDs. The random bits come from the caller's seed.
+///
+/// They keep increasing if the wall clock goes back by up to a minute. After a longer step they follow the clock, because the
+/// history and erasures take a message's time from its ID: one ID from the future must not misdate all later ones.
 package struct ULIDGenerator: Sendable {
     private var random: SeededRandom
     private var last = ULID.zero
@@ -128,7 +130,7 @@ package struct ULIDGenerator: Sendable {
 
     package init(seed: UInt64) { random = SeededRandom(seed: seed) }
 
-    /// Makes all later IDs greater than `floor`, such as the highest ID found on disk.
+    /// Makes the next ID greater than `floor`, such as the highest ID found on disk, unless that is from the future.
     package mutating func raise(to floor: ULID) {
         guard floor > last else { return }
         last = floor
@@ -139,7 +141,7 @@ package struct ULIDGenerator: Sendable {
         let milliseconds = UInt64(max(0, min(wall.milliseconds, (1 << 48) - 1)))
         let fresh = ULID(high: milliseconds << 16 | random.next() >> 48, low: random.next())
         let floor = last.high >> 16
-        if milliseconds > floor {
+        if milliseconds > floor || !last.time.agrees(with: fresh.time) {
             last = fresh
         } else if isRaised, floor < (1 << 48) - 1 {
             // Skip to the next millisecond: the previous process may have issued the successor of `floor` without

@@ -41,6 +41,12 @@ public struct WallTime: Hashable, Comparable, Sendable {
     /// Creates the time this many milliseconds after the Unix epoch.
     @inlinable public init(milliseconds: Int64) { self.milliseconds = milliseconds }
 
+    package static var epoch: WallTime { WallTime(milliseconds: 0) }
+    /// Wall clocks that differ by no more than this agree. A larger jump of one clock is a *step*.
+    private static let toleratedMilliseconds: UInt64 = 60_000
+    /// After a start or a step, mail and events are retried for this long before they may expire.
+    package static var gracePeriod: Duration { .seconds(600) }
+
     /// Whether `a` is earlier than `b`.
     @inlinable public static func < (a: WallTime, b: WallTime) -> Bool { a.milliseconds < b.milliseconds }
 
@@ -55,6 +61,12 @@ public struct WallTime: Hashable, Comparable, Sendable {
         let (difference, overflow) = a.milliseconds.subtractingReportingOverflow(b.milliseconds)
         return .milliseconds(overflow ? (a < b ? .min : .max) : difference)
     }
+
+    /// Whether the two times differ by at most a minute.
+    package func agrees(with other: WallTime) -> Bool {
+        let (difference, overflow) = milliseconds.subtractingReportingOverflow(other.milliseconds)
+        return !overflow && difference.magnitude <= WallTime.toleratedMilliseconds
+    }
 }
 
 /// Simultaneous readings of the monotonic clock and the wall clock, taken after the event that they apply to.
@@ -65,6 +77,12 @@ package struct Now: Hashable, Sendable {
     package init(instant: Instant, wall: WallTime) {
         self.instant = instant
         self.wall = wall
+    }
+
+    /// The wall time at which the monotonic clock read zero. It changes only when the wall clock is set.
+    package var origin: WallTime {
+        let (difference, overflow) = wall.milliseconds.subtractingReportingOverflow(instant.nanoseconds / 1_000_000)
+        return overflow ? wall : WallTime(milliseconds: difference)
     }
 }
 

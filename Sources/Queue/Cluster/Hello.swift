@@ -22,7 +22,7 @@ package struct Hello: Hashable, Sendable {
     /// The cluster versions from the sender's active one to the newest that it can read (`VersionGate`).
     package var protocols: ClosedRange<UInt32>
     package var formats: ClosedRange<UInt32>
-    /// The sender's wall clock time, used to warn about clock skew.
+    /// The sender's system clock, without any correction (`protocol.md`, 'Time').
     package var wall: WallTime
     /// Why the sender refuses the connection, worded for the receiver's log; empty if it accepts. It is truncated to
     /// `maximumText` bytes.

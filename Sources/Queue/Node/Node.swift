@@ -22,9 +22,6 @@ package struct Node: ~Copyable, Sendable {
     static let openingTimeout = Duration.seconds(3)
     /// An accept that is not committed within this time is answered with 451 and cancelled.
     static let acceptTimeout = Duration.seconds(30)
-    /// If the wall clock steps by more than `clockStep`, no message expires for `expiryPause`.
-    static let clockStep = Duration.minutes(1)
-    static let expiryPause = Duration.minutes(10)
 
     var configuration: NodeConfiguration
     var random: SeededRandom
@@ -35,8 +32,7 @@ package struct Node: ~Copyable, Sendable {
     var draining = Draining()
     /// The time of the event that is being handled.
     var present: Now
-    /// Wall time minus monotonic time at the last event, in milliseconds. Used to detect clock steps.
-    var clockOffset: Int64
+    var clock: ClockState
     var nextTicket: UInt64 = 1
 
     // The node's components, in the order in which a message passes through them.
@@ -73,14 +69,17 @@ package struct Node: ~Copyable, Sendable {
         outbound = Outbound(lanes: Lanes(configuration.upstreams))
         waits = Waits(
             stalled: StalledMessages(upstreams: configuration.upstreams.count),
-            lifetimes: Lifetimes(configuration, expiryAllowedFrom: now.instant))
-        clockOffset = now.wall.milliseconds - now.instant.nanoseconds / 1_000_000
+            lifetimes: Lifetimes(configuration))
+        clock = ClockState(at: now)
         divideLimits(among: [configuration.replica.node], now)
     }
 
     package mutating func handle(_ event: NodeEvent, at now: Now, into effects: inout [NodeEffect]) {
         present = now
-        watchClock(now, into: &effects)
+        if let step = clock.observe(now) {
+            waits.review.messages = 0..<queue.places
+            effects.append(.note(.clockStepped(by: step)))
+        }
         switch event {
         case .cluster(.received(.recordsDigest(let digest), from: let peer, _)):
             recordsDigestReceived(digest, from: peer, now, &effects)
@@ -156,6 +155,7 @@ package struct Node: ~Copyable, Sendable {
         case .sessionsEnded: sessionsEnded(now, &effects)
         case .drainTimedOut: drainTimedOut(now, &effects)
         case .resume: resume(now, &effects)
+        case .timeAgreed(let isAgreed): clock.isAgreed = isAgreed
         case .tick: tick(now, &effects)
         }
         if !waits.destinations.isEmpty || !waits.destinations.failedProbes.isEmpty { attendDestinations(now, &effects) }
@@ -239,21 +239,6 @@ package struct Node: ~Copyable, Sendable {
             closeIdle(lane, now, &effects)
             pump(lane, now, &effects)
         }
-    }
-
-    /// Detects a step of the wall clock and pauses expiry, so that a wrong clock does not bounce queued mail.
-    private mutating func watchClock(_ now: Now, into effects: inout [NodeEffect]) {
-        let offset = now.wall.milliseconds - now.instant.nanoseconds / 1_000_000
-        let (moved, overflow) = offset.subtractingReportingOverflow(clockOffset)
-        guard overflow || moved.magnitude > UInt64(Node.clockStep.milliseconds) else {
-            // Track slow drift and slewing, so that they never add up to a step.
-            clockOffset = offset
-            return
-        }
-        clockOffset = offset
-        waits.lifetimes.expiryAllowedFrom = now.instant + Node.expiryPause
-        waits.review.messages = 0..<queue.places
-        effects.append(.note(.clockStepped(by: .milliseconds(overflow ? 0 : moved))))
     }
 
     /// Whether this safety check is disabled. Only tests and `ops/mutants` disable any.

@@ -142,6 +142,8 @@ package enum NodeEvent: Sendable {
     case drainTimedOut
     /// Cancels a drain.
     case resume
+    /// Whether the wall time is one that a majority of the nodes has agreed on.
+    case timeAgreed(Bool)
     case tick
 }
 

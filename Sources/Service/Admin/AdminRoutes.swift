@@ -20,8 +20,8 @@ extension AdminAPI {
     private static let cluster: Routes = [
         .get("me", .read, "the token's user and role") { try $0.currentUser($1) },
         .get(
-            "time", .read, "the node's time, as text",
-            response: { api, _ in await .text(api.services.state.time().rfc3339 + "\n") }),
+            "time", .read, "the node's system clock, as text",
+            response: { api, _ in await .text(api.services.state.systemTime().rfc3339 + "\n") }),
         .get("status", .read, "baton status") { await $0.status($1) },
         .get("nodes", .read, "baton nodes") { await NodesAnswer($0.status($1)) },
         .get("leases", .read, "baton leases") { await LeasesAnswer($0.status($1)) },

@@ -44,6 +44,8 @@ private struct RelaySource: NodeState {
 
     func time() async -> WallTime { Clock.wall() }
 
+    func systemTime() async -> WallTime { Clock.systemNow().wall }
+
     func facts() async -> NodeFacts { await NodeFacts(relay) }
 }
 

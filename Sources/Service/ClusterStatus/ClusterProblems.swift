@@ -146,18 +146,36 @@ package struct ClusterProblems {
     }
 
     private var clock: ProblemAnswer? {
-        let off = live.filter { abs($0.clockOffsetSeconds ?? 0) > ClusterProblems.clockTolerance }
-        guard !off.isEmpty else { return nil }
-        let words = off.map { node in
-            let offset = node.clockOffsetSeconds ?? 0
-            let far = Duration.seconds(abs(offset).rounded()).short
-            return "\(node.name) is \(far) \(offset > 0 ? "ahead of" : "behind") \(status.from)"
+        func distance(_ seconds: Double) -> String {
+            "\(Duration.seconds(abs(seconds).rounded()).short) \(seconds > 0 ? "ahead of" : "behind")"
         }
+        // Where a majority has decided, name the nodes that it overrules, whichever node is asked.
+        let corrected = live.filter { $0.clockCorrectionSeconds != nil }
+        let own = corrected.first { $0.name == status.from }?.clockCorrectionSeconds ?? 0
+        let off = live.filter { node in
+            node.clockCorrectionSeconds == nil
+                && node.clockOffsetSeconds.map { abs($0 - own) > ClusterProblems.clockTolerance } == true
+        }
+        // Every node starts without an agreed time, and has none while it lacks a majority, which is reported separately.
+        let waiting = live.filter { $0.timeAgreed == false && status.ready && (!off.isEmpty || $0.upSeconds ?? 0 > 30) }
+        var words =
+            corrected.map {
+                "\($0.name) is \(distance(-($0.clockCorrectionSeconds ?? 0))) the majority, whose time it uses"
+            }
+            + off.map { "\($0.name) is \(distance(($0.clockOffsetSeconds ?? 0) - own)) \(status.from)" }
+        if !waiting.isEmpty { words.append("no majority of the clocks agrees") }
+        guard !words.isEmpty else { return nil }
+        let effect =
+            !waiting.isEmpty
+            ? "scheduled mail, expiry and deletion wait on \(waiting.map(\.name).joined(separator: ", "))"
+            : off.isEmpty
+                ? "that node may reject valid TLS certificates, which it checks by its system clock"
+                : "timestamps in mail, logs and traces are wrong, and retries may run early after a takeover"
         return problem(
-            .clock, .warning, words.joined(separator: ", "),
-            effect: "timestamps in mail, logs and traces are wrong, and retries may run early after a takeover",
+            .clock, waiting.isEmpty ? .warning : .degraded, words.joined(separator: ", "), effect: effect,
             baton: "does not use the wall clock for leases, so no mail is lost or sent twice",
-            you: "find the wrong clock: timedatectl (on each node)", nodes: off.map(\.name))
+            you: "find the wrong clock: timedatectl (on each node)",
+            nodes: Set((corrected + off + waiting).map(\.name)).sorted())
     }
 
     // MARK: Copies

@@ -32,8 +32,12 @@ extension StatusAnswer {
         package var silentSeconds: Double?
         /// Its port refuses connections: the process is gone.
         package var provedDead: Bool
-        /// How far its wall clock is ahead of the clock of the node that responds.
+        /// How far its system clock is ahead of that of the node that responds.
         package var clockOffsetSeconds: Double?
+        /// What it adds to its system clock to follow the majority's; absent if nothing.
+        package var clockCorrectionSeconds: Double?
+        /// Whether a majority of the clocks has agreed since it started; absent for released versions.
+        package var timeAgreed: Bool?
         package var address: String
         package var zone: String
         package var disk: String
@@ -74,6 +78,8 @@ extension StatusAnswer.NodeAnswer {
         diskTotalBytes = status.diskTotal.bytes
         clientConnections = facts.clientConnections
         drain = facts.drain
+        clockCorrectionSeconds = facts.clockCorrection?.inSeconds
+        timeAgreed = facts.isTimeAgreed
         seenBy = []
         provedDead = false
         address = facts.address

@@ -30,7 +30,7 @@ package final class AuditStore: Sendable {
     package func add(_ entries: [AuditEntry], _ lists: [AuditedMessages] = []) async -> DatabaseError? {
         await thread.run { [database, health, log] in
             let result = health.observe { () throws(DatabaseError) in
-                try database.add(entries, lists, now: Clock.wall())
+                try database.add(entries, lists, now: Clock.agreedWall() ?? .epoch)
             }
             guard case .failure(let error) = result else { return nil }
             log.log("audit-failed", .error, [.init("reason", error.description)])

@@ -42,6 +42,9 @@ package struct NodeFacts: Sendable {
     /// The certificates that this node uses.
     package var certificates: [ShownCertificate] = []
     package var handshakes = Handshakes()
+    /// How far the time that the node uses is ahead of its system clock; nil if it uses that clock.
+    package var clockCorrection: Duration?
+    package var isTimeAgreed = true
 }
 
 extension NodeFacts {
@@ -60,6 +63,9 @@ extension NodeFacts {
         for peer in peers.connections where peer.isConnected {
             if let name = peer.id?.node { packetLoss[name] = peer.packetLoss }
         }
+        let (used, system) = (Clock.now().origin, Clock.systemNow().origin)
+        clockCorrection = used.agrees(with: system) ? nil : used - system
+        isTimeAgreed = Clock.agreedWall() != nil
         syncTime = relay.syncTimes
         clientConnections = await relay.smtpConnections()
         drain = await relay.drainProgress()

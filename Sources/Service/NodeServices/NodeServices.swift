@@ -43,6 +43,8 @@ package protocol NodeState: Sendable {
     var loopDelay: Duration { get }
     func status() async -> NodeStatus
     func time() async -> WallTime
+    /// Unlike `time`, it is not corrected to follow the majority of the nodes.
+    func systemTime() async -> WallTime
     func facts() async -> NodeFacts
     /// Nil while the suppression list is in the cluster's records.
     func suppressionStore() async -> SuppressionStore?

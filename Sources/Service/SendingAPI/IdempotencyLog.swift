@@ -48,7 +48,7 @@ package final class IdempotencyLog: Sendable {
                 entry.answer = erasures?.redactedAnswer(of: entry) ?? entry.answer
                 return entry
             }
-            try database.add(redacted, now: Clock.wall())
+            try database.add(redacted, now: Clock.agreedWall() ?? .epoch)
         }
     }
 

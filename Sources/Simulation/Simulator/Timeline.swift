@@ -60,6 +60,7 @@ extension NodeEvent {
         case .sessionsEnded: "sessions ended"
         case .drainTimedOut: "drain timed out"
         case .resume: "resume"
+        case .timeAgreed(let isAgreed): isAgreed ? "the time is agreed" : "the time is not agreed"
         case .tick: "tick"
         }
     }

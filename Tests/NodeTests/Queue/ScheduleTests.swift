@@ -118,6 +118,50 @@ struct ScheduleTests {
         #expect(probe.results(id).last == "expired")
     }
 
+    @Test("a node that wakes up days later retries its mail for ten minutes before it expires any")
+    func lateStart() throws {
+        let before = NodeProbe("up") { $0.retry = [.minutes(1)] }.started()
+        let (id, _) = before.submit()
+        let probe = try before.restarted(after: .days(30))
+        #expect(try deferAll(probe, id, for: .minutes(9)).count >= 8)
+        #expect(probe.message(id) != nil && probe.notices.isEmpty)
+        _ = try deferAll(probe, id, for: .minutes(3))
+        #expect(probe.results(id).last == "expired")
+    }
+
+    @Test("without an agreed time, mail is retried but does not expire")
+    func disputedTime() throws {
+        let before = NodeProbe("up") { $0.retry = [.minutes(1)] }.started()
+        let (id, _) = before.submit()
+        let probe = try before.restarted(clockError: .days(30))
+        #expect(try deferAll(probe, id, for: .hours(1)).count >= 50)
+        #expect(probe.message(id) != nil && probe.notices.isEmpty)
+        probe.feed(.timeAgreed(true))
+        _ = try deferAll(probe, id, for: .minutes(2))
+        #expect(probe.results(id).last == "expired")
+    }
+
+    @Test(
+        "scheduled and cancelled mail keep their times through a start with a wrong clock",
+        arguments: EnvelopeOptionsTests.holds, [Duration.days(4), .days(-4)])
+    func correctedTime(hold: EnvelopeOptions.Hold, error: Duration) throws {
+        let before = NodeProbe("up").started()
+        _ = before.submit { $0.envelope.options.hold = hold }
+        let (cancelled, _) = before.submit { $0.envelope.options.hold = hold }
+        before.command(.cancel, cancelled, keptFor: .hours(1))
+        before.advance(.minutes(20))
+        let probe = try before.restarted(clockError: error)
+        probe.advance(.minutes(10))
+        probe.stepWallClock(.zero - error)
+        probe.feed(.timeAgreed(true))
+        probe.advance(.minutes(29))
+        #expect(probe.message(cancelled) != nil)
+        probe.advance(.minutes(60))
+        #expect(probe.message(cancelled) == nil && probe.connects.isEmpty)
+        probe.advance(.minutes(2))
+        #expect(probe.wanted == ["up"])
+    }
+
     @Test("the schedule does not care about the wall clock going back")
     func clockBack() throws {
         let probe = NodeProbe("up").started()

@@ -1,6 +1,5 @@
 internal import AdminTypes
 
-
 /// The output of `baton domain check --json`.
 struct DomainAnswer: Codable, Sendable {
     struct Line: Codable, Equatable, Sendable {

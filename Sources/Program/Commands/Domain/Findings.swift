@@ -1,6 +1,5 @@
 internal import AdminTypes
 
-
 /// The result of one check, printed with PASS, WARN or FAIL by `doctor` and `domain check`.
 struct Finding {
     var result: ExaminationAnswer.Result

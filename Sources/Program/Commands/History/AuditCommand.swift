@@ -1,6 +1,5 @@
 internal import AdminTypes
 
-
 let auditCommands = [
     CommandSpec(
         ["audit"], "lists operators' changes to queue, rules, upstreams and nodes", arguments: "[TEXT]",

@@ -1,6 +1,5 @@
 internal import AdminTypes
 
-
 let routingCommands = [
     CommandSpec(
         ["upstreams", "explain"], "shows which upstream would get a message now, and why",

@@ -1,6 +1,5 @@
 internal import AdminTypes
 
-
 enum RoutingText {
     static func explanation(_ answer: ExplainAnswer) -> String {
         let route = answer.route == "none" ? "no route matches, so any upstream may be used" : answer.route

@@ -22,7 +22,7 @@ extension Node {
     /// Writes a settlement's outcome. If that includes a report to the sender, the part to quote is fetched first.
     mutating func finish(_ settlement: inout Settlement, _ now: Now, _ effects: inout [NodeEffect]) {
         expireLate(&settlement, now)
-        settlement.isLate = waits.lifetimes.isWarningDue(queue[settlement.message], now)
+        settlement.isLate = waits.lifetimes.isWarningDue(queue[settlement.message], clock, now)
         settlement.needsNotice = needsNotice(settlement)
         if settlement.isLate, !settlement.needsNotice {
             // These recipients were woken for a delay warning that they do not want. Do not wake them again.
@@ -83,8 +83,7 @@ extension Node {
         guard settlement.verdicts.contains(where: { $0.verdict.isDeferred }), let job = settlement.job,
             waits.lifetimes.isOver(
                 queue[settlement.message], route: router.lifetime(route: queue.jobs[job].route),
-                begun: queue.jobs[job].begun,
-                now)
+                begun: queue.jobs[job].begun, clock, now)
         else { return }
         for position in settlement.verdicts.indices {
             switch settlement.verdicts[position].verdict {

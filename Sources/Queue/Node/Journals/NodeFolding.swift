@@ -142,7 +142,9 @@ extension Node {
     ) {
         guard let key = queue.key(of: command.message), queue[key].journal == id else { return }
         // A step of the wall clock must not extend the grace period.
-        let removal = command.removal.map { present.instant + min(max(.zero, $0 - present.wall), $0 - command.time) }
+        let removal = command.removal.map {
+            Now(instant: present.instant + min(max(.zero, $0 - present.wall), $0 - command.time), wall: $0)
+        }
         if removal != nil { queue.cancelled.append(key) }
         let named =
             command.recipients.isEmpty ? Array(queue[key].recipients.indices) : known(command.recipients, of: key)

@@ -8,16 +8,13 @@ struct Lifetimes: Sendable {
     private var nullSenderLifetime: Duration
     /// Nil if no delay warnings are sent.
     private var delayWarning: Duration?
-    /// No message expires before this time. It is moved forward after a step of the wall clock.
-    var expiryAllowedFrom: Instant
     /// The shortest of all lifetimes and the time until a delay warning.
     private var shortest: Duration
 
-    init(_ configuration: NodeConfiguration, expiryAllowedFrom: Instant) {
+    init(_ configuration: NodeConfiguration) {
         lifetime = configuration.lifetime
         nullSenderLifetime = configuration.nullSenderLifetime
         delayWarning = configuration.bounces.send ? configuration.delayWarning : nil
-        self.expiryAllowedFrom = expiryAllowedFrom
         shortest = configuration.routes.compactMap(\.lifetime).reduce(min(lifetime, nullSenderLifetime), min)
         if let delayWarning { shortest = min(shortest, delayWarning) }
     }
@@ -32,16 +29,16 @@ struct Lifetimes: Sendable {
     }
 
     /// Whether the message expires if the try that began at `begun` fails.
-    func isOver(_ message: borrowing Message, route: Duration?, begun: WallTime, _ now: Now) -> Bool {
-        if now.instant < expiryAllowedFrom { return false }
+    func isOver(_ message: borrowing Message, route: Duration?, begun: WallTime, _ clock: ClockState, _ now: Now)
+        -> Bool
+    {
+        let limit = lifetime(of: message, route: route)
         // Use the earlier time, because the wall clock may have been wrong when the try began.
-        return min(begun, now.wall) - message.start >= lifetime(of: message, route: route)
+        return min(begun, now.wall) - message.start >= limit && clock.mayEnforce(limit, now)
     }
 
-    func isWarningDue(_ message: borrowing Message, _ now: Now) -> Bool {
-        guard let delayWarning, now.instant >= expiryAllowedFrom, !message.hasWarned, message.reversePath != nil else {
-            return false
-        }
-        return now.wall - message.start >= delayWarning
+    func isWarningDue(_ message: borrowing Message, _ clock: ClockState, _ now: Now) -> Bool {
+        guard let delayWarning, !message.hasWarned, message.reversePath != nil else { return false }
+        return now.wall - message.start >= delayWarning && clock.mayEnforce(delayWarning, now)
     }
 }

@@ -126,8 +126,9 @@ struct Message: ~Copyable, Sendable {
 
     /// Makes the waiting recipients due at the send time. A wrong clock cannot extend the wait beyond what the sender
     /// asked for.
-    mutating func scheduleStart(_ now: Now) {
-        let due = startInstant(now)
+    mutating func scheduleStart(_ now: Now) { schedule(at: startInstant(now)) }
+
+    mutating func schedule(at due: Instant) {
         for index in recipients.indices {
             if case .waiting = recipients[index].state { recipients[index].state = .waiting(until: due) }
         }
@@ -300,15 +301,17 @@ extension Message {
     var isCancelled: Bool { hasRemovals && restorable.count == Int(unfinished) }
 
     /// Holds a recipient. With a time, the recipient counts as cancelled and is removed then.
-    mutating func hold(_ recipient: Int, removingAt time: Instant?) {
+    mutating func hold(_ recipient: Int, removingAt time: Now?) {
         if let time {
-            let removal = Removal(at: time, wasHeld: recipients.state(recipient) == .held)
+            let removal = Removal(at: time.instant, time: time.wall, wasHeld: recipients.state(recipient) == .held)
             except().removals[recipient] = removal
         } else {
             exception?.removals[recipient] = nil
         }
         recipients[recipient].state = .held
     }
+
+    mutating func postponeRemoval(of recipient: Int, until due: Instant) { except().removals[recipient]?.at = due }
 }
 
 extension Address {
@@ -390,6 +393,8 @@ struct Job: Sendable {
 
 struct Removal: Sendable {
     var at: Instant
+    /// The same moment as the `hold` frame names it.
+    var time: WallTime
     /// The recipient was held before, and is held again when restored.
     var wasHeld: Bool
 }

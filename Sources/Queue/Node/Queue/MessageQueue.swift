@@ -83,8 +83,12 @@ struct MessageQueue: ~Copyable, Sendable {
 
     /// Whether a scheduled message must still wait. Rechecks the wall clock, which may have changed since the due time
     /// was computed.
-    mutating func isHeldBack(_ key: MessageKey, _ now: Now) -> Bool {
+    mutating func isHeldBack(_ key: MessageKey, _ clock: ClockState, _ now: Now) -> Bool {
         guard let due = self[key].nextDue, due <= now.instant else { return true }
+        if let later = clock.postponement(of: self[key].start, now) {
+            self[key].schedule(at: later)
+            return true
+        }
         if case .until = self[key].options.hold, self[key].start > now.wall {
             self[key].scheduleStart(now)
             return true

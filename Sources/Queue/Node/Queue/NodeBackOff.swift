@@ -206,8 +206,8 @@ extension Node {
             }
             if probe.isOfUpstream, hasUsableUpstream(key, entry) { continue }
             let isOver = waits.lifetimes.isOver(
-                queue[key], route: lifetimeOfRoute(key, entry), begun: probe.begun, now)
-            guard isOver || waits.lifetimes.isWarningDue(queue[key], now) else { continue }
+                queue[key], route: lifetimeOfRoute(key, entry), begun: probe.begun, clock, now)
+            guard isOver || waits.lifetimes.isWarningDue(queue[key], clock, now) else { continue }
             for job in claimJobs(of: takeParked(entry, of: key, now), key, begun: probe.begun, now) {
                 // This job only reports the expiry or warning, so it is no probe. After a warning the mail is parked again.
                 uncount(job)

@@ -124,6 +124,12 @@ extension Node {
 
     /// Removes the cancelled recipients whose grace period is over, or all of them when the disk is low.
     mutating func removeUnrestored(of key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]) {
+        for position in queue[key].restorable {
+            guard let removal = queue[key].removal(of: position), removal.at <= now.instant,
+                let later = clock.postponement(of: removal.time, now)
+            else { continue }
+            queue[key].postponeRemoval(of: position, until: later)
+        }
         let expired = queue[key].restorable.filter { position in
             storage.disk.isLow || queue[key].removal(of: position).map { $0.at <= now.instant } == true
         }
@@ -215,7 +221,9 @@ extension Node {
         for recipient in recipients {
             switch verb {
             case .hold: queue[key].hold(recipient, removingAt: nil)
-            case .cancel where isKept: queue[key].hold(recipient, removingAt: command.keptFor.map { now.instant + $0 })
+            case .cancel where isKept:
+                let removal = command.keptFor.map { Now(instant: now.instant + $0, wall: now.wall + $0) }
+                queue[key].hold(recipient, removingAt: removal)
             case .cancel: queue[key].finish(recipient, .cancelled)
             case .redirect: queue[key].recipients[recipient].redirect = command.upstream
             case .release, .restore, .retry, .bounce: queue[key].release(recipient, record.time, now)

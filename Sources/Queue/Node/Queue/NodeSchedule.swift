@@ -35,7 +35,7 @@ extension Node {
             removeUnrestored(of: key, now, &effects)
             if queue[key].isCancelled { return queue.schedule(key) }
         }
-        if queue[key].isScheduled, queue.isHeldBack(key, now) { return queue.schedule(key) }
+        if queue[key].isScheduled, queue.isHeldBack(key, clock, now) { return queue.schedule(key) }
         decideOpenAttempts(key, now, &effects)
         if isQuarantined(key) { return holdQuarantined(key, now, &effects) }
         if stored == nil, awaitsLookup(key, forcing: forced, &effects) { return }
@@ -243,10 +243,10 @@ extension Node {
         let message = queue.jobs[key].message
         let recipients = queue.jobs[key].recipients
         let lifetime = router.lifetime(route: queue.jobs[key].route)
-        if waits.lifetimes.isOver(queue[message], route: lifetime, begun: queue.jobs[key].begun, now) {
+        if waits.lifetimes.isOver(queue[message], route: lifetime, begun: queue.jobs[key].begun, clock, now) {
             return end(key, with: recipients.map { ($0, .expired(reply)) }, now, &effects)
         }
-        if waits.lifetimes.isWarningDue(queue[message], now) {
+        if waits.lifetimes.isWarningDue(queue[message], clock, now) {
             return end(key, with: recipients.map { ($0, .stillWaiting(reply)) }, now, &effects)
         }
         let isNullSender = queue[message].reversePath == nil

@@ -68,8 +68,13 @@ extension Node {
         let places = waits.review.messages.prefix(QueueReview.perTurn)
         waits.review.messages.removeFirst(places.count)
         var (scheduled, awaitingOpening) = ([MessageKey](), [MessageKey]())
+        let wasCorrected = clock.wasCorrected
         queue.forEach(in: places) { key, message in
-            if message.isScheduled, case .until = message.options.hold { scheduled.append(key) }
+            if message.isScheduled, wasCorrected {
+                scheduled.append(key)
+            } else if message.isScheduled, case .until = message.options.hold {
+                scheduled.append(key)
+            }
             if message.awaitsOpening { awaitingOpening.append(key) }
         }
         for key in scheduled {

@@ -130,9 +130,9 @@ extension Node {
             uncount(job)
             let recipients = queue.jobs[job].recipients
             let lifetime = router.lifetime(route: queue.jobs[job].route)
-            if waits.lifetimes.isOver(queue[key], route: lifetime, begun: now.wall, now) {
+            if waits.lifetimes.isOver(queue[key], route: lifetime, begun: now.wall, clock, now) {
                 end(job, with: recipients.map { ($0, .expired(reply)) }, now, &effects)
-            } else if waits.lifetimes.isWarningDue(queue[key], now) {
+            } else if waits.lifetimes.isWarningDue(queue[key], clock, now) {
                 // Only the first job warns, because that sets `hasWarned` for the whole message.
                 end(job, with: recipients.map { ($0, .stillWaiting(reply)) }, now, &effects)
             } else {

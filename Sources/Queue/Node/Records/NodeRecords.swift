@@ -49,7 +49,7 @@ extension Node {
     mutating func exchangeRecords(_ now: Now, _ effects: inout [NodeEffect]) {
         guard now.instant >= shared.exchange.next else { return }
         shared.exchange.next = now.instant + cluster.settings.pulseInterval
-        shared.records.expire(at: now.wall)
+        if clock.isAgreed { shared.records.expire(at: now.wall) }
         applyQuarantine(now, &effects)
         readRules(now, &effects)
         reviewOutages(now, &effects)

@@ -20,7 +20,7 @@ extension AdminAPI {
         }
         guard !isLocal(request) else { return StatusMerge(own).answer }
         let question = HTTPRequest(method: "GET", path: "/api/v1/status")
-        let now = await services.state.time()
+        let now = await services.state.systemTime()
         let peers = await services.askPeers(question, Membership(status, me: facts.name).others, PeerTimeout.glance)
         var answered = peers
         let reports = answered.decoded(as: StatusAnswer.self)
@@ -29,7 +29,8 @@ extension AdminAPI {
             guard let time = WallTime(rfc3339: report.time) else { continue }
             // Assume that the peer read its clock halfway between request and response.
             let took = peers.answers.first { $0.node == node }?.took ?? .zero
-            offsets[node] = (time - (now + took / 2)).inSeconds
+            let correction = report.nodes.first { $0.name == node }?.clockCorrectionSeconds ?? 0
+            offsets[node] = (time - (now + took / 2)).inSeconds - correction
         }
         var all = StatusMerge(
             own, others: reports.map(\.answer), silent: answered.silent, clockOffsets: offsets
@@ -96,7 +97,7 @@ extension NodeServices {
         guard !status.peers.isEmpty else { return [:] }
         let question = HTTPRequest(method: "GET", path: "/api/v1/time")
         // Read just before the request, because the time in `status` is already old.
-        let now = await state.time()
+        let now = await state.systemTime()
         let peers = await askPeers(question, Membership(status, me: facts.name).others, .milliseconds(300))
         var offsets: [String: Double] = [:]
         for one in peers.answers where one.response.status == 200 {

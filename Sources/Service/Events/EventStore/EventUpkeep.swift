@@ -13,20 +13,21 @@ extension EventLog {
     /// Deletes some expired or excess entries on this node only. Returns whether there is more to delete.
     package func trim(retention: Duration, maximumSize: UInt64) async throws(DatabaseError) -> Bool {
         let now = Clock.wall()
-        let (oldest, backlogs) = (now + (Duration.zero - retention), Set(webhooks.map(\.backlog)))
+        let agreed = Clock.agreedWall(grace: min(retention, WallTime.gracePeriod)) ?? .epoch
+        let (oldest, backlogs) = (agreed + (Duration.zero - retention), Set(webhooks.map(\.backlog)))
         let orphans = store.status.counts.keys.filter { $0.hasPrefix(Webhook.backlogPrefix) && !backlogs.contains($0) }
         let (count, beginning) = try await store.read { file throws(DatabaseError) -> (Int, WallTime) in
             guard file.head > 0 else { return (0, oldest) }
             var count = try file.discard(
                 in: EventLog.batches, expiringBefore: oldest + EventLog.never, limit: EventLog.step)
-            count += try file.discard(in: EventLog.cursors, expiringBefore: now, limit: EventLog.step)
+            count += try file.discard(in: EventLog.cursors, expiringBefore: agreed, limit: EventLog.step)
             // Delete only stale entries of unknown webhooks, because this node may not have learnt of a new webhook yet.
-            let stale = now + (EventLog.never - PendingEvents.lifetime)
+            let stale = agreed + (EventLog.never - PendingEvents.lifetime)
             for backlog in orphans {
                 count += try file.discard(in: backlog, expiringBefore: stale, limit: EventLog.step)
             }
             count += try file.discardMarkers(
-                before: try file.earliest(in: EventLog.batches) ?? now, limit: EventLog.step)
+                before: try file.earliest(in: EventLog.batches) ?? agreed, limit: EventLog.step)
             if count == 0, try file.size() > maximumSize {
                 // Delete one batch (up to 256 KiB) per MiB of the size limit, so that one step cannot empty a small log.
                 let limit = Int(min(max(maximumSize >> 20, 1), 16))

@@ -77,9 +77,10 @@ package final class WebhookSender: Sendable {
         }.get()
         var round = WebhookRound(webhook, state)
         let beginning = try await log.beginning()
+        let agreed = Clock.agreedWall(grace: WallTime.gracePeriod) ?? .epoch
         for entry in entries where !round.isFull {
             let (pending, key) = (try entry.pending(), entry.key.split(atFirst: "/")?.before ?? entry.key)
-            guard now - pending.created < PendingEvents.lifetime else {
+            guard agreed - pending.created < PendingEvents.lifetime else {
                 round.drop(entry.key, pending)
                 continue
             }

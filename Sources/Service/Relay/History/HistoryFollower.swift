@@ -113,7 +113,9 @@ package final class HistoryFollower: Sendable {
     var currentLimits: MailHistory.Limits { limits.withLock { $0 } }
 
     /// The first day within the retention period.
-    var firstDay: Int { MailHistory.day(of: Clock.wall() + (Duration.zero - (currentLimits.retention ?? .zero))) }
+    var firstDay: Int {
+        Clock.agreedWall().map { MailHistory.day(of: $0 + (Duration.zero - (currentLimits.retention ?? .zero))) } ?? 0
+    }
 
     package func find(_ query: MailQuery) async -> Result<MailFindings, DatabaseError> {
         await search { history throws(DatabaseError) in try history.find(query) }

@@ -66,8 +66,10 @@ final class HistoryUpkeep: Sendable {
     /// Runs the maintenance steps that are due. A failed step is logged, and retried after a minute.
     func run(_ limits: MailHistory.Limits, _ writer: HistoryWriter?, health: DatabaseHealth) {
         let (now, pressure) = (Clock.instant(), pressure)
+        // Without an agreed time, only a lack of disk space justifies deleting.
+        let mayDelete = Clock.agreedWall() != nil || pressure > .none
         let (isBoundDue, isTidyDue) = schedule.withLock { schedule in
-            let isDue = now >= schedule.boundAt || pressure > schedule.pressure
+            let isDue = mayDelete && now >= schedule.boundAt || pressure > schedule.pressure
             if isDue { (schedule.boundAt, schedule.pressure) = (now + HistoryUpkeep.interval, pressure) }
             return (isDue, schedule.untidy != [] && now >= schedule.tidyAt)
         }

@@ -61,6 +61,7 @@ package final class NodeHost: @unchecked Sendable {
     let keys = SendingKeys()
     var credentials: ClusterCredentials?
     lazy var questions = PeerQuestions(self)
+    private lazy var clock = ClockWatch(self)
 
     private var effects: [NodeEffect] = []
     /// Events that arrived while effects were running.
@@ -102,6 +103,7 @@ package final class NodeHost: @unchecked Sendable {
     func start() {
         loop.addTurnHook { [weak self] in self?.endTurn() }
         ticks = DeadlineTimer(on: loop) { [weak self] in self?.feed(.tick) }
+        clock.start()
         openStoreIfActive(isNew: false)
         isRunning = true
         node.start(at: Clock.now(), into: &effects)

@@ -22,7 +22,8 @@ final class Peer {
     var since: WallTime
     var protocols: ClosedRange<UInt32>?
     var formats: ClosedRange<UInt32>?
-    var clockOffset: Duration?
+    /// The `Now.origin` of the wall clock in the peer's last `Hello`.
+    var clockOrigin: WallTime?
     /// Links that wait for the dialed connection to end.
     private var waiters: [Waiter] = []
 

@@ -218,8 +218,8 @@ extension Peers {
         Hello(
             cluster: settings.cluster, from: settings.me, toNode: peer?.node ?? "", toDisk: peer?.disk,
             incarnation: settings.incarnation, previousIncarnation: settings.previousIncarnation, address: advertised,
-            protocols: acquaintances.protocols, formats: settings.formats, wall: Clock.wall(), refusal: refusal,
-            refusalCause: cause)
+            protocols: acquaintances.protocols, formats: settings.formats, wall: Clock.systemNow().wall,
+            refusal: refusal, refusalCause: cause)
     }
 
     private func sendHello(_ hello: Hello, on connection: Connection, _ deadline: Instant) async throws(HelloError) {

@@ -24,6 +24,8 @@ package final class Peers {
     private let isForgotten: (ReplicaID) -> Bool
     /// Called if the listener fails. The process must then exit, because peers' probes would take it for dead.
     package var listenerFailed: ((String) -> Void)?
+    /// Called when a peer has reported its wall clock.
+    var clockHeard: () -> Void = {}
     /// See `VersionGate.isNewCluster`.
     package var isNewCluster: () -> Bool = { true }
 
@@ -266,7 +268,7 @@ package final class Peers {
         if isNew {
             report("peer-connected", .info, [.init("peer", peer.id.node), .init("address", peer.address)])
         }
-        compareClocks(peer, hello, now.wall)
+        compareClocks(peer, hello)
         feed(.greeted(peer.id, incarnation: hello.incarnation))
         if let address = HostPort(text: hello.address) { dial(address, of: peer.id) }
         return adopted
@@ -327,12 +329,17 @@ package final class Peers {
         guard hello.from == peer.id, hello.incarnation == peer.incarnation else { return }
         peer.protocols = hello.protocols
         learnVersion(hello)
-        compareClocks(peer, hello, Clock.wall())
+        compareClocks(peer, hello)
     }
 
-    private func compareClocks(_ peer: Peer, _ hello: Hello, _ wall: WallTime) {
-        let offset = hello.wall - wall
-        peer.clockOffset = offset
+    /// The `Now.origin` of each connected peer's wall clock, by this node's monotonic clock.
+    var clockOrigins: [WallTime] { peers.values.filter(\.isConnected).compactMap(\.clockOrigin) }
+
+    private func compareClocks(_ peer: Peer, _ hello: Hello) {
+        let now = Clock.systemNow()
+        peer.clockOrigin = Now(instant: now.instant, wall: hello.wall).origin
+        clockHeard()
+        let offset = hello.wall - now.wall
         let ahead = offset.milliseconds
         guard abs(ahead) > Limits.clockTolerance.milliseconds else { return }
         warn(
@@ -405,7 +412,8 @@ package final class Peers {
             PeerStatus(
                 id: peer.id, address: peer.address, isReached: peer.dialed != nil, isHeard: peer.accepted != nil,
                 since: peer.since, incarnation: peer.incarnation == 0 ? nil : peer.incarnation,
-                protocols: peer.protocols, formats: peer.formats, clockOffset: peer.clockOffset,
+                protocols: peer.protocols, formats: peer.formats,
+                clockOffset: peer.clockOrigin.map { $0 - Clock.systemNow().origin },
                 problem: peer.dialed != nil ? nil : HostPort(text: peer.address).flatMap { links[$0]?.failure },
                 queued: (peer.dialed?.queued ?? 0) + (peer.accepted?.queued ?? 0),
                 packetLoss: peer.sending?.loss.share ?? 0)

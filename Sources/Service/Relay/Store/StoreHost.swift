@@ -151,9 +151,9 @@ extension NodeHost {
     }
 
     /// A new node knows no peer yet, so the configured number of copies gives the cluster's least size.
-    var hasLiveMajority: Bool {
-        2 * (Set(livePeers.map(\.node)).count + 1) > max(peerNames.count + 1, borrow { $0.wantedCopies })
-    }
+    var clusterSize: Int { max(peerNames.count + 1, borrow { $0.wantedCopies }) }
+
+    var hasLiveMajority: Bool { 2 * (Set(livePeers.map(\.node)).count + 1) > clusterSize }
 
     /// Returns false if the node has stopped, which ends the calling task's loop.
     func pause(_ time: Duration) async -> Bool {

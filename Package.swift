@@ -186,8 +186,8 @@ let service = layer(
     part(
         "Backup",
         """
-        Primitives Platform EventLoop HTTP SQLiteDatabase SMTP Cluster Node MailHistory Submission Relay NodeServices
-        QueueControl History
+        Primitives Platform EventLoop HTTP SQLiteDatabase SMTP Journal Cluster Routing Node MailHistory Logging
+        Submission Relay NodeServices QueueControl History
         """),
     part("ClusterStatus", "Primitives Cluster Node EventStore SendingAPI Relay NodeServices History"),
     part(

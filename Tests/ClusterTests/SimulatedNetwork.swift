@@ -108,7 +108,7 @@ extension ClusterSimulation {
             schedule(
                 .read(node.index, request, incarnation: node.incarnation),
                 after: Int64.random(in: 50_000...2_000_000, using: &random))
-        case .scan, .setAside, .storeRecords, .markDisk, .compact, .writeWithGaps:
+        case .scan, .setAside, .storeRecords, .markDisk, .compact, .writeWithGaps, .rescue, .storeProgress:
             invariants.fail("the core asks for \(request)")
         }
     }

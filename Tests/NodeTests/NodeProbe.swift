@@ -453,6 +453,7 @@ final class NodeProbe {
             #expect(offset == 0 || offset == UInt64(records?.count ?? 0))
             records = offset == 0 ? bytes : (records ?? []) + bytes
             diskEvents.append(.recordsStored(version: version))
+        case .rescue, .storeProgress: Issue.record("a single node asks for \(request)")
         case .markDisk(let version): diskEvents.append(.diskMarked(version: version))
         case .compact(let journal, let checkpoint, _):
             diskEvents.append(.compacted(journal, upTo: checkpoint.upperBound, failure: isFull ? "no room" : nil))

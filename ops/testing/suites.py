@@ -95,6 +95,7 @@ class Plan:
         return {
             "of clusters": ["--seeds", many],
             "with producers": ["--producers", "--events", "--seeds", some],
+            "with stale nodes": ["--stale", "--seeds", "5000" if self.is_thorough else some],
             "with incidents": ["--incidents", "Tests/RoutingTests/Replies/replies.tsv", "--seeds", many],
             "with rejected senders": ["--refusals", "Tests/RoutingTests/Replies/replies.tsv", "--seeds", some],
         }

@@ -21,6 +21,8 @@ package enum ClusterEffect: Sendable {
     indirect case lateOutcome(LateOutcome)
     /// The last known process of this peer, and every earlier one, is proved dead.
     case died(ReplicaID)
+    /// This peer remembers a later state of this disk. `Node` must call `dateRevert`.
+    case reverted(witness: ReplicaID)
     indirect case asked(ReplicaID, Ask)
     indirect case answered(ReplicaID, Answer)
 }
@@ -66,6 +68,8 @@ package struct ClusterTurn: Sendable {
     package let now: Instant
     package let settings: ClusterSettings
     package var effects: [ClusterEffect] = []
+    /// The journals in which this disk has just voted with a copy that no owner has confirmed since the start.
+    var uncheckedVotes: [JournalID] = []
 
     mutating func send(_ message: Message, to peer: ReplicaID) { ask(.send(peer, message)) }
 

@@ -14,6 +14,7 @@ package enum ClusterEvent: Sendable {
 
     // Disk completions.
     case stored(JournalID, through: DiskMark)
+    case progressStored
     case read(ReadRequest, [UInt8])
 
     // Commands from `Node`.

@@ -24,6 +24,8 @@ package struct ClusterNode: Sendable {
     /// For each peer, the epoch of each journal that was promised to it when the test connection to it began.
     var promisedAtKnock: [ReplicaID: [JournalID: UInt64]] = [:]
     var incarnations: [ReplicaID: UInt64] = [:]
+    /// Nil until the stored progress is recovered.
+    var reverts: RevertWatch?
     var nextPulse: Instant
     /// The last tick that checked the timers of all journals (`sweepInterval`).
     package internal(set) var sweptAt: Instant
@@ -114,6 +116,7 @@ package struct ClusterNode: Sendable {
         if presentDisks[disk.node] == disk { presentDisks[disk.node] = nil }
         gossip.forget(disk)
         watches[disk] = nil
+        reverts?.progress.peers[disk] = nil
         for journal in tombstones.keys.sorted() { tombstoneAnswered(journal, by: disk, &turn) }
         return turn.effects
     }
@@ -146,7 +149,10 @@ package struct ClusterNode: Sendable {
             guard sender != me, incarnation >= incarnations[sender] ?? 0 else { break }
             // While this disk is stalled, drop messages that need it, or their disk requests would pile up in memory.
             if !settings.disks.stalled.isEmpty, settings.disks.stalled.contains(me), message.needsDisk { break }
+            noteContact(at: now)
+            if waitEnd(at: now) != nil, mayDestroyCopy(message) { break }
             received(message, from: sender, incarnation: incarnation, &turn)
+        case .progressStored: progressStored(at: now)
         case .stored(let journal, let mark): stored(journal, through: mark, &turn)
         case .read(let request, let bytes):
             switch request.purpose {
@@ -174,6 +180,7 @@ package struct ClusterNode: Sendable {
         case .versionActive: break
         case .tick: tick(&turn)
         }
+        if !turn.uncheckedVotes.isEmpty { noteVotes(in: turn.uncheckedVotes) }
         return merged(turn.effects)
     }
 
@@ -187,6 +194,7 @@ package struct ClusterNode: Sendable {
     }
 
     private mutating func stored(_ journal: JournalID, through mark: DiskMark, _ turn: inout ClusterTurn) {
+        reverts?.hasWritten = true
         if burials[journal] != nil { return burialStored(journal, through: mark, &turn) }
         journals[journal]?.stored(through: mark, &turn)
         buryIfRetired(journal, &turn)

@@ -28,9 +28,9 @@ extension ClusterNode {
         return turn.effects
     }
 
-    /// Buries the journal if this node owns it and its `retire` frame is committed.
+    /// Buries the journal if this node owns it and its `retire` frame is committed, or if the others have buried it long ago.
     mutating func buryIfRetired(_ journal: JournalID, _ turn: inout ClusterTurn) {
-        guard journals[journal]?.isRetired == true else { return }
+        guard journals[journal]?.isRetired == true || journals[journal]?.isObsolete == true else { return }
         bury(journal, disks: [], for: nil, &turn)
     }
 

@@ -8,6 +8,8 @@ extension ClusterNode {
         let isNew = incarnation > incarnations.updateValue(incarnation, forKey: peer) ?? 0
         if meet(peer) { turn.ask(.met(peer)) }
         gossip.greeted(peer)
+        noteContact(at: turn.now)
+        if reverts?.unheard.contains(peer.node) == true { nextPulse = turn.now }
         let verdict = watches[peer, default: ProcessWatch()].greeted(incarnation: incarnation)
         act(on: verdict, about: peer, &turn)
         guard isNew else { return }

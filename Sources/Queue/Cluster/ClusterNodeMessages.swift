@@ -7,10 +7,10 @@ extension ClusterNode {
     ) {
         switch message {
         case .pulse(let pulse): handlePulse(pulse, from: sender, incarnation: incarnation, &turn)
-        case .pulseReply(let reply): handlePulseReply(reply, from: sender, &turn)
+        case .pulseReply(let reply): handlePulseReply(reply, from: sender, incarnation: incarnation, &turn)
         case .append(let append):
             guard acceptsFrames(append.journal, sender, &turn) else { return }
-            ensureReplica(append.journal, turn)
+            ensureReplica(append.journal, &turn)
             journals[append.journal]?.appended(append, from: sender, incarnation: incarnation, &turn)
         case .durable(let durable):
             journals[durable.journal]?.durable(durable, from: sender, &turn)
@@ -57,11 +57,17 @@ extension ClusterNode {
     }
 
     /// Creates an empty replica if this disk has none, because a peer addresses it as one.
-    private mutating func ensureReplica(_ journal: JournalID, _ turn: ClusterTurn) {
-        if journals[journal] == nil {
-            journals[journal] = Replica(
-                journal: journal, me: me, copy: JournalCopy(), promise: nil, settings: settings, at: turn.now)
-        }
+    private mutating func ensureReplica(_ journal: JournalID, isOpening: Bool = false, _ turn: inout ClusterTurn) {
+        guard journals[journal] == nil else { return }
+        journals[journal] = Replica(
+            journal: journal, me: me, copy: JournalCopy(), promise: nil, settings: settings, at: turn.now)
+        if !isOpening, mayHaveLost(journal) { journals[journal]?.distrustCopy(&turn) }
+    }
+
+    /// Refuses to vote while a peer may still report that this disk was reverted. No disk can have lost part of a new journal.
+    private func refusalWhileWaiting(_ item: ClaimRequest.Item, at now: Instant) -> ClaimAnswers.Item? {
+        guard !item.isOpening, let end = waitEnd(at: now) else { return nil }
+        return .refused(item.journal, epoch: item.epoch, promised: 0, expiresIn: end - now)
     }
 
     private mutating func probed(_ request: ClaimRequest, by sender: ReplicaID, _ turn: inout ClusterTurn) {
@@ -71,7 +77,11 @@ extension ClusterNode {
                 items.append(.buried(item.journal))
                 continue
             }
-            ensureReplica(item.journal, turn)
+            if let refusal = refusalWhileWaiting(item, at: turn.now) {
+                items.append(refusal)
+                continue
+            }
+            ensureReplica(item.journal, &turn)
             guard let answer = journals[item.journal]?.probed(item, by: sender, &turn) else { continue }
             items.append(answer)
             // The claimant has lost contact with the owner. If this node's connection to the owner has ended too, test again
@@ -88,16 +98,19 @@ extension ClusterNode {
         _ request: ClaimRequest, by sender: ReplicaID, incarnation: UInt64, _ turn: inout ClusterTurn
     ) {
         for item in request.items where burials[item.journal] == nil {
-            if isBuried(item.journal) {
-                turn.send(
-                    .claimAnswers(ClaimAnswers(sentAt: request.sentAt, items: [.buried(item.journal)])), to: sender)
+            if let refusal = isBuried(item.journal) ? .buried(item.journal) : refusalWhileWaiting(item, at: turn.now) {
+                turn.send(.claimAnswers(ClaimAnswers(sentAt: request.sentAt, items: [refusal])), to: sender)
                 continue
             }
-            ensureReplica(item.journal, turn)
+            ensureReplica(item.journal, isOpening: item.isOpening, &turn)
             journals[item.journal]?.claimed(
                 item, sentAt: request.sentAt, by: sender, incarnation: incarnation, &turn)
         }
     }
+}
+
+extension ClaimRequest.Item {
+    fileprivate var isOpening: Bool { epoch == 1 }
 }
 
 extension ClaimAnswers.Item {

@@ -70,12 +70,13 @@ extension ClusterNode {
             turn.send(.pulse(pulse), to: peer)
         }
         askAboutTombstones(&turn)
+        storeProgressIfDue(&turn)
     }
 
     mutating func handlePulse(_ pulse: Pulse, from sender: ReplicaID, incarnation: UInt64, _ turn: inout ClusterTurn) {
         var reply = PulseReply(
             sentAt: pulse.sentAt, digest: gossip.digest(), deltas: gossip.deltas(for: pulse.digest), renewed: [],
-            lost: [])
+            lost: [], progress: progressReport(for: sender))
         for item in pulse.renewals {
             if item.epoch == 0, journals[item.journal]?.declaresUnwanted(sender, turn) == true {
                 reply.unwanted.append(item.journal)
@@ -92,14 +93,17 @@ extension ClusterNode {
         turn.send(.pulseReply(reply), to: sender)
     }
 
-    mutating func handlePulseReply(_ reply: PulseReply, from sender: ReplicaID, _ turn: inout ClusterTurn) {
+    mutating func handlePulseReply(
+        _ reply: PulseReply, from sender: ReplicaID, incarnation: UInt64, _ turn: inout ClusterTurn
+    ) {
+        handle(reply.progress, from: sender, incarnation: incarnation, &turn)
         gossip.merge(reply.deltas, at: turn.now)
         for item in reply.renewed {
             journals[item.journal]?.renewed(item.epoch, by: sender, sentAt: reply.sentAt, turn)
             journals[item.journal]?.completeIfRenewed(&turn)
         }
         for lost in reply.lost { journals[lost.journal]?.fenced(lost.epoch, by: lost.promised, &turn) }
-        for journal in reply.unwanted {
+        for journal in reply.unwanted where waitEnd(at: turn.now) == nil {
             if settings.has(.removedBuries) { heardBuried(journal, from: sender, &turn) }
             journals[journal]?.deleteUnwantedCopy(askedAt: reply.sentAt, &turn)
         }
@@ -121,7 +125,7 @@ extension ClusterNode {
         // Wait for a claimant that this node supported, longer if disks are slow. Otherwise the two claims abort each other.
         let courtesy = ClusterSettings.courtesyDelay + settings.disks.ownWait * 4
         let polite = replica.supportedOtherClaimAt.map { $0 + courtesy } ?? ended
-        return max(max(ended + rankDelay(replica, now), polite), replica.notBefore)
+        return max(ended + rankDelay(replica, now), polite, replica.notBefore, waitEnd(at: now) ?? ended)
     }
 
     /// Whether a majority of the voting members is connected. If half of the set is lost, all nodes must be connected.

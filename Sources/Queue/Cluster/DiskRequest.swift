@@ -30,6 +30,10 @@ package enum DiskRequest: Sendable {
     case scan(JournalID, scan: UInt64, upTo: UInt64)
     /// Renames the file to `*.damaged`, after its messages were moved to another journal.
     case setAside(JournalID)
+    /// Renames the file to `*.rescued`, from where its unfinished messages are queued again. A `cut` to 0 follows.
+    case rescue(JournalID)
+    /// Answered by `.progressStored`; only one may be in flight.
+    indirect case storeProgress(DiskProgress)
     /// Replaces the records file (at offset 0) or appends to it. Answered by `.recordsStored`; only one may be in
     /// flight.
     case storeRecords([UInt8], at: UInt64, version: UInt64)
@@ -42,11 +46,12 @@ package enum DiskRequest: Sendable {
         switch self {
         case .storePromise(let journal, _, _), .write(let journal, _, _, _), .cut(let journal, _, _),
             .forgetTombstone(let journal), .damaged(let journal), .whole(let journal), .scan(let journal, _, _),
-            .setAside(let journal), .writeWithGaps(let journal, _, _, _), .compact(let journal, _, _):
+            .setAside(let journal), .rescue(let journal), .writeWithGaps(let journal, _, _, _),
+            .compact(let journal, _, _):
             journal
         case .entomb(let tombstone, _): tombstone.journal
         case .read(let request): request.journal
-        case .storeRecords, .markDisk: nil
+        case .storeRecords, .storeProgress, .markDisk: nil
         }
     }
 

@@ -51,6 +51,9 @@ package struct Hello: Hashable, Sendable {
         self.refusalCause = refusalCause
     }
 
+    /// Whether the sender's release detects and repairs a revert of its own disk (`protocol.md`, 'Reverted disk').
+    var repairsReverts: Bool { protocols.upperBound >= 3 }
+
     /// The newest protocol that both ends understand; nil when there is none.
     package func sharedProtocol(with other: ClosedRange<UInt32>) -> UInt32? {
         let newest = min(protocols.upperBound, other.upperBound)
@@ -117,7 +120,10 @@ package struct Acquaintances: Sendable {
         /// The incarnation is lower than one seen before, which indicates a copied disk or a long-delayed connection.
         case olderProcess(known: UInt64)
         /// The peer's disk does not record the last incarnation that this node saw of it, so the disk was rolled back.
+        /// Its release cannot repair that.
         case rolledBack(known: UInt64)
+        /// Another process with the peer's disk is still connected, from a different address.
+        case clone
         /// The operator removed the peer's disk with `baton node forget`.
         case forgotten
         /// A live node of the same name has another disk.
@@ -162,7 +168,9 @@ package struct Acquaintances: Sendable {
         }
         if let known = incarnations[hello.from] {
             guard hello.incarnation >= known else { throw .olderProcess(known: known) }
-            if hello.incarnation > known, hello.previousIncarnation < known { throw .rolledBack(known: known) }
+            if hello.incarnation > known, hello.previousIncarnation < known, !hello.repairsReverts {
+                throw .rolledBack(known: known)
+            }
         }
         incarnations[hello.from] = hello.incarnation
     }

@@ -70,6 +70,8 @@ package struct PulseReply: Hashable, Sendable {
     /// Answers renewals with epoch 0, which ask whether a copy is still needed: the receiver should delete its copies of these
     /// journals, which the sender owns.
     package var unwanted: [JournalID] = []
+    /// Nil from nodes before 0.3.0.
+    package var progress: ProgressReport?
 }
 
 /// Complete frames of the owner's journal, starting at `previousOffset`. Without frames, it only announces the commit

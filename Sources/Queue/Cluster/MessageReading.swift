@@ -155,6 +155,7 @@ extension ByteReader {
         if !isAtEnd {
             reply.unwanted = try readList { reader throws(MalformedBytes) in JournalID(try reader.readULID()) }
         }
+        if !isAtEnd { reply.progress = try readProgressReport() }
         return reply
     }
 

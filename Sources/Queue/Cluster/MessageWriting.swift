@@ -22,8 +22,10 @@ extension Message {
                 writer.writeVariable(lost.epoch)
                 writer.writeVariable(lost.promised)
             }
-            // An optional trailing field. Builds up to commit 41a8dee neither ask for it nor understand it.
-            if !reply.unwanted.isEmpty { writer.writeList(reply.unwanted) { $0.write($1.ulid) } }
+            // Optional trailing fields, which older releases ignore.
+            guard !reply.unwanted.isEmpty || reply.progress != nil else { break }
+            writer.writeList(reply.unwanted) { $0.write($1.ulid) }
+            reply.progress?.write(to: &writer)
         case .append(let append):
             writer.write(append.journal.ulid)
             writer.writeVariable(append.epoch)

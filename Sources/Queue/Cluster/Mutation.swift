@@ -59,6 +59,16 @@ package enum Mutation: String, Hashable, Sendable, CaseIterable {
     /// The surviving half of a replica set takes over without the grant of the last removed member, which still has its copy.
     case halfWithoutRemoved = "half-without-removed"
 
+    // Reverted disks.
+    /// A node votes without waiting for its peers' reports of its disk's progress.
+    case noWitnessWait = "no-witness-wait"
+    /// A reverted disk's copies stay whole.
+    case revertedVotes = "reverted-votes"
+    /// A reverted disk votes with a whole, empty copy in a journal that it has forgotten.
+    case revertedJournalUnknown = "reverted-journal-unknown"
+    /// A reverted disk takes over a journal that the other replicas have buried and forgotten.
+    case revertedJournalRevived = "reverted-journal-revived"
+
     // Checks in `Node` and its shell, which protect invariants 4, 5, 6, 7 and 9.
     /// An empty disk reuses the id of the lost disk that it replaces.
     case lostDiskVotes = "lost-disk-votes"

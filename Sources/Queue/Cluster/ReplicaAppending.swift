@@ -31,7 +31,7 @@ extension Replica {
         let reached = frames.last?.end ?? append.previousOffset
         if turn.settings.has(.cutAlways) { cut(to: reached, &turn) }
         committed = max(committed, min(append.committed, reached))
-        if reached >= append.ownerEnd { settled = committed }
+        if reached >= append.ownerEnd { (settled, caughtUpAt) = (committed, turn.now) }
         if !copy.isWhole {
             let goal = turn.settings.has(.repairToCommitted) ? append.committed : append.ownerEnd
             if reached >= goal { afterSync(.caughtUp(generation: copy.generation), &turn) }

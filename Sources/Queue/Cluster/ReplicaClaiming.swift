@@ -49,6 +49,7 @@ extension Replica {
         promise = own
         promiseState = .ended(at: turn.now)
         highestSeen = max(highestSeen, claim.epoch)
+        noteVote(claim.epoch, &turn)
         if turn.settings.has(.ownPromiseUnsynced) { return ownPromiseStored(claim.epoch, &turn) }
         store(own, &turn)
         afterSync(.ownPromise(epoch: claim.epoch), &turn)
@@ -123,6 +124,11 @@ extension Replica {
     private mutating func evaluateGrants(_ turn: inout ClusterTurn) {
         guard case .claiming(var claim) = role, case .asking = claim.stage else { return }
         guard isGranted(claim, by: claim.replicas, turn) else { return askWitnesses(&turn) }
+        // Every committed frame is in any majority of whole copies, until the journal is buried.
+        let empty = replicas.count { claim.grants[$0].map { $0.isWhole && $0.end == 0 } ?? false }
+        if !copy.isWhole, empty > replicas.count / 2, !turn.settings.has(.revertedJournalRevived) {
+            return isObsolete = true
+        }
         if let better = claim.betterWitness(me, turn.settings) { return ask([better], &turn) }
         let best = claim.best(me, turn.settings)
         guard best != me, let offer = claim.grants[best] else {
@@ -244,6 +250,7 @@ extension Replica {
             return awaitRenewals(claim, &turn)
         }
         becomeWhole(&turn)
+        caughtUpAt = turn.now
         backOff.reset()
         role = .owning(Ownership(owner: owner, lastEpoch: copy.lastEpoch, at: turn.now))
         turn.effects.append(.won(journal, epoch: claim.epoch, isEmpty: copy.isEmpty, from: predecessor))

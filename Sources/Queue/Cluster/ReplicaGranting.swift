@@ -63,12 +63,17 @@ extension Replica {
         ownerIncarnation = incarnation
         supportedOtherClaimAt = turn.now
         highestSeen = max(highestSeen, item.epoch)
+        noteVote(item.epoch, &turn)
         if turn.settings.has(.promiseUnsynced) {
             turn.send(answer, to: claimant)
             return store(granted, &turn)
         }
         store(granted, &turn)
         afterSync(.send(claimant, answer), &turn)
+    }
+
+    func noteVote(_ epoch: UInt64, _ turn: inout ClusterTurn) {
+        if epoch > 1, copy.isWhole, caughtUpAt == nil { turn.uncheckedVotes.append(journal) }
     }
 
     func offer(_ epoch: UInt64, _ turn: ClusterTurn) -> ClaimAnswers.Offer {

@@ -141,6 +141,7 @@ package enum Note: Sendable {
     case compactionFailed(JournalID, reason: String)
     case damage(JournalID, at: UInt64, reason: String)
     case clockStepped(by: Duration)
+    indirect case diskReverted(witness: ReplicaID)
     case bounceDropped(MessageID, reason: String)
     /// The node added an address to the suppression list automatically.
     indirect case suppressed(Suppression)

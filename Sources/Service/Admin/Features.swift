@@ -1,5 +1,6 @@
 package import Accounts
 internal import AdminTypes
+internal import Backup
 package import Campaigns
 internal import Events
 internal import History
@@ -19,18 +20,23 @@ package struct Features: Sendable {
     let sweeper: ErasureSweeper
     let complaints: ComplaintWatch
     let domains: DomainWatch
+    private let rescue: MailRescue
 
     init(_ services: NodeServices, node: any NodeOperations) {
         (self.services, self.node) = (services, node)
         (replicator, sweeper) = (HistoryReplicator(services), ErasureSweeper(services))
         (complaints, domains) = (ComplaintWatch(services), DomainWatch(services))
+        rescue = MailRescue(services)
         broadcasts = BroadcastHost(services)
         sending = SendingBackend(services, broadcasts)
     }
 
     /// Each returns when its task is cancelled.
     var backgroundWork: [@Sendable () async -> Void] {
-        [replicator.run, complaints.run, domains.run, sweeper.run, broadcasts.run, broadcasts.runUpkeep, catchUp]
+        [
+            replicator.run, complaints.run, domains.run, sweeper.run, broadcasts.run, broadcasts.runUpkeep, rescue.run,
+            catchUp,
+        ]
     }
 
     /// Periodically fetches the audit and idempotency entries that this node missed.
@@ -81,7 +87,7 @@ extension Features {
             (services.history?.failure, "this node's message history is incomplete"),
         ]
         var status = await services.state.status()
-        status.problems += complaints.problems + domains.problems + broadcasts.problems
+        status.problems += complaints.problems + domains.problems + broadcasts.problems + rescue.problems
         for case (let error?, let effect) in databases {
             status.problems.append(
                 Problem(

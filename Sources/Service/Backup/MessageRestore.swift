@@ -19,6 +19,8 @@ struct MessageRestore: Sendable {
 
     let services: NodeServices
     let store: BackupStore
+    /// The beginning of the reason for the hold.
+    var source = "restored from a backup"
 
     func restore(_ messages: [BackupMessage]) async throws(ServiceError) -> RestorePartAnswer {
         guard messages.count <= MessageRestore.maximumMessages, Set(messages.map(\.id)).count == messages.count else {
@@ -27,7 +29,7 @@ struct MessageRestore: Sendable {
         var answer = RestorePartAnswer()
         let messages = messages.filter { message in
             do throws(ServiceError) {
-                try message.imported(as: MessageID(try Parse.id(message.id, "id"))).checkEnvelope()
+                try message.imported(as: MessageID(try Parse.id(message.id, "id")), source).checkEnvelope()
                 return true
             } catch {
                 answer.rejected[message.id] = error.text
@@ -91,7 +93,7 @@ struct MessageRestore: Sendable {
         throw ServiceError("the quarantine could not be stored; see baton status, and repeat the restore", .unavailable)
     }
 
-    private func queued(among ids: [String]) async throws(ServiceError) -> Set<String> {
+    func queued(among ids: [String]) async throws(ServiceError) -> Set<String> {
         guard !ids.isEmpty else { return [] }
         let found = try await QueueService(services).listAll(.init(), ids: ids)
         guard found.silent.isEmpty else {
@@ -118,7 +120,7 @@ struct MessageRestore: Sendable {
     private func submit(_ due: [(message: BackupMessage, id: MessageID)]) async -> [(BackupMessage, ImportOutcome)] {
         await withTaskGroup(of: (BackupMessage, ImportOutcome).self) { group in
             for (message, id) in due {
-                group.addTask { (message, await services.queue.submit(message.imported(as: id))) }
+                group.addTask { (message, await services.queue.submit(message.imported(as: id, source))) }
             }
             return await group.reduce(into: []) { $0.append($1) }
         }
@@ -129,10 +131,10 @@ extension BackupMessage {
     fileprivate var noteKey: String { "message/\(id)" }
 
     /// Only messages that were not held are marked uncertain, so that releasing those leaves earlier holds in place.
-    fileprivate func imported(as newID: MessageID) -> ImportedMessage {
+    fileprivate func imported(as newID: MessageID, _ source: String) -> ImportedMessage {
         var message = ImportedMessage(
             id: id, sender: sender, recipients: recipients.map(\.address), user: user, content: Array(content),
-            holdReason: "restored from a backup, where it was \(wasHeld ? "held" : "queued") as \(id)")
+            holdReason: "\(source), where it was \(wasHeld ? "held" : "queued") as \(id)")
         message.isUncertain = !wasHeld
         (message.options, message.fields) = (options, fields ?? [])
         message.client = MailHistory.restoreClient

@@ -21,7 +21,7 @@ extension ProblemAnswer.Action {
                 label: "Mark as fixed and use \(upstream) again", path: "upstreams/\(upstream)/reset\(provider)",
                 body: [:])
         case .storeBehind, .storeDamaged, .webhookFailing, .eventsLost, .complaintRate, .oauthFailed, .dkimUnpublished,
-            .broadcastStalled, .quarantined, .nodeCrashed:
+            .broadcastStalled, .quarantined, .nodeCrashed, .diskReverted, .mailRescued:
             return nil
         case .diskSlow, .diskStalled, .deliveryStalled, .noneMayFail, .databaseFailed, .descriptorsExhausted,
             .logBlocked, .historyTrimmed, .historyDamaged:

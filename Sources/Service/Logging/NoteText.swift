@@ -14,7 +14,7 @@ extension Note {
         case .lateOutcome, .retired: .debug
         case .upstreamDown, .upstreamRefusing, .upstreamEjected, .upstreamBlocked, .bounceStorm, .providerOutage,
             .ownershipLost,
-            .peerDown, .clockStepped,
+            .peerDown, .clockStepped, .diskReverted,
             .bounceDropped,
             .diskLow:
             .warning
@@ -96,6 +96,7 @@ extension Note {
             ("compaction-failed", [.init("journal", journal.description), .init("reason", reason)])
         case .damage(let journal, let at, let reason):
             ("damage", [.init("journal", journal.description), .init("at", "\(at)"), .init("reason", reason)])
+        case .diskReverted(let witness): ("disk-reverted", [.init("peer", witness.node)])
         case .clockStepped(let by): ("clock-stepped", [.init("by", by.short)])
         case .bounceDropped(let message, let reason):
             ("bounce-dropped", [.init("id", message.description), .init("reason", reason)])

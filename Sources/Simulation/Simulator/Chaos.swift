@@ -24,6 +24,8 @@ extension Simulation {
         if plan.faults.contains(.toggleUpstream) { occasionally(plan.duration / 4) { $0.toggleUpstream() } }
         if plan.faults.contains(.reconfigure) { occasionally(plan.duration / 2) { $0.reconfigure() } }
         if plan.nodes > 1 { scheduleClusterFaults() }
+        if plan.faults.contains(.revertedDisk) { scheduleReverts() }
+        if plan.faults.contains(.longAbsence) { occasionally(plan.duration / 2) { $0.keepSomeoneAway() } }
         if plan.faults.contains(.egress) { scheduleBarriers() }
         if plan.faults.contains(.diskStall) { occasionally(plan.duration / 4) { $0.delaySomeDisks() } }
         let possible = SimulatedUpstream.possibleFaults + [.reducedCapabilities]
@@ -48,7 +50,7 @@ extension Simulation {
     func occasionally(_ mean: Duration, _ body: @escaping (Simulation) -> Void) {
         scheduler.after(random.duration(mean / 10...(mean * 2))) { [unowned self] in
             guard !isHealed else { return }
-            body(self)
+            if !awaitsWitness { body(self) }
             occasionally(mean, body)
         }
     }

@@ -266,6 +266,7 @@ extension Simulation {
         let count = min(file.frames.count, chronicle.committed.count)
         while agreed < count, file.frames[agreed] == chronicle.committed[agreed] { agreed += 1 }
         if agreed != file.agreed { disk.files[id]?.agreed = agreed }
+        if disk.reverts > 0, agreed == chronicle.committed.count { disk.revertedJournals.remove(id) }
         return disk.files[id]
     }
 
@@ -334,7 +335,7 @@ extension Simulation {
                 let named = chronicle.set(in: files[best])
             else { continue }
             let voters = members.filter { named.contains(present[$0]) }
-            let whole = voters.count { files[$0].isWhole }
+            let whole = voters.count { disks[present[$0]]?.isWhole(id) == true }
             // Without a majority of undamaged copies, a claim needs grants from all present nodes, since any of them may have been
             // added to the replica set.
             let isAll = voters.count == named.count && (named.count == 1 || others.isSubset(of: members))

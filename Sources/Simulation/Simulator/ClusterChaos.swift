@@ -169,7 +169,7 @@ extension Simulation {
         return chronicle.survives { other in
             if other == replica { return true }
             guard let machine = machines.first(where: { $0.replica == other }) else { return true }
-            return machine.disk.files[chronicle.id]?.isWhole == false
+            return !machine.disk.isWhole(chronicle.id)
         }
     }
 

@@ -42,7 +42,7 @@ extension SimulatedDisk {
         let end = files[journal]?.bytes.count ?? 0
         guard end == Int(offset), mayTear(journal) else { return }
         let part = Array(bytes.prefix(random.number(0...bytes.count)))
-        if files[journal] == nil { files[journal] = File() }
+        create(journal)
         files[journal]?.bytes.append(contentsOf: part)
         rescan(journal)
     }

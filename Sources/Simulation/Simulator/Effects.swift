@@ -64,7 +64,10 @@ extension Simulation {
             checkMayGo(journal, "set aside")
             chronicles[journal]?.isSetAside = true
         case .compact(let journal, let checkpoint, _): checkCompaction(of: journal, checkpoint: checkpoint, machine)
-        case .writeWithGaps, .forgetTombstone, .damaged, .whole, .read, .scan, .storeRecords, .markDisk: break
+        // Every simulated revert has a witness in time, so no copy may need a rescue.
+        case .rescue(let journal): fail("\(machine.name) sets its copy of \(journal.short) aside")
+        case .writeWithGaps, .forgetTombstone, .damaged, .whole, .read, .scan, .storeRecords, .storeProgress, .markDisk:
+            break
         }
     }
 
@@ -89,6 +92,7 @@ extension Simulation {
         case .upstreamEjected(let name, _, _, _): ejected.insert(name)
         case .retired: totals.retired += 1
         case .diskStalled: checkStalled(machine)
+        case .diskReverted where machine.disk.reverts == 0: fail("\(machine.name) takes its disk for reverted")
         default: break
         }
     }

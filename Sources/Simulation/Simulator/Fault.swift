@@ -29,6 +29,9 @@ package enum Fault: String, Hashable, Sendable, CaseIterable {
     case rollingRestart = "rolling restart"
     case wholeOutage = "all nodes killed at once"
     case egress = "upstreams unreachable from some nodes"
+    /// These two are enabled only by `Plan.useStaleNodes`.
+    case revertedDisk = "disk reverted to a snapshot"
+    case longAbsence = "long absence"
     /// Used only in a negative test, never drawn from a seed.
     case forgedDeath = "forged death"
     // The upstreams, before MAIL.
@@ -72,7 +75,7 @@ package enum Fault: String, Hashable, Sendable, CaseIterable {
         .pause, .isolation, .oneWayCut, .partialCut, .slowNetwork, .lossyNetwork, .repeatingNetwork, .disorder,
         .resetConnections, .wipedDisk, .formerDisk, .drainByRecord, .rollingRestart, .wholeOutage, .forgedDeath,
         .egress,
-        .diskStall,
+        .diskStall, .revertedDisk, .longAbsence,
     ]
 }
 

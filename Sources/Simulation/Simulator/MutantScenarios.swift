@@ -15,6 +15,10 @@ extension Simulation {
         case .lateOutcomeIgnored: lateOutcome([.lateOutcomeIgnored])
         case .lateOutcomeWrongEpoch: lateRefusal([.lateOutcomeWrongEpoch])
         case .releasedResent: releasedBehindDot([.releasedResent])
+        case .noWitnessWait: revertedBesideStaleNode([.noWitnessWait])
+        case .revertedVotes: revertedWithoutIntactCopy(forgetsJournal: false, [.revertedVotes])
+        case .revertedJournalUnknown: revertedWithoutIntactCopy(forgetsJournal: true, [.revertedJournalUnknown])
+        case .revertedJournalRevived: revertedBeforeRetirement([.revertedJournalRevived])
         case .noEgressHandover: strandedMessage([.noEgressHandover])
         case .checkpointInStream: compactionDuringStreams([.checkpointInStream])
         case .checkpointIgnored: gapInPlaceOfOutcome([.checkpointIgnored])
@@ -126,7 +130,7 @@ extension Simulation {
     }
 
     /// Returns false if the condition does not hold within a minute.
-    private func run(until condition: () -> Bool) -> Bool {
+    func run(until condition: () -> Bool) -> Bool {
         for _ in 0..<60_000 where !condition() { run(for: .milliseconds(1)) }
         return condition()
     }

@@ -77,6 +77,15 @@ package struct Plan: Sendable {
         configuration.largestClusterWithoutKeyLookups = 1
     }
 
+    /// Adds nodes that return with a reverted disk, or after a long absence. Wrong clocks replace the reverts in a quarter of the
+    /// plans, because a revert is repaired only among clocks that agree.
+    package mutating func useStaleNodes() {
+        guard nodes > 1 else { return }
+        let hasWrongClocks = seed / 4 % 4 == 0
+        faults.formUnion([.longAbsence, hasWrongClocks ? .wallJump : .revertedDisk])
+        if !hasWrongClocks { faults.subtract([.wallJump, .wipedDisk, .formerDisk]) }
+    }
+
     package static func configuration(upstreams: Int, seed: UInt64) -> NodeConfiguration {
         let names = (0..<upstreams).map { "up\($0 + 1)" }
         var configuration = NodeConfiguration(

@@ -24,7 +24,8 @@ extension Plan {
         var barriers = SeededRandom(seed: seed ^ 0xe62e_5500)
         if nodes > 1, barriers.chance(0.4) { faults.insert(.egress) }
         if Plan.hasDiskStalls(seed: seed), nodes > 1 { faults.insert(.diskStall) }
-        for fault in Fault.allCases where ![.forgedDeath, .egress, .diskStall].contains(fault) && random.chance(share) {
+        let separate: Set<Fault> = [.forgedDeath, .egress, .diskStall, .revertedDisk, .longAbsence]
+        for fault in Fault.allCases where !separate.contains(fault) && random.chance(share) {
             faults.insert(fault)
         }
         crashEvery = duration / random.number(1...8)

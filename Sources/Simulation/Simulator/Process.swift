@@ -30,6 +30,7 @@ extension Simulation {
         // After a single node restarts, all its open attempts are orphaned, even without a takeover frame.
         if machines.count == 1 { oracle.orphaned.formUnion(oracle.open) }
         machine.node?.recover(acquainted: machine.disk.acquainted.sorted())
+        machine.node?.recover(progress: machine.disk.progress, at: now)
         for (_, tombstone) in machine.disk.tombstones.sorted(by: { $0.key < $1.key }) {
             machine.node?.recover(tombstone: tombstone)
         }
@@ -66,7 +67,7 @@ extension Simulation {
 
     private func recover(_ journal: JournalID, _ machine: Machine, _ now: Now) {
         let disk = machine.disk
-        let isMarked = disk.files[journal]?.isMarkedDamaged ?? false
+        let isMarked = disk.files[journal]?.isMarkedDamaged ?? disk.markedWithoutFile.contains(journal)
         machine.node?.recover(
             journal: journal, promise: disk.promises[journal], isMarkedDamaged: isMarked, at: now)
         var found: [Chronicle.Place] = []
@@ -161,7 +162,7 @@ extension Simulation {
 
     /// Crashes the machine by a random one of the enabled kinds of crash, if there is any.
     func crashSomehow(_ machine: Machine) {
-        guard machine.node != nil, !isHealed else { return }
+        guard machine.node != nil, !isHealed, !awaitsWitness else { return }
         let kinds = [Fault.powerLoss, .kill].filter { plan.faults.contains($0) }
         guard !kinds.isEmpty else { return }
         crash(random.pick(kinds), machine)

@@ -60,6 +60,12 @@ final class SimulatedDisk {
     var tombstones: [JournalID: Tombstone] = [:]
     var acquainted: Set<ReplicaID> = []
     var records: [UInt8]?
+    var progress = DiskProgress()
+    /// How often the disk was reverted, and the journals of which it has lacked committed frames since then.
+    var reverts = 0
+    var revertedJournals: Set<JournalID> = []
+    /// The journals that are marked as damaged before they have a file.
+    var markedWithoutFile: Set<JournalID> = []
     /// The cluster version that the disk is marked with. Builds that cannot read it do not start.
     var version = VersionGate.readable.lowerBound
     var isNewCluster = false
@@ -88,6 +94,11 @@ final class SimulatedDisk {
     /// The journals with a file or a promise on this disk.
     var journals: [JournalID] { Set(files.keys).union(promises.keys).sorted() }
     var used: UInt64 { files.values.reduce(0) { $0 + UInt64($1.allocated) } }
+    /// Whether the copy has lost no acknowledged frames, whatever the node believes.
+    func isWhole(_ journal: JournalID) -> Bool {
+        !revertedJournals.contains(journal) && files[journal]?.isWhole ?? !markedWithoutFile.contains(journal)
+    }
+
     var isIdle: Bool { queue.isEmpty && round == nil && stalled.isEmpty }
 
     func ask(_ operation: Operation) { queue.append(operation) }
@@ -223,8 +234,16 @@ extension SimulatedDisk {
             promises[tombstone.journal] = nil
             answers.append(.cluster(.stored(tombstone.journal, through: mark)))
         case .forgetTombstone(let journal): tombstones[journal] = nil
-        case .damaged(let journal): files[journal]?.isMarkedDamaged = true
-        case .whole(let journal): files[journal]?.isMarkedDamaged = false
+        case .damaged(let journal):
+            if files[journal] == nil { markedWithoutFile.insert(journal) }
+            files[journal]?.isMarkedDamaged = true
+        case .whole(let journal):
+            markedWithoutFile.remove(journal)
+            files[journal]?.isMarkedDamaged = false
+        case .storeProgress(let progress):
+            self.progress = progress
+            answers.append(.cluster(.progressStored))
+        case .rescue(let journal): files[journal] = nil
         case .setAside(let journal):
             if files[journal] == nil { misused("\(journal.short) set aside, which does not exist") }
             setAside.insert(journal)
@@ -250,8 +269,12 @@ extension SimulatedDisk {
         }
     }
 
+    func create(_ journal: JournalID) {
+        if files[journal] == nil { files[journal] = File(isMarkedDamaged: markedWithoutFile.remove(journal) != nil) }
+    }
+
     private func write(_ journal: JournalID, _ offset: Int, _ bytes: [UInt8]) {
-        if files[journal] == nil, offset == 0 { files[journal] = File() }
+        if offset == 0 { create(journal) }
         guard let count = files[journal]?.bytes.count else {
             return misused("\(journal.short) is written at \(offset), and has no beginning")
         }

@@ -44,6 +44,8 @@ package final class Simulation {
     var links: [LinkID: Link] = [:]
     /// Whether any machine's wall clock has stepped.
     var hasStepped = false
+    /// The disk that was last reverted, and the mark that it must learn to have lost.
+    var lastRevert: (disk: SimulatedDisk, lost: ProgressMark)?
     /// For scenarios: how long an upstream takes to answer a dot.
     var dotDelay: Duration?
     var nextTicket: UInt64 = 0
@@ -144,7 +146,7 @@ package final class Simulation {
 
     /// Draws whether an enabled fault occurs now, and counts it if so.
     func hits(_ fault: Fault, _ probability: Double) -> Bool {
-        guard !isHealed, plan.faults.contains(fault), random.chance(probability) else { return false }
+        guard !isHealed, !awaitsWitness, plan.faults.contains(fault), random.chance(probability) else { return false }
         count(fault)
         return true
     }

@@ -185,6 +185,7 @@ extension Note {
         case .compactionFailed(let journal, let reason): "\(journal.short) cannot be compacted: \(reason)"
         case .retired(let journal): "retired \(journal.short)"
         case .damage(let journal, let at, let reason): "damage in \(journal.short) at \(at): \(reason)"
+        case .diskReverted(let witness): "\(witness.node) shows that the disk was reverted"
         case .clockStepped(let by): "the clock stepped by \(by)"
         case .bounceDropped(let message, let reason): "bounce of \(message.short) dropped: \(reason)"
         case .providerOutage(let provider, let reply): "\(provider) rejects known addresses: \(reply)"
@@ -207,6 +208,7 @@ extension ClusterEvent {
         case .disconnected(let peer, let end): "disconnected from \(peer): \(end)"
         case .knocked(let peer, let knock): "knocked at \(peer): \(knock)"
         case .received(let message, let peer, _): "from \(peer): \(message.summary)"
+        case .progressStored: "progress stored"
         case .stored(let journal, let mark): "\(journal.short) stored up to mark \(mark.number)"
         case .read(let request, let bytes): "read \(bytes.count) bytes of \(request.journal.short)"
         default: "an event of the node's own"
@@ -324,6 +326,8 @@ extension DiskRequest {
         case .writeWithGaps(let journal, let offset, _, _): "write \(journal.short) at \(offset), with gaps"
         case .compact(let journal, let checkpoint, _): "compact \(journal.short) up to \(checkpoint.upperBound)"
         case .markDisk(let version): "mark the disk with version \(version)"
+        case .rescue(let journal): "rescue \(journal.short)"
+        case .storeProgress(let progress): "store progress, step \(progress.runs.last?.step ?? 0)"
         case .setAside(let journal): "set \(journal.short) aside"
         }
     }
@@ -343,6 +347,8 @@ extension DiskRequest {
         case .writeWithGaps(_, let offset, _, _): 45 ^ offset << 8
         case .compact(_, let checkpoint, _): 46 ^ checkpoint.upperBound << 8
         case .markDisk(let version): 4 ^ UInt64(version) << 8
+        case .rescue(let journal): 47 ^ journal.ulid.low
+        case .storeProgress: 48
         case .setAside(let journal): 6 ^ journal.ulid.low
         }
     }

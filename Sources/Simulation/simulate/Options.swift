@@ -24,6 +24,7 @@ struct Options: Sendable {
     var collectsEvents = false
     var hasProducers = false
     var hasKeys = false
+    var hasStaleNodes = false
     var traces = false
     var goesOn = false
     var lists = false
@@ -43,7 +44,7 @@ struct Options: Sendable {
         print(
             """
             usage: ops/simulate [--seeds N] [--nodes 1|3|5|mix] [--from S] [--minutes M] [--jobs J]
-                                [--shortest S] [--go-on] [--events] [--producers] [--keys]
+                                [--shortest S] [--go-on] [--events] [--producers] [--keys] [--stale]
                    ops/simulate --seed S [--nodes N] [--shortest S] [--trace] [--mutant NAME]
                    ops/simulate --scaling
 
@@ -61,6 +62,7 @@ struct Options: Sendable {
               --events      all mail has events, which must be collected before its frames are dropped
               --producers   producers add messages to journals of their own, as broadcasts do
               --keys        most mail has an idempotency key, which nodes look up as in a large cluster
+              --stale       nodes return with a reverted disk, with a wrong clock, or after a long absence
               --refusals F  upstreams reject some senders with the replies in table F; other mail must not be delayed
               --incidents F one upstream fails or stalls, with wordings from table F; mail must leave by another in 15 s
               --mutant NAME disables this safety check and runs until a seed detects it ('--mutants' lists them)
@@ -99,6 +101,7 @@ struct Options: Sendable {
             case "--scaling": options.reportsScaling = true
             case "--trace": options.traces = true
             case "--events": options.collectsEvents = true
+            case "--stale": options.hasStaleNodes = true
             case "--keys": options.hasKeys = true
             case "--producers": options.hasProducers = true
             case "--go-on": options.goesOn = true

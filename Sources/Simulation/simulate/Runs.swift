@@ -67,6 +67,7 @@ enum Runs {
         var plan = Plan(seed: seed, nodes: nodes, mutant: mutant)
         (plan.collectsEvents, plan.hasProducers) = (options.collectsEvents, options.hasProducers)
         if options.hasKeys { plan.useKeyLookups() }
+        if options.hasStaleNodes { plan.useStaleNodes() }
         plan.duration = max(plan.duration, options.shortest)
         let simulation = Simulation(plan)
         if options.traces { simulation.trace = { say($0) } }
@@ -136,7 +137,7 @@ enum Runs {
                     let table = options.hasIncidents ? "--incidents FILE" : "--refusals FILE"
                     let modes = [
                         (options.hasProducers, " --producers"), (options.collectsEvents, " --events"),
-                        (options.hasKeys, " --keys"),
+                        (options.hasKeys, " --keys"), (options.hasStaleNodes, " --stale"),
                     ]
                     let kind =
                         options.refusals.isEmpty ? "--nodes \(nodes)" + modes.filter(\.0).map(\.1).joined() : table

@@ -32,6 +32,10 @@ extension Node {
         case .retired(let journal): retired(journal, &effects)
         case .lateOutcome(let outcome): lateOutcomeReceived(outcome, now, &effects)
         case .died(let peer): died(peer, now, &effects)
+        case .reverted(let witness):
+            cluster.dateRevert(now.wall)
+            storage.damage.revertedAt = now.instant
+            effects.append(.note(.diskReverted(witness: witness)))
         case .asked(let peer, let ask): effects.append(.asked(peer, ask))
         case .answered(let peer, let answer): effects.append(.answered(peer, answer))
         }

@@ -33,6 +33,9 @@ extension Node {
     /// Restores the disks that this node has been in contact with.
     package mutating func recover(acquainted: [ReplicaID]) { cluster.recover(acquainted: acquainted) }
 
+    /// Call it after `recover(acquainted:)`.
+    package mutating func recover(progress: DiskProgress, at now: Now) { cluster.recover(progress, at: now.instant) }
+
     package mutating func recover(tombstone: Tombstone) { cluster.recover(tombstone) }
 
     /// Registers a journal and its promise, before its frames are passed in. A promise may exist without frames.

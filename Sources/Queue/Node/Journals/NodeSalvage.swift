@@ -6,6 +6,8 @@ internal import SMTP
 struct Damage: Sendable {
     /// Descriptions of the damage, shown by `status`.
     var reports: [String] = []
+    /// When a peer last showed that this node's disk had gone back to an earlier state.
+    var revertedAt: Instant?
     /// The journals in which a read has failed since the process started.
     var unreadable: Set<JournalID> = []
     /// The damaged journals whose messages are being moved, and the messages whose content is being read for that.

@@ -45,6 +45,15 @@ extension Node {
                         + "messages (baton queue list --state held)",
                     you: "check the disk: dmesg · *.damaged files are kept in the data directory for inspection"))
         }
+        if let time = storage.damage.revertedAt, present.instant - time < .hours(1) {
+            problems.append(
+                Problem(
+                    .diskReverted, severity: .warning,
+                    summary: "the data directory went back to an earlier state, as after a revert to a snapshot",
+                    effect: "this node's copies did not count until they had caught up",
+                    baton: "repairs them from the other nodes",
+                    you: "before stopping another node: baton wait --for can-lose-one"))
+        }
         problems += quarantine.problems + recordsProblems
         for id in cluster.journals.keys where cluster.journals[id]?.copy.hasUnknownKinds == true {
             problems.append(

@@ -26,6 +26,8 @@ package struct Problem: Hashable, Sendable {
         case queueFull = "queue-full"
         case destinationDeferred = "destination-deferred"
         case journalDamaged = "journal-damaged"
+        case diskReverted = "disk-reverted"
+        case mailRescued = "mail-rescued"
         case journalNewer = "journal-newer"
         case nodeDown = "node-down"
         case noMajority = "no-majority"

@@ -28,7 +28,7 @@ extension RelayHandle {
     package func damagedFiles() async throws(DatabaseError) -> [String] {
         try await run(on: host.disk.helpers.reader) { [directory] in
             try (directoryEntries(directory.path) + directoryEntries(directory.journalsPath).map { "journals/\($0)" })
-                .filter { $0.hasSuffix(".damaged") }.sorted()
+                .filter { $0.hasSuffix(".damaged") || $0.hasSuffix(DataDirectory.rescuedSuffix) }.sorted()
         }
     }
 

@@ -134,7 +134,7 @@ extension Peers {
         do throws(HelloError) {
             let theirs = try await receiveHello(&reader, on: connection, deadline)
             let spoken = acquaintances.protocols
-            let (refusal, remedy, cause) = refusal(of: theirs)
+            let (refusal, remedy, cause) = refusal(of: theirs, on: connection)
             try await sendHello(hello(to: theirs.from, refusal: refusal ?? "", cause), on: connection, deadline)
             guard let refusal else {
                 return Greeted(connection: connection, hello: theirs, secret: secret, reader: reader)
@@ -158,10 +158,12 @@ extension Peers {
     }
 
     /// Validates a `Hello`. `words` is nil if it is accepted, and empty if it came from this process.
-    private func refusal(of hello: Hello) -> (words: String?, remedy: String, cause: Hello.RefusalCause) {
+    private func refusal(of hello: Hello, on connection: Connection) -> (
+        words: String?, remedy: String, cause: Hello.RefusalCause
+    ) {
         if hello.from == settings.me, hello.incarnation == settings.incarnation { return ("", "", .other) }
         do throws(Acquaintances.Refusal) {
-            try validate(hello)
+            try validate(hello, acceptedOn: connection)
             return (nil, "", .other)
         } catch {
             return (words(for: error, hello), Peers.remedy(for: error), cause(of: error, hello))

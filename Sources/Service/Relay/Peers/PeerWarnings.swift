@@ -58,7 +58,7 @@ extension Peers {
         switch refusal {
         case .otherCluster: sameName
         case .rolledBack, .forgotten: newDisk
-        case .ourselves, .olderProcess: "stop the process that uses the copied data directory"
+        case .ourselves, .olderProcess, .clone: "stop the process that uses the copied data directory"
         case .noSharedProtocol: "install the same version on both nodes"
         case .nameTaken: "give one of them a unique node.name"
         case .notHere, .otherVersion: ""
@@ -87,6 +87,8 @@ extension Peers {
         case .olderProcess:
             "a newer process of node \(them) has already connected to node "
                 + "\(me): is a copy of its data directory in use?"
+        case .clone:
+            "node \(them) is already connected to node \(me) from another address: is a copy of its data directory in use?"
         case .rolledBack:
             "node \(them) has no record of its last run, so its disk was rolled back: give it an empty data directory"
         case .forgotten:

@@ -222,7 +222,8 @@ package final class Peers {
     // MARK: Greetings
 
     /// Validates a peer's `Hello`, and throws the reason if the peer must be refused.
-    func validate(_ hello: Hello) throws(Acquaintances.Refusal) {
+    func validate(_ hello: Hello, acceptedOn connection: Connection? = nil) throws(Acquaintances.Refusal) {
+        if isClone(hello, connection) { throw .clone }
         if hello.cluster == settings.cluster, isForgotten(hello.from) { throw .forgotten }
         if let outcast = outcasts[hello.from], outcast == hello.incarnation { throw .rolledBack(known: outcast) }
         do throws(Acquaintances.Refusal) {
@@ -231,6 +232,16 @@ package final class Peers {
             if case .rolledBack = error { outcasts[hello.from] = hello.incarnation }
             throw error
         }
+    }
+
+    /// A restarted process replaces its predecessor at the same address, or after that one's connections have ended or gone quiet.
+    private func isClone(_ hello: Hello, _ connection: Connection?) -> Bool {
+        guard let peer = peers[hello.from], hello.incarnation > peer.incarnation, peer.isConnected, !isQuiet(peer)
+        else {
+            return false
+        }
+        guard let connection, let accepted = peer.accepted else { return hello.address != peer.address }
+        return hello.address != peer.address || connection.peer.address != accepted.connection.peer.address
     }
 
     /// Refuses a peer's process after another node found that its disk was rolled back, which this node may be unable to detect.

@@ -26,10 +26,12 @@ package struct DataDirectoryError: Error, Hashable, Sendable, CustomStringConver
 ///     ledger                  each journal's promise, and tombstones (`Ledger`)
 ///     made                    the journals whose files were created here
 ///     acquainted              the peers that this node has been in contact with
+///     progress                how far this disk and its peers' disks have got (`DiskProgress`)
 ///     records                 the cluster's records (queue.md, 'What is not in a journal')
 ///     crashes                 crash records that no majority has stored yet (`CrashFile`)
 ///     login.secret            a standalone node's key for hiding which users exist (`Logins`)
 ///     journals/ID.journal     frames; `ID.journal.new` while it is being compacted
+///     journals/*.rescued      copies whose messages wait to be queued again (`MailRescue`)
 ///     journals/spare          a zero-filled file that becomes the next journal
 ///     history/                traces of finished messages, and the message history (`MailHistory`)
 ///     store/                  suppressions, unsubscribes and tracking keys, from cluster version 2 on (`Store`)
@@ -193,6 +195,14 @@ package final class DataDirectory: Sendable {
         }.sorted()
     }
 
+    /// The copies that were set aside because a reverted disk had voted in their journals.
+    package func rescuedFiles() throws(FileError) -> [(journal: JournalID, path: String)] {
+        try directoryEntries(journalsPath).filter { $0.hasSuffix(DataDirectory.rescuedSuffix) }.sorted().compactMap {
+            name in
+            ULID(text: name.prefix(ULID.textSize)).map { (JournalID($0), "\(journalsPath)/\(name)") }
+        }
+    }
+
     func journalPath(_ journal: JournalID) -> String { "\(journalsPath)/\(journal).journal" }
     var sparePath: String { journalsPath + "/spare" }
 
@@ -202,6 +212,9 @@ package final class DataDirectory: Sendable {
     static let acquaintedName = "acquainted"
     static let recordsName = "records"
     static let madeName = "made"
+    static let progressName = "progress"
+    static let rescuedSuffix = ".rescued"
+    private static let progressMagic: UInt32 = 0x5052_4731
 
     func loadLedger() throws -> Ledger {
         guard let bytes = try readFile(path + "/" + DataDirectory.ledgerName), let ledger = Ledger(bytes) else {
@@ -238,6 +251,20 @@ package final class DataDirectory: Sendable {
 
     func store(_ acquainted: [Acquaintance]) throws(FileError) {
         try writeFile(DataDirectory.acquaintedName, in: path, Acquaintance.encode(acquainted))
+    }
+
+    /// Nil if the file is damaged.
+    func loadProgress() throws(FileError) -> DiskProgress? {
+        guard let bytes = try readFile(path + "/" + DataDirectory.progressName) else { return DiskProgress() }
+        guard var reader = Checksummed.open(bytes, magic: DataDirectory.progressMagic) else { return nil }
+        return try? DiskProgress(from: &reader)
+    }
+
+    func store(_ progress: DiskProgress) throws(FileError) {
+        var writer = ByteWriter()
+        progress.write(to: &writer)
+        try writeFile(
+            DataDirectory.progressName, in: path, Checksummed.wrap(writer.bytes, magic: DataDirectory.progressMagic))
     }
 
     /// Writes cluster records, which carry their own checksums. Offset 0 replaces the whole file.

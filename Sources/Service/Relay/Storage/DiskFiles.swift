@@ -150,6 +150,10 @@ extension DiskThread {
         case .read(let request): read(request)
         case .scan(let journal, let scan, let end): self.scan(journal, scan, upTo: end)
         case .setAside(let journal): try setAside(journal)
+        case .rescue(let journal): try rescue(journal)
+        case .storeProgress(let progress):
+            try withReserve { () throws(FileError) in try directory.store(progress) }
+            note(.cluster(.progressStored))
         case .storeRecords(let records, let offset, let version):
             try withReserve { () throws(FileError) in try directory.storeRecords(records, at: offset) }
             note(.recordsStored(version: version))
@@ -176,6 +180,18 @@ extension DiskThread {
         open[journal] = nil
         made.remove(journal)
         try store(new)
+    }
+
+    private func rescue(_ journal: JournalID) throws(FileError) {
+        let path = directory.journalPath(journal)
+        let target = "\(path).\(hexadecimal(randomBytes(4)))\(DataDirectory.rescuedSuffix)"
+        guard rename(path, target) == 0 || errno == ENOENT else { throw FileError("rename", path) }
+        try synchronizeDirectory(directory.journalsPath)
+        compactions[journal]?.isObsolete = true
+        open[journal] = nil
+        files.set(journal, nil)
+        made.remove(journal)
+        try withReserve { () throws(FileError) in try directory.store(made: made) }
     }
 
     // MARK: Reading

@@ -43,7 +43,16 @@ struct JournalRecovery {
         for journal in Set(files).union(found.ledger.promises.keys).sorted() {
             try recover(journal, hasFile: files.contains(journal), &found, into: &node)
         }
+        try recoverProgress(into: &node)
         return found
+    }
+
+    private func recoverProgress(into node: inout Node) throws {
+        let stored = try directory.loadProgress()
+        if stored == nil { warn("the file \(DataDirectory.progressName) is damaged, and is written again") }
+        var progress = stored ?? DiskProgress()
+        progress.include(run: directory.previousIncarnation)
+        node.recover(progress: progress, at: Clock.now())
     }
 
     private func recoverRecords(into node: inout Node) throws {

@@ -1,0 +1,137 @@
+package import Primitives
+
+/// A point in the life of a disk. The step rises about once a second while the process writes to its journals.
+package struct ProgressMark: Hashable, Comparable, Sendable {
+    package var incarnation: UInt64
+    package var step: UInt64
+
+    static let zero = ProgressMark(incarnation: 0, step: 0)
+
+    package static func < (a: ProgressMark, b: ProgressMark) -> Bool {
+        (a.incarnation, a.step) < (b.incarnation, b.step)
+    }
+}
+
+/// A vote with a copy from before the start, cast while some peer had not checked the disk's progress yet.
+struct UncheckedVote: Hashable, Comparable, Sendable {
+    var journal: JournalID
+    var incarnation: UInt64
+    /// `DiskProgress.lost` at the time of the vote.
+    var lost: ProgressMark
+
+    static func < (a: UncheckedVote, b: UncheckedVote) -> Bool {
+        (a.journal, a.incarnation, a.lost) < (b.journal, b.incarnation, b.lost)
+    }
+}
+
+/// What a disk stores about its own progress and about that of its peers' disks (`protocol.md`, 'Reverted disk').
+package struct DiskProgress: Hashable, Sendable {
+    private static let maximumRuns = 32
+    static let maximumVotes = 4096
+
+    /// The last mark of each recent process on this disk, oldest first.
+    package internal(set) var runs: [ProgressMark] = []
+    /// The highest mark that this disk is known to have lost.
+    package internal(set) var lost = ProgressMark.zero
+    /// This disk may have lost its copies of the journals that were opened before this time.
+    var revertedAt: WallTime?
+    var uncheckedVotes: Set<UncheckedVote> = []
+    /// The last mark that each peer announced.
+    package internal(set) var peers: [ReplicaID: ProgressMark] = [:]
+
+    package init() {}
+
+    /// Records a process that stored no mark, such as one of an older release. It may have got arbitrarily far.
+    package mutating func include(run incarnation: UInt64) {
+        guard incarnation > runs.last?.incarnation ?? 0 else { return }
+        append(ProgressMark(incarnation: incarnation, step: .max))
+    }
+
+    mutating func append(_ run: ProgressMark) { runs = runs.suffix(DiskProgress.maximumRuns - 1) + [run] }
+
+    package func write(to writer: inout ByteWriter) {
+        writer.writeList(runs) { $0.write($1) }
+        writer.write(lost)
+        writer.write(revertedAt?.milliseconds ?? 0)
+        writer.writeList(uncheckedVotes.sorted()) { $0.write($1) }
+        writer.writeList(peers.sorted { $0.key < $1.key }) { writer, peer in
+            writer.write(peer.key)
+            writer.write(peer.value)
+        }
+    }
+
+    package init(from reader: inout ByteReader) throws(MalformedBytes) {
+        runs = try reader.readList { reader throws(MalformedBytes) in try reader.readMark() }
+        lost = try reader.readMark()
+        let time: Int64 = try reader.read()
+        revertedAt = time == 0 ? nil : WallTime(milliseconds: time)
+        uncheckedVotes = Set(try reader.readList { reader throws(MalformedBytes) in try reader.readVote() })
+        let marks = try reader.readList { reader throws(MalformedBytes) in
+            (try reader.readReplica(), try reader.readMark())
+        }
+        peers = Dictionary(marks, uniquingKeysWith: max)
+    }
+}
+
+/// The part of `DiskProgress` that a node sends with each `PulseReply`.
+package struct ProgressReport: Hashable, Sendable {
+    /// Only marks that are synced to the sender's disk.
+    var runs: [ProgressMark]
+    var lost: ProgressMark
+    var uncheckedVotes: [UncheckedVote]
+    /// The last mark that the sender has seen of the receiver's disk.
+    var seen: ProgressMark
+
+    /// The journals in which the sender voted after it had lost this mark, and before it knew of that revert.
+    func journalsVotedIn(after mark: ProgressMark) -> [JournalID] {
+        // Two lost marks belong to the same revert if no run lies between them.
+        let snapshot = runs.last { $0 < mark }
+        return uncheckedVotes.filter { vote in
+            vote.incarnation > mark.incarnation && runs.last { $0 < vote.lost } != snapshot
+        }.map(\.journal)
+    }
+
+    func write(to writer: inout ByteWriter) {
+        writer.writeList(runs) { $0.write($1) }
+        writer.write(lost)
+        writer.writeList(uncheckedVotes) { $0.write($1) }
+        writer.write(seen)
+    }
+}
+
+extension [ProgressMark] {
+    /// Whether a disk with these runs has got as far as the mark. A mark from before the oldest run cannot be judged.
+    func reach(_ mark: ProgressMark) -> Bool {
+        mark.incarnation < first?.incarnation ?? .max || contains { $0.incarnation == mark.incarnation && $0 >= mark }
+    }
+}
+
+extension ByteWriter {
+    fileprivate mutating func write(_ mark: ProgressMark) {
+        writeVariable(mark.incarnation)
+        writeVariable(mark.step)
+    }
+
+    fileprivate mutating func write(_ vote: UncheckedVote) {
+        write(vote.journal.ulid)
+        writeVariable(vote.incarnation)
+        write(vote.lost)
+    }
+}
+
+extension ByteReader {
+    fileprivate mutating func readMark() throws(MalformedBytes) -> ProgressMark {
+        ProgressMark(incarnation: try readVariable(), step: try readVariable())
+    }
+
+    fileprivate mutating func readVote() throws(MalformedBytes) -> UncheckedVote {
+        UncheckedVote(journal: JournalID(try readULID()), incarnation: try readVariable(), lost: try readMark())
+    }
+
+    mutating func readProgressReport() throws(MalformedBytes) -> ProgressReport {
+        ProgressReport(
+            runs: try readList { reader throws(MalformedBytes) in try reader.readMark() }, lost: try readMark(),
+            uncheckedVotes: try readList { reader throws(MalformedBytes) in try reader.readVote() },
+            seen: try readMark())
+    }
+}

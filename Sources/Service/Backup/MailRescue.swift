@@ -1,0 +1,119 @@
+internal import EventLoop
+internal import FoundationEssentials
+internal import Glibc
+internal import Logging
+package import Node
+package import NodeServices
+internal import Platform
+internal import Primitives
+internal import QueueControl
+internal import Relay
+internal import Synchronization
+
+/// Queues the messages that only this node's `*.rescued` files still have, held for the operator (`protocol.md`, 'Reverted disk').
+///
+/// A file is deleted last, and `MessageRestore` queues each message once, so the work is simply repeated after a failure.
+package final class MailRescue: Sendable {
+    private static let batchSize = 100
+    private static let batchBytes: UInt64 = 8 << 20
+
+    private struct State {
+        var held = 0
+        var heldAt: Instant?
+        var failure: String?
+    }
+
+    private let services: NodeServices
+    private let state = Mutex(State())
+    private let thread = WorkThread("rescue")
+
+    package init(_ services: NodeServices) { self.services = services }
+
+    deinit { thread.abandon() }
+
+    package var problems: [Problem] {
+        let state = state.withLock { $0 }
+        let cause = "another node was reverted to a snapshot while this one was away"
+        if let failure = state.failure {
+            return [
+                Problem(
+                    .mailRescued, severity: .degraded,
+                    summary: "\(cause), and its mail is not recovered yet: \(failure)",
+                    effect: "accepted messages may be missing from the queue", baton: "keeps trying",
+                    you: "keep this node's data directory, and start all nodes")
+            ]
+        }
+        guard let time = state.heldAt, Clock.instant() - time < .days(1) else { return [] }
+        return [
+            Problem(
+                .mailRescued, severity: .warning, summary: cause, messages: state.held,
+                effect: "messages were recovered from this node's copies, and held",
+                baton: "does not send them by itself, because they may have been delivered or cancelled meanwhile",
+                you: "baton queue list --uncertain · baton queue release --uncertain")
+        ]
+    }
+
+    /// Returns when its task is cancelled.
+    package func run() async {
+        while (try? await Task.sleep(for: .seconds(2))) != nil {
+            do {
+                // A directory that cannot be listed is reported as a broken disk.
+                let files = await thread.run { [directory = services.relay.directory] in try? directory.rescuedFiles() }
+                for file in files ?? [] { try await rescue(file.journal, from: file.path) }
+                state.withLock { $0.failure = nil }
+            } catch {
+                let reason = (error as? ServiceError)?.text ?? "\(error)"
+                guard state.withLock({ exchange(&$0.failure, with: reason) }) != reason else { continue }
+                services.relay.log.log("rescue-failed", .warning, [.init("reason", reason)])
+            }
+        }
+    }
+
+    private func rescue(_ journal: JournalID, from path: String) async throws {
+        _ = try await services.requireStore(for: "rescues of mail")
+        guard let store = await services.backup.store() else { return }
+        let queue = try await thread.run { Result { try OfflineQueue([(journal, path)]) } }.get()
+        let restore = MessageRestore(
+            services: services, store: store, source: "recovered from a journal that a reverted node had lost")
+        var (rest, isComplete) = (queue.entries[...], queue.damage.isEmpty)
+        while !rest.isEmpty {
+            var bytes: UInt64 = 0
+            let batch = rest.prefix(MailRescue.batchSize).prefix {
+                exchange(&bytes, with: bytes + $0.status.size.bytes) < MailRescue.batchBytes
+            }
+            rest = rest.dropFirst(batch.count)
+            let queued = try await restore.queued(among: batch.map(\.status.id.description))
+            var messages: [BackupMessage] = []
+            for entry in batch where !queued.contains(entry.status.id.description) {
+                guard var message = entry.stored, !message.recipients.isEmpty,
+                    await QueueService(services).trace(entry.status.id).trace?.finished != true
+                else { continue }
+                guard let content = try await thread.run({ Result { try queue.content(of: entry) } }).get() else {
+                    isComplete = false
+                    continue
+                }
+                message.content = Data(content)
+                messages.append(message)
+            }
+            let answer = try await restore.restore(messages)
+            isComplete = isComplete && answer.rejected.isEmpty
+            guard answer.counts.held > 0 else { continue }
+            state.withLock { ($0.held, $0.heldAt) = ($0.held + answer.counts.held, Clock.instant()) }
+            services.relay.log.log(
+                "mail-rescued", .warning, [.init("journal", "\(journal)"), .init("count", "\(answer.counts.held)")])
+        }
+        try await finish(path, isComplete: isComplete)
+    }
+
+    /// Keeps the file for the operator if any of its messages could not be queued.
+    private func finish(_ path: String, isComplete: Bool) async throws(FileError) {
+        let failure = await thread.run { () -> FileError? in
+            (isComplete ? unlink(path) : rename(path, path + ".damaged")) == 0 ? nil : FileError("remove", path)
+        }
+        if let failure { throw failure }
+        guard !isComplete else { return }
+        services.relay.log.log(
+            "rescue-failed", .error,
+            [.init("reason", "some messages could not be queued; they remain in \(path).damaged")])
+    }
+}

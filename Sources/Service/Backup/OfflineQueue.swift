@@ -1,0 +1,82 @@
+internal import Cluster
+internal import EventLoop
+internal import Journal
+package import Node
+package import Platform
+package import Primitives
+internal import Relay
+internal import Routing
+internal import SMTP
+
+/// The unfinished messages in journal files that no node has open. Its functions block.
+///
+/// It reads them with the same code as a starting node: the frames are replayed into a node that is never started.
+package struct OfflineQueue: Sendable {
+    package struct Entry: Sendable {
+        package var status: MessageStatus
+        /// Its last attempt has no outcome.
+        package var isUncertain: Bool
+        /// Without the content.
+        package var stored: BackupMessage?
+    }
+
+    package let time: WallTime
+    package private(set) var entries: [Entry] = []
+    /// A description of each damaged range.
+    package private(set) var damage: [String] = []
+    private var files: [JournalID: OpenJournal] = [:]
+
+    /// - Parameter paths: Oldest first.
+    package init(_ paths: [(journal: JournalID, path: String)]) throws {
+        let now = Clock.now()
+        time = now.wall
+        var configuration = NodeConfiguration(
+            cluster: "", replica: ReplicaID(node: "export", disk: DiskID(.zero)), hostname: "localhost",
+            upstreams: [Upstream(name: "none", addresses: ["127.0.0.1:25"])], routes: [Route(upstreams: ["none"])],
+            seed: 0)
+        configuration.uncertain = .hold
+        var node = Node(configuration: configuration, at: now)
+        var open: Set<MessageID> = []
+        var fields: [MessageID: [String]] = [:]
+        for (journal, path) in paths {
+            let file = try OpenJournal(journal, try OpenFile(path, .read))
+            files[journal] = file
+            node.recover(journal: journal, promise: nil, isMarkedDamaged: false, at: now)
+            func read(_ frame: (ScannedFrame) -> Void) throws -> ScanResult {
+                try scanJournal(
+                    journal, length: file.size, afterDamage: .resynchronize,
+                    read: { offset, count in try file.readAround(at: offset, count: count) }, frame: frame)
+            }
+            let result = try read { frame in
+                switch frame.record {
+                case .accept(let accept) where !accept.headerFields.isEmpty:
+                    fields[accept.id] = StoredField.exported(accept.headerFields)
+                case .attempt(let attempt): open.insert(attempt.message)
+                case .outcome(let outcome): open.remove(outcome.message)
+                default: break
+                }
+                node.recover(frame: frame, of: journal)
+            }
+            // Ignore the repairs that a starting node would make to the file.
+            _ = try node.recovered(journal: journal, scan: result) { _ = try read($0) }
+            damage += result.gaps.map { "\(path): \($0)" }
+        }
+        for message in node.list(QueueFilter(), limit: .max, at: now).messages {
+            let stored = node.envelopeOptions(of: message.id).map {
+                BackupMessage(message, $0, fields: fields[message.id] ?? [])
+            }
+            entries.append(Entry(status: message, isUncertain: open.contains(message.id), stored: stored))
+        }
+    }
+
+    /// The message as an `.eml` file; nil if the journal ends in the middle of it.
+    package func content(of entry: Entry) throws(FileError) -> [UInt8]? {
+        var bytes: [UInt8] = []
+        for run in entry.status.content.runs {
+            let piece = try files[entry.status.content.journal]?.read(at: run.offset, count: Int(run.count))
+            guard let piece, piece.count == Int(run.count) else { return nil }
+            bytes += piece
+        }
+        return DotStuffing.unstuffed(bytes)
+    }
+}

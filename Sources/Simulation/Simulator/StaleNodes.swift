@@ -1,0 +1,130 @@
+package import Cluster
+import Node
+import Primitives
+
+/// Nodes that return with an old state: a disk that was reverted to a snapshot, or after a long absence.
+extension Simulation {
+    func scheduleReverts() {
+        occasionally(plan.duration / 4) { simulation in
+            let machine = simulation.random.pick(simulation.machines)
+            let snapshot = machine.disk.snapshot()
+            simulation.scheduler.after(simulation.random.duration(.seconds(2)...(.seconds(20)))) {
+                [unowned simulation] in
+                simulation.revertIfWitnessed(machine, to: snapshot)
+            }
+        }
+    }
+
+    /// The guarantee needs a witness that responds in time, so no new fault begins until the node has heard one.
+    var awaitsWitness: Bool { lastRevert.map { $0.disk.progress.lost < $0.lost } ?? false }
+
+    private func revertIfWitnessed(_ machine: Machine, to snapshot: SimulatedDisk) {
+        let witnesses = live.filter { $0 !== machine && !$0.isDraining && !$0.isWaitingForClients }
+        guard !isHealed, !awaitsWitness, mayBreak(machine.replica), snapshot.reverts == machine.disk.reverts,
+            snapshot.version == machine.disk.version, let saved = snapshot.progress.runs.last,
+            let seen = witnesses.compactMap({ $0.disk.progress.peers[machine.replica] }).max(), seen > saved,
+            seen > machine.disk.progress.lost
+        else { return }
+        network.heal()
+        revert(machine, to: snapshot)
+        lastRevert = (snapshot, seen)
+        for other in machines where other !== machine { resume(other) }
+        boot(machine)
+    }
+
+    /// Kills the node and replaces its disk by the snapshot. It stays down.
+    func revert(_ machine: Machine, to snapshot: SimulatedDisk) {
+        count(.revertedDisk)
+        say("\(machine.name) is reverted to a snapshot")
+        die(machine, losing: .nothing, restarts: false)
+        snapshot.reverts += 1
+        snapshot.revertedJournals = Set(chronicles.keys)
+        snapshot.changed = Set(chronicles.keys)
+        machine.disk = snapshot
+        disks[machine.replica] = snapshot
+    }
+
+    func keepSomeoneAway() {
+        guard machines.allSatisfy(\.isLive) else { return }
+        count(.longAbsence)
+        let machine = random.pick(machines)
+        say("\(machine.name) goes away")
+        die(machine, losing: .nothing, restarts: false)
+        scheduler.after(random.duration(.seconds(10)...(.seconds(40)))) { [unowned self] in boot(machine) }
+    }
+
+    // MARK: Scenarios
+
+    /// Node a accepts a message while b is down, and is then reverted. The only intact copy is on c, which responds late.
+    package static func revertedBesideStaleNode(_ mutations: Set<Mutation> = []) -> Simulation {
+        let simulation = threeNodes(mutations)
+        let snapshot = simulation.machines[0].disk.snapshot()
+        simulation.kill(1)
+        simulation.queueMessages(at: 0)
+        simulation.revert(simulation.machines[0], to: snapshot)
+        simulation.pause(2, for: .milliseconds(1500))
+        for node in [0, 1] { simulation.start(node) }
+        return simulation.settled(after: .seconds(5))
+    }
+
+    /// Node a accepts a message while b is down, and is then reverted. It hears the witness c, and then meets b without c.
+    ///
+    /// - Parameter forgetsJournal: The snapshot is older than the message's journal.
+    package static func revertedWithoutIntactCopy(forgetsJournal: Bool, _ mutations: Set<Mutation> = []) -> Simulation {
+        let simulation = threeNodes(mutations)
+        let (machine, snapshot) = (simulation.machines[0], simulation.machines[0].disk.snapshot())
+        if forgetsJournal {
+            simulation.kill(0)
+            simulation.start(0)
+            simulation.run(for: .seconds(3))
+        }
+        simulation.kill(1)
+        simulation.queueMessages(at: 0)
+        simulation.revert(machine, to: snapshot)
+        simulation.start(0)
+        _ = simulation.run(until: { simulation.status(of: 0)?.problems.contains { $0.kind == .diskReverted } == true })
+        simulation.kill(2)
+        simulation.start(1)
+        return simulation.settled(after: .seconds(10))
+    }
+
+    /// The snapshot of node a has a queued message. Its journal has since been retired, and the others have forgotten it.
+    package static func revertedBeforeRetirement(_ mutations: Set<Mutation> = []) -> Simulation {
+        let simulation = threeNodes(mutations)
+        simulation.queueMessages(at: 0)
+        let snapshot = simulation.machines[0].disk.snapshot()
+        simulation.set("up1", [:])
+        for node in 0..<3 {
+            simulation.kill(node)
+            simulation.start(node)
+            simulation.run(for: .seconds(10))
+        }
+        simulation.revert(simulation.machines[0], to: snapshot)
+        simulation.start(0)
+        return simulation.settled(after: .seconds(10))
+    }
+
+    private func queueMessages(at node: Int) {
+        set("up1", [.refuseConnect: 1])
+        send(to: ["r@example.net"], at: node)
+        run(for: .seconds(3))
+    }
+
+    private func settled(after time: Duration) -> Simulation {
+        run(for: time)
+        settle()
+        return self
+    }
+}
+
+extension SimulatedDisk {
+    /// A copy of what is on the disk now, as a snapshot of a running machine has it.
+    func snapshot() -> SimulatedDisk {
+        let copy = SimulatedDisk(id: id, number: number)
+        (copy.files, copy.originals, copy.promises, copy.tombstones) = (files, originals, promises, tombstones)
+        (copy.acquainted, copy.records, copy.version, copy.isNewCluster) = (acquainted, records, version, isNewCluster)
+        (copy.progress, copy.reverts, copy.markedWithoutFile) = (progress, reverts, markedWithoutFile)
+        copy.acknowledgedEpochs = acknowledgedEpochs
+        return copy
+    }
+}

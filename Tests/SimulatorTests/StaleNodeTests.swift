@@ -1,0 +1,21 @@
+import Simulator
+import Testing
+
+@Suite("Nodes that return with an old state")
+struct StaleNodeTests {
+    @Test("a reverted node and a stale one do not outvote the intact copy")
+    func staleMajority() { #expect(Simulation.revertedBesideStaleNode().violation == nil) }
+
+    @Test("a reverted copy does not count while the intact one is away", arguments: [false, true])
+    func intactCopyAway(forgetsJournal: Bool) {
+        #expect(Simulation.revertedWithoutIntactCopy(forgetsJournal: forgetsJournal).violation == nil)
+    }
+
+    @Test("a reverted node does not revive a retired journal")
+    func retiredJournal() { #expect(Simulation.revertedBeforeRetirement().violation == nil) }
+
+    @Test(
+        "the scenarios detect their mutants",
+        arguments: ["no-witness-wait", "reverted-votes", "reverted-journal-unknown", "reverted-journal-revived"])
+    func mutants(_ name: String) { #expect(Simulation.scenario(without: name)?.violation != nil) }
+}

@@ -15,10 +15,16 @@ final class ClockWatch {
     /// Call it before the node starts, and after the known peers are loaded.
     func start() {
         host.feed(.timeAgreed(false))
+        host.loop.addTurnHook { [weak self] in self?.checkForStep() }
         host.peers?.clockHeard = { [weak self] in self?.review() }
         review()
         let host = host
         host.loop.spawnLocal { while await host.pause(.seconds(1)) { self.review() } }
+    }
+
+    /// Runs in every turn of the loop, so that the nodes follow within milliseconds if all their clocks are corrected at once.
+    private func checkForStep() {
+        if !Clock.systemNow().origin.agrees(with: lastOrigin) { review() }
     }
 
     private func review() {

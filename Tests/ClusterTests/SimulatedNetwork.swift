@@ -61,7 +61,7 @@ extension ClusterSimulation {
                 invariants.committed(journal, epoch: epoch, upTo: end, by: node)
             case .lost(let journal, let epoch, let reason):
                 tell("\(node.name) loses \(journal.short) epoch \(epoch): \(reason)")
-            case .replicated, .unwound, .retired, .lateOutcome, .died, .asked, .answered: break
+            case .replicated, .unwound, .retired, .lateOutcome, .died, .reverted, .asked, .answered: break
             }
         }
     }

@@ -20,10 +20,15 @@ struct WireTests {
             sentAt: Instant(nanoseconds: -5),
             items: [ClaimRequest.Item(journal: journal, epoch: 4, lease: .seconds(2))])
         var refusing = PulseReply(sentAt: Instant(nanoseconds: 2), digest: [], deltas: [], renewed: [], lost: [])
+        var reporting = refusing
         refusing.unwanted = [journal, journal]
+        let mark = ProgressMark(incarnation: 1 << 41, step: .max)
+        reporting.progress = ProgressReport(
+            runs: [.zero, mark], lost: mark,
+            uncheckedVotes: [UncheckedVote(journal: journal, incarnation: 3, lost: mark)], seen: mark)
         return [
             .pulse(Pulse(sentAt: Instant(nanoseconds: 1), digest: [digest, digest], renewals: [item])),
-            .pulseReply(refusing),
+            .pulseReply(refusing), .pulseReply(reporting),
             .pulseReply(
                 PulseReply(
                     sentAt: Instant(nanoseconds: 2), digest: [digest], deltas: [delta], renewed: [item],
@@ -225,10 +230,12 @@ struct AcquaintancesTests {
         let other = ReplicaID(node: "a", disk: DiskID(ULID(high: 8, low: 8)))
         #expect(Self.refusal(Self.hello(), live: [other]) == .nameTaken(by: other))
         #expect(Self.refusal(Self.hello { $0.incarnation = 3 }, after: [Self.hello()]) == .olderProcess(known: 5))
-        let rolledBack = Self.hello {
+        var rolledBack = Self.hello {
             $0.incarnation = 9
             $0.previousIncarnation = 2
         }
+        #expect(Self.refusal(rolledBack, after: [Self.hello()]) == nil, "it repairs its disk by itself")
+        rolledBack.protocols = 1...2
         #expect(Self.refusal(rolledBack, after: [Self.hello()]) == .rolledBack(known: 5))
         let next = Self.hello {
             $0.incarnation = 9

@@ -30,9 +30,9 @@ struct RevertWatch: Sendable {
 /// itself is a *witness* of a revert.
 extension ClusterNode {
     /// Restores the stored progress, and starts the watch. Call it after `recover(acquainted:)`.
-    package mutating func recover(_ stored: DiskProgress, at now: Instant) {
+    package mutating func recover(_ stored: DiskProgress, previousIncarnation: UInt64, at now: Instant) {
         var progress = stored
-        progress.append(ProgressMark(incarnation: settings.incarnation, step: 0))
+        progress.beginRun(settings.incarnation, after: previousIncarnation)
         reverts = RevertWatch(
             progress: progress, announced: stored.runs, stored: stored, nextStore: now, wait: now..<now,
             lastContact: now)

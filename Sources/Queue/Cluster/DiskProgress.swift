@@ -41,13 +41,11 @@ package struct DiskProgress: Hashable, Sendable {
 
     package init() {}
 
-    /// Records a process that stored no mark, such as one of an older release. It may have got arbitrarily far.
-    package mutating func include(run incarnation: UInt64) {
-        guard incarnation > runs.last?.incarnation ?? 0 else { return }
-        append(ProgressMark(incarnation: incarnation, step: .max))
+    /// - Parameter previous: The last process on this disk. If it stored no mark, as older releases do, it may have got anywhere.
+    mutating func beginRun(_ incarnation: UInt64, after previous: UInt64) {
+        if previous > runs.last?.incarnation ?? 0 { runs.append(ProgressMark(incarnation: previous, step: .max)) }
+        runs = runs.suffix(DiskProgress.maximumRuns - 1) + [ProgressMark(incarnation: incarnation, step: 0)]
     }
-
-    mutating func append(_ run: ProgressMark) { runs = runs.suffix(DiskProgress.maximumRuns - 1) + [run] }
 
     package func write(to writer: inout ByteWriter) {
         writer.writeList(runs) { $0.write($1) }

@@ -131,7 +131,10 @@ extension Simulation {
 
     /// Returns false if the condition does not hold within a minute.
     func run(until condition: () -> Bool) -> Bool {
-        for _ in 0..<60_000 where !condition() { run(for: .milliseconds(1)) }
+        for _ in 0..<60_000 {
+            if condition() { break }
+            run(for: .milliseconds(1))
+        }
         return condition()
     }
 

@@ -30,7 +30,7 @@ extension Simulation {
         // After a single node restarts, all its open attempts are orphaned, even without a takeover frame.
         if machines.count == 1 { oracle.orphaned.formUnion(oracle.open) }
         machine.node?.recover(acquainted: machine.disk.acquainted.sorted())
-        machine.node?.recover(progress: machine.disk.progress, at: now)
+        machine.node?.recover(progress: machine.disk.progress, previousIncarnation: 0, at: now)
         for (_, tombstone) in machine.disk.tombstones.sorted(by: { $0.key < $1.key }) {
             machine.node?.recover(tombstone: tombstone)
         }

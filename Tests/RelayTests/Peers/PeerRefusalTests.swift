@@ -106,7 +106,7 @@ struct PeerRefusalTests {
         }
     }
 
-    @Test("a disk that went back in time is refused by who has met it, after a restart too, and by who is told")
+    @Test("a reverted disk of an older release is refused by a node that has met it, and by one that is told")
     func rolledBack() async throws {
         try await onLoop { loop in
             let a = try TestPeers("a", on: loop)
@@ -114,7 +114,9 @@ struct PeerRefusalTests {
                 ReplicaID(node: "b", disk: DiskID(ULID(high: 1, low: 0x62))), address: "127.0.0.1:1", incarnation: 50)
             let newer = try TestPeers("c", on: loop)
             // Its process of incarnation 50 is not on its disk any more.
-            let b = try TestPeers("b", on: loop, seeds: [a, newer], incarnation: 60, previous: 40)
+            let b = try TestPeers("b", on: loop, seeds: [a, newer], incarnation: 60, previous: 40) {
+                $0.protocols = 1...2
+            }
             try await until("the newer one knows no better") { newer.meets(b) }
             try await until("the other refuses it") { !a.complaints.isEmpty }
             #expect(a.complaints[0].contains("its disk was rolled back"))

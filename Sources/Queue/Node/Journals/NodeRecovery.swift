@@ -34,7 +34,9 @@ extension Node {
     package mutating func recover(acquainted: [ReplicaID]) { cluster.recover(acquainted: acquainted) }
 
     /// Call it after `recover(acquainted:)`.
-    package mutating func recover(progress: DiskProgress, at now: Now) { cluster.recover(progress, at: now.instant) }
+    package mutating func recover(progress: DiskProgress, previousIncarnation: UInt64, at now: Now) {
+        cluster.recover(progress, previousIncarnation: previousIncarnation, at: now.instant)
+    }
 
     package mutating func recover(tombstone: Tombstone) { cluster.recover(tombstone) }
 

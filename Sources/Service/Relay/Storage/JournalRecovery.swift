@@ -50,9 +50,8 @@ struct JournalRecovery {
     private func recoverProgress(into node: inout Node) throws {
         let stored = try directory.loadProgress()
         if stored == nil { warn("the file \(DataDirectory.progressName) is damaged, and is written again") }
-        var progress = stored ?? DiskProgress()
-        progress.include(run: directory.previousIncarnation)
-        node.recover(progress: progress, at: Clock.now())
+        node.recover(
+            progress: stored ?? DiskProgress(), previousIncarnation: directory.previousIncarnation, at: Clock.now())
     }
 
     private func recoverRecords(into node: inout Node) throws {

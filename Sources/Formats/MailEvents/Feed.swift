@@ -1,22 +1,62 @@
 package import Primitives
 
+/// A position in one node's log of events (`events.md`, 'Feeds').
+package struct FeedPosition: Codable, Hashable, Sendable, CustomStringConvertible {
+    /// A checksum of the node's name.
+    private let node: UInt32
+    package let session: Int64
+    package var position: Int64
+
+    package init(node: String, session: Int64, position: Int64) {
+        (self.node, self.session, self.position) = (FeedPosition.checksum(of: node), session, position)
+    }
+
+    package init?(_ text: some StringProtocol) {
+        let numbers = text.split(separator: "-").map { UInt64($0, radix: 36) }
+        guard numbers.count == 3, let node = numbers[0].flatMap(UInt32.init(exactly:)), let session = numbers[1],
+            let position = numbers[2].flatMap(Int64.init(exactly:))
+        else { return nil }
+        (self.node, self.session, self.position) = (node, Int64(bitPattern: session), position)
+    }
+
+    package var description: String {
+        [UInt64(node), UInt64(bitPattern: session), UInt64(clamping: position)].map { String($0, radix: 36) }.joined(
+            separator: "-")
+    }
+
+    package func isOn(_ name: String) -> Bool { node == FeedPosition.checksum(of: name) }
+
+    private static func checksum(of name: String) -> UInt32 {
+        var checksum = CRC32C()
+        checksum.update(name.utf8)
+        return checksum.value
+    }
+}
+
 /// A position in a user's feed of events. It is valid on every node.
 package struct FeedCursor: Hashable, Sendable, CustomStringConvertible {
+    package static let maximumPositions = 3
+
     package var batch: String
     /// How many of the batch's events were read.
     package var count: Int
+    /// The reader has had every batch up to these positions. It follows the first log, and the others if that one is lost.
+    /// Empty in a cursor that goes by time, as those of 0.2.0 do.
+    package var positions: [FeedPosition] = []
 
     package init(batch: String, count: Int) { (self.batch, self.count) = (batch, count) }
 
     package init?(_ text: String) {
-        guard let (batch, digits) = text.split(atLast: "-"), let count = UInt16(digits),
-            (15...64).contains(batch.utf8.count),
-            batch.utf8.allSatisfy("0123456789abcdef".utf8.contains)
+        let parts = text.split(separator: "_", maxSplits: FeedCursor.maximumPositions)
+        guard let (batch, digits) = parts.first.flatMap({ String($0).split(atLast: "-") }), let count = UInt16(digits),
+            (15...64).contains(batch.utf8.count), batch.utf8.allSatisfy("0123456789abcdef".utf8.contains)
         else { return nil }
         self.init(batch: batch, count: Int(count))
+        positions = parts.dropFirst().compactMap { FeedPosition($0) }
+        guard positions.count == parts.count - 1 else { return nil }
     }
 
-    package var description: String { "\(batch)-\(count)" }
+    package var description: String { (["\(batch)-\(count)"] + positions.map(\.description)).joined(separator: "_") }
 }
 
 package struct FeedQuery: Sendable {

@@ -139,11 +139,7 @@ struct KeyAccount: Account, CampaignAPI {
     // MARK: Events and unsubscribes
 
     func events(_ query: FeedQuery) async throws -> FeedPage {
-        try await available {
-            try await services.withEvents { events throws(DatabaseError) in
-                try await events.log.page(query, of: key.name)
-            }
-        }
+        try await available { try await services.feedPage(query, of: key.name) }
     }
 
     func unsubscribes() async throws -> [UnsubscribedAddress] {

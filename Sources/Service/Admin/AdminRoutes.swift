@@ -294,6 +294,7 @@ extension AdminAPI {
         .peer("GET", "requests") { try await $0.features.sending.listRequests($1) },
         .peer("GET", "requests/{name}") { await $0.features.sending.findEntryHere($1) },
         .peer("POST", "requests") { try await $0.features.sending.storeRequests($1) },
+        .peer("GET", "events/log") { try await $0.services.feedSlice($1) },
         .peer("GET", "key-mail") { .json(await $0.services.queuedMailHere($1)) },
         .peer("POST", "feedback") { try await $0.services.answerFeedback($1) },
     ]

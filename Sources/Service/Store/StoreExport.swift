@@ -56,3 +56,47 @@ extension StoreFile {
         return (page.entries, .init(session: page.end.session, position: page.end.position), page.end == page.head)
     }
 }
+
+/// Follows the entries of one range of keys in the order of this node's log.
+extension StoreFile {
+    /// The most rows of the log that one call walks through.
+    private static let window: Int64 = 20_000
+
+    package var end: StoreExport.Cursor { .init(session: log.head.session, position: head) }
+
+    /// For each peer, a position in its log up to which this node has every entry.
+    package var peerCursors: [String: StoreExport.Cursor] {
+        log.cursors.mapValues { .init(session: $0.session, position: $0.position) }
+    }
+
+    /// Nil if the cursor is from another file.
+    package func position(of cursor: StoreExport.Cursor) -> Int64? {
+        log.sessions[cursor.session].map { min($0, cursor.position) }
+    }
+
+    /// The next entries after a position, and the position that the search has reached. That is `head` if no more exist.
+    package func entries(in collection: String, keys: Range<String>, afterPosition after: Int64, limit: Int)
+        throws(DatabaseError) -> (entries: [(position: Int64, entry: StoreEntry)], end: Int64)
+    {
+        let condition = "collection = ? AND key >= ? AND key < ? AND position > ?"
+        let values: [Database.Value] = [
+            .text(collection), .text(keys.lowerBound), .text(keys.upperBound), .integer(after),
+        ]
+        var positions: [Int64] = []
+        var end = min(head, after + StoreFile.window)
+        try database.run(
+            "SELECT position FROM entries NOT INDEXED WHERE \(condition) AND position <= ? ORDER BY position LIMIT ?",
+            values + [.integer(end), .integer(Int64(limit))]
+        ) { positions.append($0.integer(0)) }
+        if positions.isEmpty, end < head {
+            // The range is sparse in the log, so its own index finds the next entry sooner.
+            try database.run("SELECT min(+position) FROM entries INDEXED BY entries_by_key WHERE \(condition)", values)
+            {
+                end = $0.isNull(0) ? head : $0.integer(0) - 1
+            }
+        }
+        var entries: [(position: Int64, entry: StoreEntry)] = []
+        for position in positions { entries += try select("position = ?", [.integer(position)]).map { (position, $0) } }
+        return (entries, positions.count == limit ? positions[limit - 1] : end)
+    }
+}

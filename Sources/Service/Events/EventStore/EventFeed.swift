@@ -5,14 +5,14 @@ internal import Primitives
 package import SQLiteDatabase
 internal import Store
 
-/// A user's events, for applications that poll.
+/// A user's events in the order of their batches' times: for searches, and for feeds before cluster version 3.
 extension EventLog {
     /// A batch is listed only after this time, so that it has reached every node before any reader's cursor passes it.
     private static let settling = Duration.seconds(2)
     /// The longest delay between an event and its storage, unless its journal had no owner.
-    private static let longestDelay = Duration.hours(1)
+    static let longestDelay = Duration.hours(1)
 
-    package func page(_ query: FeedQuery, of user: String) async throws(DatabaseError) -> FeedPage {
+    package func pageByTime(_ query: FeedQuery, of user: String) async throws(DatabaseError) -> FeedPage {
         let keys = BatchKey(user: user)
         let newest = Clock.wall() + (Duration.zero - EventLog.settling)
         var range = (
@@ -41,7 +41,7 @@ extension EventLog {
         return page
     }
 
-    private func add(
+    func add(
         _ events: [MailEvent], of batch: String, skipping count: Int, _ query: FeedQuery, to page: inout FeedPage
     ) async throws(DatabaseError) {
         var count = count

@@ -1,0 +1,109 @@
+internal import FoundationEssentials
+package import MailEvents
+internal import Primitives
+package import SQLiteDatabase
+internal import Store
+
+/// The next batches of one user in one node's log.
+package struct FeedSlice: Codable, Sendable {
+    struct Batch: Codable, Sendable {
+        var position: Int64
+        var key: String
+        var value: Data
+    }
+
+    var batches: [Batch]
+    var end: FeedPosition
+    /// At the end of the log, the positions in other nodes' logs up to which this one has everything. Nil before the end.
+    var others: [FeedPosition]?
+}
+
+/// A user's events in the order in which one node stored them, so that a reader misses no batch that arrives late (`events.md`,
+/// 'Feeds').
+package struct LogFeed: Sendable {
+    private let log: EventLog
+    private let node: String
+    private let keys: BatchKey
+
+    /// - Parameter node: This node's name.
+    package init(_ log: EventLog, of user: String, on node: String) {
+        (self.log, self.node, keys) = (log, node, BatchKey(user: user))
+    }
+
+    /// - Parameter ask: Returns `slice(after:)` of the position's node; nil if that does not respond.
+    package func page(_ query: FeedQuery, ask: (FeedPosition) async -> FeedSlice?) async throws(DatabaseError)
+        -> FeedPage
+    {
+        var page = FeedPage(events: [], next: query.cursor)
+        var (positions, first) = (query.cursor?.positions ?? [], query.since.map(keys.key) ?? keys.prefix)
+        var isAtEnd = false
+        while !isAtEnd, page.events.count < query.limit {
+            var next: FeedSlice?
+            while next == nil, let position = positions.first {
+                next = position.isOn(node) ? try await slice(after: position) : await ask(position)
+                if next == nil { positions.removeFirst() }
+            }
+            if next == nil {
+                if let cursor = query.cursor { first = max(first, resumption(of: cursor)) }
+                next = try await slice(after: nil, from: first)
+            }
+            guard let slice = next else { break }
+            var end = slice.end
+            if let unread = try await add(slice.batches.filter { $0.key >= first }, query, to: &page) {
+                end.position = unread - 1
+            } else {
+                isAtEnd = slice.others != nil
+            }
+            positions = [end] + (isAtEnd ? slice.others ?? [] : Array(positions.dropFirst()))
+        }
+        page.next?.positions = positions
+        return page
+    }
+
+    /// The first key to read for a cursor without a usable position. If its logs are all gone, an hour of events is repeated.
+    private func resumption(of cursor: FeedCursor) -> String {
+        let key = keys.prefix + cursor.batch
+        return cursor.positions.isEmpty
+            ? key : keys.key(at: BatchKey.time(of: key) + (Duration.zero - EventLog.longestDelay))
+    }
+
+    /// Returns the position of the first batch that does not fit into the page completely.
+    private func add(_ batches: [FeedSlice.Batch], _ query: FeedQuery, to page: inout FeedPage)
+        async throws(DatabaseError) -> Int64?
+    {
+        for batch in batches {
+            guard page.events.count < query.limit else { return batch.position }
+            let name = batch.key.removing(prefix: keys.prefix) ?? ""
+            let events = try StoreEntry(collection: EventLog.batches, key: batch.key, value: Array(batch.value))
+                .events()
+            try await log.add(
+                events, of: name, skipping: name == query.cursor?.batch ? query.cursor?.count ?? 0 : 0, query, to: &page
+            )
+            if page.next?.count ?? 0 < events.count { return batch.position }
+        }
+        return nil
+    }
+
+    /// Nil if the position is not in this node's log, because its disk was replaced.
+    package func slice(after position: FeedPosition?, from first: String? = nil) async throws(DatabaseError)
+        -> FeedSlice?
+    {
+        let current = log.store.status.caughtUp
+        return try await log.store.read { [node, keys] file throws(DatabaseError) -> FeedSlice? in
+            let known = position.map { file.position(of: .init(session: $0.session, position: $0.position)) }
+            guard let after = known ?? 0 else { return nil }
+            // The keys of a user continue with digits.
+            let range = (first ?? keys.prefix)..<keys.prefix + "~"
+            let (entries, end) = try file.entries(in: EventLog.batches, keys: range, afterPosition: after, limit: 16)
+            let others = file.peerCursors.sorted {
+                (current.contains($0.key) ? 0 : 1, $0.key) < (current.contains($1.key) ? 0 : 1, $1.key)
+            }
+            .prefix(FeedCursor.maximumPositions - 1)
+            .map { FeedPosition(node: $0.key, session: $0.value.session, position: $0.value.position) }
+            return FeedSlice(
+                batches: entries.map { .init(position: $0.position, key: $0.entry.key, value: Data($0.entry.value)) },
+                end: FeedPosition(node: node, session: file.end.session, position: end),
+                others: end == file.head ? others : nil)
+        }.get()
+    }
+}

@@ -1,0 +1,41 @@
+internal import EventStore
+package import HTTP
+package import MailEvents
+package import NodeServices
+internal import Relay
+internal import SQLiteDatabase
+
+/// Users' feeds of events. A reader follows the log of one node, which the other nodes ask on its behalf.
+extension NodeServices {
+    private static let feedPath = "/api/v1/events/log"
+
+    package func feedPage(_ query: FeedQuery, of user: String) async throws(ServiceError) -> FeedPage {
+        // Released nodes reject a cursor with positions.
+        guard !query.isDescending, query.until == nil, await relay.isActive(version: 3) else {
+            return try await withEvents { events throws(DatabaseError) in
+                try await events.log.pageByTime(query, of: user)
+            }
+        }
+        let node = relay.directory.replica.node
+        return try await withEvents { events throws(DatabaseError) in
+            try await LogFeed(events.log, of: user, on: node).page(query) { position in
+                let request = HTTPRequest(
+                    method: "GET", path: NodeServices.feedPath, query: [("user", user), ("after", "\(position)")])
+                var peers = await askPeers(request, otherNodes().filter { position.isOn($0.name) }, PeerTimeout.listing)
+                return peers.decoded(as: FeedSlice.self).first?.answer
+            }
+        }
+    }
+
+    /// Responds to another node's request for a part of this node's log.
+    package func feedSlice(_ request: HTTPRequest) async throws(ServiceError) -> HTTPResponse {
+        guard let user = request.value("user"), let position = request.value("after").flatMap({ FeedPosition($0) })
+        else {
+            throw ServiceError("expected user and after")
+        }
+        let slice = try await withEvents { events throws(DatabaseError) in
+            try await LogFeed(events.log, of: user, on: relay.directory.replica.node).slice(after: position)
+        }
+        return slice.map { .json($0) } ?? .error(404, "the position is not in this node's log")
+    }
+}

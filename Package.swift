@@ -113,7 +113,7 @@ let simulation = layer(
 let service = layer(
     "Service",
     part("Store", "Primitives Platform SQLiteDatabase"),
-    feature("History", part("MailHistory", "Primitives SMTP Journal Routing Platform SQLiteDatabase")),
+    feature("History", part("MailHistory", "Primitives SMTP Journal Routing Platform SQLiteDatabase Store")),
     part(
         "Configuration", "Primitives SMTP Routing Authentication Feedback MailHistory Platform EventLoop DNS HTTP",
         settings: unoptimised),
@@ -138,7 +138,7 @@ let service = layer(
         "SendingAPI",
         """
         Primitives Crashes SMTP Node MailAPI MailHistory Platform EventLoop HTTP Configuration Logging Submission
-        Journal Tracking Templates MailEvents
+        Journal Tracking Templates MailEvents Store
         """),
 
     part(
@@ -161,7 +161,8 @@ let service = layer(
         "History",
         part(
             "History",
-            "Primitives Platform EventLoop HTTP SQLiteDatabase SMTP MailHistory EventStore Logging Relay NodeServices")),
+            "Primitives Platform EventLoop HTTP SQLiteDatabase Store SMTP MailHistory EventStore Logging Relay NodeServices"
+        )),
     part(
         "Campaigns",
         """
@@ -181,7 +182,7 @@ let service = layer(
         """
         Primitives Platform EventLoop DNS HTTP SQLiteDatabase Authentication SMTP MailEvents Templates MailAPI Cluster
         Routing Node MailHistory Configuration Submission SendingAPI Relay NodeServices QueueControl History Campaigns
-        Events
+        Events Store
         """),
     part(
         "Backup",

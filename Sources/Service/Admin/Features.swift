@@ -2,8 +2,10 @@ package import Accounts
 internal import AdminTypes
 internal import Backup
 package import Campaigns
+internal import EventLoop
 internal import Events
 internal import History
+internal import MailHistory
 internal import Node
 package import NodeServices
 internal import Primitives
@@ -35,19 +37,26 @@ package struct Features: Sendable {
     var backgroundWork: [@Sendable () async -> Void] {
         [
             replicator.run, complaints.run, domains.run, sweeper.run, broadcasts.run, broadcasts.runUpkeep, rescue.run,
-            catchUp,
+            migrate,
         ]
     }
 
-    /// Periodically fetches the audit and idempotency entries that this node missed.
-    private func catchUp() async {
+    /// Keeps `audit.db` and `requests.db` in step with the peers' until cluster version 3, and then moves them into their stores.
+    private func migrate() async {
         // At first the node is still connecting to its peers.
-        var pause = Duration.seconds(10)
-        while (try? await Task.sleep(for: pause)) != nil {
+        var nextCatchUp = Clock.instant() + .seconds(10)
+        while services.relay.auditStore == nil || services.relay.requestStore == nil {
+            guard (try? await Task.sleep(for: .milliseconds(200))) != nil else { return }
+            guard Clock.instant() >= nextCatchUp else { continue }
             await AdminAPI(self, scope: .peer).catchUpAudit()
             await sending.catchUpRequests()
-            pause = .minutes(10)
+            nextCatchUp = Clock.instant() + .minutes(10)
         }
+        repeat {
+            // The files and the stores keep their last failure, which `status` shows.
+            let results = await [try? services.audit.legacy.move(), try? services.idempotencyLog.legacy.move()]
+            if results.allSatisfy({ $0 != nil }) { return }
+        } while (try? await Task.sleep(for: .seconds(10))) != nil
     }
 
     /// Handles another node's request from local data only.
@@ -82,11 +91,15 @@ extension Features {
     /// The node's status, including the problems of its SQLite databases.
     func status() async -> NodeStatus {
         let databases = [
-            (services.audit.health.failure, "operator actions are not recorded in this node's audit log"),
-            (services.idempotencyLog.health.failure, "this node recognises repeated API requests for only 15 minutes"),
+            (services.audit.legacy.health.failure, "operator actions are not recorded in this node's audit log"),
+            (
+                services.idempotencyLog.legacy.health.failure,
+                "this node recognises repeated API requests for only 15 minutes"
+            ),
             (services.history?.failure, "this node's message history is incomplete"),
         ]
         var status = await services.state.status()
+        if services.audit.legacy.isMoving || services.idempotencyLog.legacy.isMoving { status.isStoreCurrent = false }
         status.problems += complaints.problems + domains.problems + broadcasts.problems + rescue.problems
         for case (let error?, let effect) in databases {
             status.problems.append(

@@ -16,8 +16,9 @@ extension Features {
     package init(_ relay: RelayHandle) {
         let directory = relay.directory.path
         let services = NodeServices(
-            RelaySource(relay: relay), relay, audit: AuditStore(path: directory + "/audit.db", log: relay.log),
-            idempotencyLog: IdempotencyLog(path: directory + "/requests.db", log: relay.log))
+            RelaySource(relay: relay), relay,
+            audit: AuditStore(path: directory + "/audit.db", log: relay.log) { relay.auditStore },
+            idempotencyLog: IdempotencyLog(path: directory + "/requests.db", log: relay.log) { relay.requestStore })
         self.init(services, node: relay)
     }
 }

@@ -151,6 +151,7 @@ extension BackupService {
         if let error = await services.audit.add([], lists) {
             throw ServiceError("cannot write the audit log: \(error)", .failed)
         }
+        if await services.audit.confirm(within: PeerTimeout.command) { return }
         for list in lists {
             let silent = await services.send(list, timeout: PeerTimeout.command)
             guard silent.isEmpty else {
@@ -159,7 +160,7 @@ extension BackupService {
         }
     }
 
-    /// Sends the entries to every node now, because the periodic catch-up between nodes fetches only recent entries.
+    /// Before cluster version 3 it sends the entries to every node, because nodes then fetch only recent ones from each other.
     private func restore(audit listed: [AuditEntry]) async throws(ServiceError) {
         let entries = listed.compactMap(\.validated)
         guard entries.count == listed.count else { throw ServiceError("an audit entry has a malformed id") }
@@ -171,6 +172,7 @@ extension BackupService {
         if let error = await services.audit.add(entries) {
             throw ServiceError("cannot write the audit log: \(error)", .failed)
         }
+        if await services.audit.confirm(within: PeerTimeout.command) { return }
         var peers = await services.askPeers(
             HTTPRequest(method: "POST", path: "/api/v1/audit", body: body), timeout: PeerTimeout.command)
         _ = peers.decoded(as: DoneAnswer.self)

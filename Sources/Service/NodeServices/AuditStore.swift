@@ -1,60 +1,68 @@
 internal import EventLoop
-internal import Glibc
 package import Logging
 package import MailHistory
-internal import Platform
 internal import Primitives
 package import SQLiteDatabase
+package import Store
 
-/// This node's copy of the audit log. Runs `AuditLog` on its own thread.
+/// This node's copy of the audit log: in its store, or in `audit.db` before cluster version 3.
 package final class AuditStore: Sendable {
-    package let health = DatabaseHealth()
-    private let thread = WorkThread("audit")
-    private let database: AuditLog
+    package let legacy: LegacyFile<AuditFile>
     private let log: LogWriter
 
-    package init(path: String, log: LogWriter) {
-        database = AuditLog(path: path)
+    package init(path: String, log: LogWriter, store: @escaping @Sendable () -> Store? = { nil }) {
+        legacy = LegacyFile(AuditFile(path: path), thread: "audit", successor: store)
         self.log = log
-        // Reveals a damaged file at start-up, before an operator's action needs it.
-        thread.begin { [database, health] in
-            guard access(path, F_OK) == 0 else { return }
-            _ = health.observe { () throws(DatabaseError) in try database.find(AuditLog.Query()) }
-        }
     }
-
-    deinit { thread.stop() }
 
     /// Returns nil once the entries are on disk. A failure is also logged.
     @discardableResult
     package func add(_ entries: [AuditEntry], _ lists: [AuditedMessages] = []) async -> DatabaseError? {
-        await thread.run { [database, health, log] in
-            let result = health.observe { () throws(DatabaseError) in
-                try database.add(entries, lists, now: Clock.agreedWall() ?? .epoch)
+        do throws(DatabaseError) {
+            let store = try await legacy.write { file throws(DatabaseError) in
+                try file.add(entries, lists, now: Clock.agreedWall() ?? .epoch)
             }
-            guard case .failure(let error) = result else { return nil }
+            try await store.map(AuditLog.init)?.add(entries, lists)
+            return nil
+        } catch {
             log.log("audit-failed", .error, [.init("reason", error.description)])
             return error
         }
     }
 
-    package func find(_ query: AuditLog.Query) async -> Result<[AuditEntry], DatabaseError> {
-        await read { log throws(DatabaseError) in try log.find(query) }
+    /// Whether a majority of the nodes has stored all entries of this node in time. Always false before cluster version 3.
+    package func confirm(within timeout: Duration) async -> Bool {
+        await legacy.store?.confirm(within: timeout) ?? false
     }
 
-    package func listKeys(after key: String) async -> Result<[String], DatabaseError> {
-        await read { log throws(DatabaseError) in try log.listKeys(after: key) }
+    package func find(_ query: AuditLog.Query) async -> Result<[AuditEntry], DatabaseError> {
+        do throws(DatabaseError) {
+            let old = try await legacy.read { file throws(DatabaseError) in try file.find(query) } ?? []
+            let new = try await legacy.store.map(AuditLog.init)?.find(query) ?? []
+            return .success(Array(Set(old + new).sorted { $0.id > $1.id }.prefix(query.limit)))
+        } catch {
+            return .failure(error)
+        }
     }
 
     package func lists(from key: String, limit: Int) async -> Result<[AuditedMessages], DatabaseError> {
-        await read { log throws(DatabaseError) in try log.lists(from: key, limit: limit) }
+        do throws(DatabaseError) {
+            let old =
+                try await legacy.read { file throws(DatabaseError) in try file.lists(from: key, limit: limit) } ?? []
+            let new = try await legacy.store.map(AuditLog.init)?.lists(from: key, limit: limit) ?? []
+            return .success(Array(Set(old + new).sorted { $0.key < $1.key }.prefix(limit)))
+        } catch {
+            return .failure(error)
+        }
     }
 
-    /// A failure also appears in `baton status`.
-    private func read<Value: Sendable>(
-        _ work: @escaping @Sendable (AuditLog) throws(DatabaseError) -> Value
-    ) async -> Result<Value, DatabaseError> {
-        await thread.run { [database, health] in health.observe { () throws(DatabaseError) in try work(database) } }
+    /// For nodes that fetch lists before cluster version 3.
+    package func listKeys(after key: String) async -> Result<[String], DatabaseError> {
+        do {
+            return .success(try await legacy.read { file throws(DatabaseError) in try file.listKeys(after: key) } ?? [])
+        } catch {
+            return .failure(error)
+        }
     }
 }
 

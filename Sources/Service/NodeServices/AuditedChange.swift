@@ -1,8 +1,8 @@
-internal import HTTP
-package import MailHistory
+internal import MailHistory
 internal import Platform
 internal import Primitives
 package import Relay
+internal import Synchronization
 
 /// What a request changed, for the audit log. The action's name comes from the route.
 package struct AuditedChange: Sendable {
@@ -31,7 +31,7 @@ package struct AuditedChange: Sendable {
 }
 
 extension NodeServices {
-    /// Records a change after it was made, and sends the entry to the other nodes.
+    /// Records a change after it was made, on a majority of the nodes if possible.
     package func audit(_ change: AuditedChange, by caller: Caller) async {
         guard let from = caller.origin else { return }
         let now = await state.time()
@@ -43,12 +43,13 @@ extension NodeServices {
             subject: change.subject, count: change.count, reason: caller.reason)
         let lists = AuditedMessages.lists(of: change.messages, for: entry)
         // A stalled disk must not block commands. The entry is then written late, and the peers have it meanwhile.
-        await TaskPool.wait(atMost: .seconds(5)) { [audit] in await audit.add([entry], lists) }
-        let question = HTTPRequest(method: "POST", path: "/api/v1/audit", body: HTTPResponse.json([entry]).body)
-        _ = await askPeers(question, timeout: PeerTimeout.glance)
-        // A slow peer must not hold up the response. It fetches the remaining lists later.
-        let deadline = ContinuousClock.now + .seconds(3)
-        for list in lists where ContinuousClock.now < deadline { _ = await send(list, timeout: PeerTimeout.glance) }
+        let isConfirmed = Flag()
+        await TaskPool.wait(atMost: .seconds(5)) { [audit] in
+            if await audit.add([entry], lists) == nil, await audit.confirm(within: PeerTimeout.glance) {
+                isConfirmed.set()
+            }
+        }
+        if !isConfirmed.isSet { await sendToPeers(entry, lists) }
     }
 
     /// Audits a write to the cluster's records, and throws unless a majority has stored it.
@@ -69,12 +70,11 @@ extension NodeServices {
                 .unavailable)
         }
     }
+}
 
-    /// Sends a list of audited messages to the other nodes, and returns those that did not store it.
-    package func send(_ list: AuditedMessages, timeout: Duration) async -> [String] {
-        let request = HTTPRequest(method: "POST", path: "/api/v1/audit/messages", body: HTTPResponse.json(list).body)
-        var peers = await askPeers(request, timeout: timeout)
-        _ = peers.decoded(as: DoneAnswer.self)
-        return peers.silent
-    }
+private final class Flag: Sendable {
+    private let value = Atomic(false)
+
+    var isSet: Bool { value.load(ordering: .relaxed) }
+    func set() { value.store(true, ordering: .relaxed) }
 }

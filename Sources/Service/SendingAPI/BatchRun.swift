@@ -29,7 +29,7 @@ struct BatchRun: Sendable {
     private func entryName(_ number: Int) -> String { hexadecimal(SHA256.hash(Array("run \(number)\n\(name)".utf8))) }
 
     private func record(_ token: String, at number: Int) async {
-        let entry = RequestLog.Entry(name: entryName(number), digest: token, answer: "", at: Clock.wall())
+        let entry = StoredResponse(name: entryName(number), digest: token, answer: "", at: Clock.wall())
         await log.add([entry])
         await cluster.replicate(entry)
     }

@@ -1,56 +1,79 @@
 internal import EventLoop
-internal import Glibc
 package import Logging
 package import MailHistory
-internal import Platform
 package import Primitives
+package import Store
+internal import Synchronization
 
-/// The responses to requests with an idempotency key, from this node and its peers. Runs `RequestLog` on its own thread.
+/// The responses to requests with an idempotency key, from this node and its peers (`store.md`, 'Expiring stores').
 ///
 /// A database failure is logged and treated as a miss, because the journals also recognise a retry for 15 minutes.
 package final class IdempotencyLog: Sendable {
     private static let maximumListed = 50_000
 
-    package let health = DatabaseHealth()
-    private let thread = WorkThread("requests")
-    private let database: RequestLog
+    package let legacy: LegacyFile<RequestFile>
     private let log: LogWriter
+    /// The entries that wait for the store's thread. They share one transaction.
+    private let unwritten = Mutex<[StoreEntry]>([])
 
-    package init(path: String, log: LogWriter) {
-        database = RequestLog(path: path)
+    package init(path: String, log: LogWriter, store: @escaping @Sendable () -> Store? = { nil }) {
+        legacy = LegacyFile(RequestFile(path: path), thread: "requests", successor: store)
         self.log = log
-        // Query once at start-up, to detect a damaged file before a request needs it.
-        thread.begin { [database, health] in
-            guard access(path, F_OK) == 0 else { return }
-            _ = health.observe { () throws(DatabaseError) in try database.find("", now: Clock.wall()) }
+    }
+
+    package func find(_ name: String) async -> StoredResponse? {
+        let now = Clock.wall()
+        if let found = await readFile({ file throws(DatabaseError) in try file.find(name, now: now) }) ?? nil {
+            return found
         }
+        let stored = await legacy.store?.read { file throws(DatabaseError) in
+            try file.entry(name, in: StoredResponse.collection)
+        }
+        // The store logs a failure, and `status` shows it.
+        guard let entry = try? stored?.get(), entry.isVisible(at: now) else { return nil }
+        return StoredResponse(entry)
     }
 
-    deinit { thread.stop() }
-
-    package func find(_ key: String) async -> RequestLog.Entry? {
-        await run { database throws(DatabaseError) in try database.find(key, now: Clock.wall()) } ?? nil
-    }
-
-    /// The entries since this time, newest first.
-    package func entries(since: WallTime) async -> [RequestLog.Entry] {
-        await run { database throws(DatabaseError) in
-            try database.entries(since: since, limit: IdempotencyLog.maximumListed)
+    /// The responses since this time, newest first, for nodes that fetch them before cluster version 3.
+    package func entries(since: WallTime) async -> [StoredResponse] {
+        await readFile { file throws(DatabaseError) in
+            try file.entries(since: since, limit: IdempotencyLog.maximumListed)
         } ?? []
     }
 
-    /// - Parameter erasures: Applied to entries from a peer, which may not have applied them yet.
-    package func add(_ entries: [RequestLog.Entry], erasures: Erasures? = nil) async {
-        await run { database throws(DatabaseError) in
-            try erasures?.load()
-            let redacted = entries.map { original in
-                var entry = original
-                entry.answer = erasures?.redactedAnswer(of: entry) ?? entry.answer
-                return entry
+    /// Later calls of `find` see the responses, even before they are synced.
+    ///
+    /// - Parameter erasures: Applied to responses from a peer, which may not have applied them yet.
+    package func add(_ responses: [StoredResponse], erasures: Erasures? = nil) async {
+        do throws(DatabaseError) {
+            let store = try await legacy.write { file throws(DatabaseError) in
+                try erasures?.load()
+                try file.add(responses.map { erasures?.redacted($0) ?? $0 }, now: Clock.agreedWall() ?? .epoch)
             }
-            try database.add(redacted, now: Clock.agreedWall() ?? .epoch)
+            guard let store else { return }
+            let entries = responses.compactMap(\.stored)
+            unwritten.withLock { $0 += entries }
+            store.merge({ [self] in unwritten.withLock { exchange(&$0, with: []) } }, done: { _ in })
+            if entries.count < responses.count { throw .invalid("a response is too large to be stored") }
+        } catch {
+            report(error)
         }
     }
+
+    private func readFile<Value: Sendable>(_ work: @escaping @Sendable (RequestFile) throws(DatabaseError) -> Value)
+        async -> Value?
+    {
+        do { return try await legacy.read(work) } catch {
+            report(error)
+            return nil
+        }
+    }
+
+    private func report(_ error: DatabaseError) {
+        log.log("requests-failed", .error, [.init("reason", error.description)])
+    }
+
+    // MARK: Erasure
 
     /// Removes an address from the stored responses.
     package func erase(_ address: String) async throws(DatabaseError) {
@@ -66,40 +89,62 @@ package final class IdempotencyLog: Sendable {
         try await redact(containing: "@") { erasures.redactedAnswer(of: $0) }
     }
 
-    /// Redacts the entries one page at a time, so that requests are served in between.
-    private func redact(
-        containing text: String, _ change: @escaping @Sendable (RequestLog.Entry) -> String?
-    ) async throws(DatabaseError) {
-        var (next, changed) = (String?.some(""), 0)
-        while let name = next {
-            let page = try await thread.run { [database, health] in
-                health.observe { () throws(DatabaseError) in try database.redact(containing: text, after: name, change)
-                }
-            }.get()
-            (next, changed) = (page.next, changed + page.changed)
-        }
-        try await thread.run { [database, health, changed] in
-            health.observe { () throws(DatabaseError) in try database.scrub(afterChanges: changed > 0) }
-        }.get()
+    /// Applies the erasures again if responses from before one of them have arrived, as from a node that was away.
+    package func applyToArrivals(_ erasures: Erasures) async throws(DatabaseError) {
+        if let oldest = legacy.store?.takeOldestChange(), erasures.mayCover(oldest) { try await apply(erasures) }
     }
 
-    private func run<Value: Sendable>(
-        _ work: @escaping @Sendable (RequestLog) throws(DatabaseError) -> Value
-    ) async -> Value? {
-        await thread.run { [database, health, log] in
-            do throws(DatabaseError) {
-                return try health.observe { () throws(DatabaseError) in try work(database) }.get()
-            } catch {
-                log.log("requests-failed", .error, [.init("reason", error.description)])
-                return nil
+    /// Redacts one page at a time, so that requests are served in between.
+    private func redact(containing text: String, _ change: @escaping @Sendable (StoredResponse) -> String?)
+        async throws(DatabaseError)
+    {
+        var (next, changed) = (String?.some(""), 0)
+        while let name = next {
+            let page = try await legacy.read { file throws(DatabaseError) in
+                try file.redact(containing: text, after: name, change)
             }
+            (next, changed) = (page?.next, changed + (page?.changed ?? 0))
         }
+        try await legacy.read { [changed] file throws(DatabaseError) in try file.scrub(afterChanges: changed > 0) }
+        if let store = legacy.store { try await redact(store, change) }
+    }
+
+    /// A redacted entry is a millisecond later than its original, and so replaces that on all nodes.
+    private func redact(_ store: Store, _ change: (StoredResponse) -> String?) async throws(DatabaseError) {
+        var (next, hasRedacted) = (Optional(StoreFile.ExpiryCursor(after: .epoch)), false)
+        while let cursor = next {
+            let page = try await store.read { file throws(DatabaseError) in
+                try file.scanExpiring(StoredResponse.collection, after: cursor, containing: nil, limit: 500)
+            }.get()
+            var redacted: [StoreEntry] = []
+            for entry in page.entries {
+                guard var response = StoredResponse(entry) else { continue }
+                // Another node may have been first.
+                hasRedacted = hasRedacted || entry.time.milliseconds != response.at
+                guard response.answer.contains(bytes: "@"), let answer = change(response), answer != response.answer
+                else { continue }
+                response.answer = answer
+                guard var new = response.stored else { continue }
+                new.time = entry.time + .milliseconds(1)
+                redacted.append(new)
+            }
+            try await store.merge(redacted)
+            (next, hasRedacted) = (page.next, hasRedacted || !redacted.isEmpty)
+        }
+        if hasRedacted { try await store.vacuum() }
+        try await store.truncateLog()
     }
 }
 
 extension Erasures {
+    fileprivate func redacted(_ response: StoredResponse) -> StoredResponse {
+        var response = response
+        response.answer = redactedAnswer(of: response) ?? response.answer
+        return response
+    }
+
     /// The entry's response with erased addresses removed; nil if it quotes none.
-    fileprivate func redactedAnswer(of entry: RequestLog.Entry) -> String? {
+    fileprivate func redactedAnswer(of entry: StoredResponse) -> String? {
         let time = WallTime(milliseconds: entry.at)
         // Most responses need no decoding: without escapes, JSON quotes an address literally.
         guard mayCover(time), entry.answer.contains(bytes: "\\") || isQuoted(in: entry.answer, at: time) else {

@@ -66,6 +66,8 @@ struct MailSender: Sendable {
 
     private static let conflict = RequestError(
         .otherContent, "this Idempotency-Key was already used for a request with different content")
+    private static let inProgress = RequestError(
+        .notNow, "a request with this Idempotency-Key may be in progress on another node; try again")
 
     let pipeline: Pipeline
     let cluster: any SendingCluster
@@ -102,12 +104,15 @@ struct MailSender: Sendable {
         case .duplicate(let outcome): return try replay(outcome.get(), to: order)
         case .first: break
         }
-        let outcome: InFlightIdempotencyKeys.Outcome
-        do throws(RequestError) {
-            outcome = .success(try await submitOnce(order, name: name, digest: digest))
-        } catch {
-            outcome = .failure(error)
+        func attempt(_ known: StoredResponse?) async -> InFlightIdempotencyKeys.Outcome {
+            do { return .success(try await submitOnce(order, name: name, digest: digest, known)) } catch {
+                return .failure(error)
+            }
         }
+        // An SDK's own key is reused only after its first request has ended, so it needs no claim.
+        let outcome =
+            order.isKeyChosen
+            ? await cluster.withClaim(on: name, attempt) ?? .failure(MailSender.inProgress) : await attempt(nil)
         inFlight.end(name, outcome)
         return try outcome.get()
     }
@@ -115,14 +120,17 @@ struct MailSender: Sendable {
     /// - Parameters:
     ///   - name: The hash of the API key's name and the idempotency key.
     ///   - digest: The hash of the request's content.
-    private func submitOnce(_ order: Order, name: String, digest: String) async throws(RequestError) -> Results {
-        if let entry = await cluster.findEntry(name) {
+    ///   - known: A response that a peer has stored under the name.
+    private func submitOnce(_ order: Order, name: String, digest: String, _ known: StoredResponse?)
+        async throws(RequestError) -> Results
+    {
+        if let entry = await cluster.findEntry(name) ?? known {
             guard entry.digest == digest else { throw MailSender.conflict }
             if let results = StoredAnswer.results(entry.answer) { return try replay(results, to: order) }
         }
         let results = try await submit(order, identity: order.idempotencyKey).results
         guard !results.contains(where: { $0.failure?.isTransient == true }) else { return results }
-        let entry = RequestLog.Entry(
+        let entry = StoredResponse(
             name: name, digest: digest, answer: StoredAnswer.text(results), at: order.time)
         await idempotencyLog.add([entry])
         // Wait for replication only if the application chose the key, and so might reuse it for other content, which only this

@@ -2,7 +2,7 @@ internal import FoundationEssentials
 internal import MailAPI
 internal import Primitives
 
-/// The results of a request with an idempotency key, in the form that `RequestLog` stores. Recipients are left out:
+/// The results of a request with an idempotency key, in the form that `StoredResponse` stores. Recipients are left out:
 /// a retry has the same ones.
 enum StoredAnswer {
     private struct One: Codable {

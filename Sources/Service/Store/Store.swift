@@ -7,7 +7,7 @@ internal import Synchronization
 /// Named collections of keys and values, on the disk of every node (`store.md`).
 ///
 /// All work runs on one thread, in the order of the calls. The callbacks run there too, and must not block.
-// Sendable: the mutable state is confined to `thread`, except for `published`, which has a lock.
+// Sendable: the mutable state is confined to `thread`, except for the properties that have a lock.
 package final class Store: @unchecked Sendable {
     package struct Environment: Sendable {
         package var now: @Sendable () -> Now
@@ -69,6 +69,7 @@ package final class Store: @unchecked Sendable {
     private var salvage: Salvage?
     private var nextReview = Instant(nanoseconds: .min)
     private var lastComplaint = ""
+    private let oldestChange = Mutex<WallTime?>(nil)
 
     /// - Parameter peers: The names of the other known nodes, alive or not.
     /// - Parameter overwrites: Whether replaced and discarded values are overwritten in the file.
@@ -81,6 +82,9 @@ package final class Store: @unchecked Sendable {
 
     /// The last published status. Reading it never waits for the store's thread.
     package var status: Status { published.withLock { $0 } }
+
+    /// The earliest time of any entry that was stored since the last call.
+    package func takeOldestChange() -> WallTime? { oldestChange.withLock { $0.take() } }
 
     package func stop() {
         thread.begin { [self] in
@@ -130,6 +134,11 @@ package final class Store: @unchecked Sendable {
         }.get()
     }
 
+    /// Rewrites the file, because the unused space of its pages can keep stale copies of replaced values.
+    package func vacuum() async throws(DatabaseError) {
+        try await read { file throws(DatabaseError) in try file.database.execute("VACUUM;") }.get()
+    }
+
     /// Writes the entries that `decide` returns, all or none; nothing changes between its reads and the write. An empty
     /// value removes a key. `done` is called once they are on this node's disk.
     package func update<Value: Sendable>(
@@ -152,6 +161,13 @@ package final class Store: @unchecked Sendable {
         await wait(within: timeout, writing: true) { replica, now throws(DatabaseError) in
             .held(position: try replica.commit(entries, .write, at: now))
         }
+    }
+
+    /// Returns whether a majority of the nodes stored all earlier changes of this node in time.
+    package func confirm(within timeout: Duration) async -> Bool {
+        let result = await wait(within: timeout, writing: false) { replica, _ in .held(position: replica.file.head) }
+        // The failure is logged, and published in `status`.
+        return (try? result.get()) == true
     }
 
     /// Fetches every write that any node has acknowledged so far. Returns false if no majority responded in time.
@@ -188,8 +204,10 @@ package final class Store: @unchecked Sendable {
         _ entries: @escaping @Sendable () -> [StoreEntry], done: @escaping @Sendable (DatabaseError?) -> Void
     ) {
         thread.begin { [self] in
+            let entries = entries()
+            guard !entries.isEmpty else { return done(nil) }
             let result = attempt(writing: true) { replica throws(DatabaseError) in
-                try replica.commit(entries(), .merge, at: environment.now())
+                try replica.commit(entries, .merge, at: environment.now())
             }
             if case .failure(let error) = result { done(error) } else { done(nil) }
         }
@@ -297,6 +315,8 @@ package final class Store: @unchecked Sendable {
         let now = environment.now()
         if !replica.changed.isEmpty {
             environment.changed(replica.changed)
+            let oldest = replica.changed.lazy.map(\.time).min()
+            oldestChange.withLock { $0 = [$0, oldest].compactMap(\.self).min() }
             let counts = replica.file.countsAtLastChange
             published.withLock { $0.counts = counts }
         }

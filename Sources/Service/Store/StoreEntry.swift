@@ -37,7 +37,7 @@ package struct StoreEntry: Hashable, Sendable {
     }
 
     /// Why the entry cannot be stored; nil if it can.
-    var defect: String? {
+    package var defect: String? {
         for name in [collection, key] where name.isEmpty || name.utf8.count > StoreEntry.maximumKey {
             return "a key or collection name must have 1 to \(StoreEntry.maximumKey) bytes, got \(name.utf8.count)"
         }

@@ -18,8 +18,6 @@ package final class BroadcastHost: Sendable {
 
     let services: NodeServices
     private let activity = ActivityBuffer()
-    /// The lists for which this node is creating a broadcast, so that a double click cannot start two.
-    let starting = Mutex<Set<ListID>>([])
     private let renderer = WorkThread("broadcast")
     private let sleeper = Sleeper("broadcast-timer")
     private let upkeepSleeper = Sleeper("list-upkeep")

@@ -3,6 +3,7 @@ internal import Journal
 internal import MailAPI
 internal import NodeServices
 internal import Primitives
+internal import Relay
 internal import SendingAPI
 internal import Submission
 
@@ -26,11 +27,13 @@ extension CampaignService {
         let tag = Broadcast.tagPrefix + ULID(high: 0, low: 0).description
         let draft = try await draft(asked, tag: tag, keepingIDs: asked.dryRun != true, store)
         let list = draft.definition.list
-        guard host.starting.withLock({ $0.insert(list).inserted }) else {
+        guard let claim = await host.relay.claim("broadcast \(list.entryKey)") else {
             throw ServiceError(
                 "another broadcast to \(list.name) is being started; see baton broadcast list", .conflict)
         }
-        defer { host.starting.withLock { _ = $0.remove(list) } }
+        defer { host.relay.release(claim) }
+        // Fetch the broadcast of the claim's last holder.
+        try await services.waitForStore()
         try await checkAgainstOthers(draft.definition, isRepeatAllowed: asked.again == true, store)
         if let expected = asked.expectedContacts, expected != draft.definition.contacts {
             throw ServiceError(
@@ -46,18 +49,27 @@ extension CampaignService {
             answer.id = nil
             return answer
         }
-        try await start(broadcast, draft, store)
+        try await start(broadcast, draft, isRepeatAllowed: asked.again == true, store)
         let subject = "\(id): \(draft.definition.template) to \(list.subject)"
         await audit(.init(subject, count: draft.definition.contacts))
         return answer
     }
 
     /// Stores the broadcast, then opens its journal. Only this call opens one, so there is at most one, and never without its data.
-    private func start(_ broadcast: Broadcast, _ draft: Draft, _ store: BroadcastStore)
+    private func start(_ broadcast: Broadcast, _ draft: Draft, isRepeatAllowed: Bool, _ store: BroadcastStore)
         async throws(ServiceError)
     {
         var outcome = try await store.create(broadcast, draft.content, audience: draft.selection.ids)
         if outcome == .done {
+            // A paused node can lose its claim. Of two that have both stored a broadcast, at least one finds the other here.
+            do throws(ServiceError) {
+                try await services.waitForStore()
+                try await checkAgainstOthers(
+                    draft.definition, stored: broadcast.id, isRepeatAllowed: isRepeatAllowed, store)
+            } catch {
+                _ = try await store.cancel(broadcast.id)
+                throw error
+            }
             outcome = await host.relay.produce(.open(broadcast.id, CursorRecord(BroadcastCursor().encoded)))
         }
         guard outcome != .done else { return host.wake() }
@@ -187,11 +199,15 @@ extension CampaignService {
     }
 
     /// Rejects a duplicate of a recent broadcast, so that a client that retries its request does not mail everyone twice.
-    private func checkAgainstOthers(_ new: Broadcast.Definition, isRepeatAllowed: Bool, _ store: BroadcastStore)
+    private func checkAgainstOthers(
+        _ new: Broadcast.Definition, stored id: JournalID? = nil, isRepeatAllowed: Bool, _ store: BroadcastStore
+    )
         async throws(ServiceError)
     {
         let now = await services.state.time()
-        var others = try await store.unfinished(at: now).filter { $0.definition.list.key == new.list.key }
+        var others = try await store.unfinished(at: now).filter {
+            $0.definition.list.key == new.list.key && $0.id != id
+        }
         guard others.count < Self.maximumUnfinishedBroadcasts else {
             throw ServiceError(
                 "a key can have at most \(Self.maximumUnfinishedBroadcasts) unfinished broadcasts; wait, or cancel one",
@@ -199,7 +215,7 @@ extension CampaignService {
         }
         guard !isRepeatAllowed else { return }
         try await store.forEach(at: now) { broadcast in
-            others.append(broadcast)
+            if broadcast.id != id { others.append(broadcast) }
             return now - broadcast.id.ulid.time < .days(1)
         }
         let start = new.sendAt.flatMap { WallTime(rfc3339: $0) } ?? now

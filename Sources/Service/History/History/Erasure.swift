@@ -1,8 +1,10 @@
 internal import HTTP
+internal import MailHistory
 package import NodeServices
 package import Primitives
 internal import SMTP
 internal import SQLiteDatabase
+internal import Store
 
 extension HistoryService {
     /// Erases an address on this node and, unless `reach` is `.local`, on all other nodes.
@@ -62,13 +64,18 @@ extension HistoryService {
         let node = await services.state.facts().name
         // Use `relay.mail`, so that files left from before the history was disabled are erased too.
         answer.removed = try await services.relay.mail?.erase(address, at: time, key: key).intoHistory() ?? 0
-        answer.id = services.relay.mail?.erasures.entry(for: address, at: time, key: key).id
+        if let entry = services.relay.mail?.erasures.entry(for: address, at: time, key: key) {
+            answer.id = entry.id
+            // The store logs a failure, and `ErasureExchange` writes the entry later.
+            try? await services.relay.store()?.merge([entry.stored])
+        }
         // Compact now: messages moved from a damaged journal may be in a newer one, which `ErasureSweeper` would skip.
         await services.relay.compactOwnedJournals()
         do throws(DatabaseError) {
             for spelling in spellings(of: address) { try await services.idempotencyLog.erase(spelling) }
         } catch {
-            answer.remains.append("possibly requests.db on \(node), which cannot be updated: \(error)")
+            answer.remains.append(
+                "possibly responses to idempotent requests on \(node), which cannot be updated: \(error)")
         }
         do throws(ServiceError) {
             try await eraseContacts(address)

@@ -38,6 +38,7 @@ package final class ErasureSweeper: Sendable {
             var pause = 1.0
             do throws(DatabaseError) {
                 try await sweep(history)
+                try await services.idempotencyLog.applyToArrivals(history.erasures)
                 // A restored backup, or a node that was away, can bring the unsubscribes of an erased address back.
                 if Clock.instant() >= nextStoreSweep, try await sweepStore(history.erasures, { false }) {
                     nextStoreSweep = Clock.instant() + .days(1)
@@ -57,7 +58,7 @@ package final class ErasureSweeper: Sendable {
         guard let latest = due.map(\.time).max() else { return }
         activity.withLock { $0 = "rewriting trace and feedback files" }
         try await relay.redactTracesAndFeedback()
-        activity.withLock { $0 = "rewriting requests.db" }
+        activity.withLock { $0 = "rewriting the responses to idempotent requests" }
         try await services.idempotencyLog.apply(history.erasures)
         // Before version 2 journals cannot be compacted, which `baton erase` reports.
         if await services.state.status().versions.mayWrite(2) {

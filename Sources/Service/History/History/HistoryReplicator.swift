@@ -47,6 +47,7 @@ package final class HistoryReplicator: Sendable {
     private let services: NodeServices
     private let sleeper = Sleeper("history-timer")
     private let state = Mutex(State())
+    private let erasures = ErasureExchange()
     private let restores = Atomic(0)
 
     package init(_ services: NodeServices) { self.services = services }
@@ -102,7 +103,7 @@ package final class HistoryReplicator: Sendable {
     private func fetchErasures() async {
         let members = await services.otherNodes()
         do throws(ServiceError) {
-            try await services.fetchErasures(from: members)
+            try await erasures.run(services, with: members)
         } catch {
             log.log("history-copy-failed", .debug, [.init("reason", error.text)])
         }
@@ -122,7 +123,7 @@ package final class HistoryReplicator: Sendable {
             var hasCopied = false
             if !members.isEmpty {
                 let round = try await HistoryRound(services, history, me: facts.name, members, replicas: facts.replicas)
-                try await services.fetchErasures(from: members)
+                try await erasures.run(services, with: members)
                 hasCopied = try await copy(round, &settled[round.isEveryoneHere, default: [:]])
             }
             // Another round has to confirm that nothing is missing.

@@ -142,21 +142,8 @@ struct HistoryRound: Sendable {
 }
 
 extension NodeServices {
-    /// Call this before copying history, because a peer may still have rows that another has erased. Runs with the history off too.
-    func fetchErasures(from members: [Membership.Member]) async throws(ServiceError) {
-        for member in members where member.isReachable {
-            var query = ["digest": try await withErasures { $0.digest }, "after": ""]
-            while let entries: [Erasures.Entry] = try await askHistory(member, "erasures", query),
-                let last = entries.last?.hash, last > query["after"] ?? ""
-            {
-                try await relay.mail?.add(entries).intoHistory()
-                query["after"] = last
-            }
-        }
-    }
-
     /// Nil if the peer lacks the route, as released builds do.
-    fileprivate func askHistory<Body: Decodable>(
+    func askHistory<Body: Decodable>(
         _ member: Membership.Member, _ what: String, _ query: [String: String]
     ) async throws(ServiceError) -> Body? {
         let request = HTTPRequest(

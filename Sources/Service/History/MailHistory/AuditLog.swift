@@ -1,4 +1,5 @@
 package import Primitives
+package import Store
 
 /// An administrative action.
 package struct AuditEntry: Codable, Hashable, Sendable {
@@ -61,8 +62,7 @@ package struct AuditedMessages: Codable, Hashable, Sendable {
     }
 }
 
-/// The audit log on this node's disk. Nodes replicate all entries to each other. The functions block, so call them on a dedicated
-/// thread.
+/// The audit log in its store (`store.md`, 'Expiring stores').
 package struct AuditLog: Sendable {
     package struct Query: Hashable, Sendable {
         package var since = WallTime(milliseconds: 0)
@@ -73,115 +73,114 @@ package struct AuditLog: Sendable {
         package var text: String?
         package var limit = 100
         package init() {}
+
+        /// The text as the beginning of a stored message id. It may be given in lower case or as a UUID.
+        var idPrefix: String? {
+            guard let text, text.utf8.count >= AuditLog.shortestID else { return nil }
+            return ULID.range(prefix: text).map { String($0.lowerBound.description.prefix(text.utf8.count)) }
+        }
     }
 
     static let lifetime = Duration.days(400)
     /// The minimum length of a message id prefix. A shorter text is more likely a word or a number.
     private static let shortestID = 10
 
-    private let path: String
+    fileprivate static let actions = "actions"
+    fileprivate static let messages = "messages"
 
-    package init(path: String) { self.path = path }
+    private let store: Store
 
-    /// Opens the database. Queries are rare, so each uses its own connection.
-    private func open() throws(DatabaseError) -> Database {
-        let database = try Database(path, .create)
-        try database.execute(
-            """
-            PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL;
-            CREATE TABLE IF NOT EXISTS actions (
-                id TEXT PRIMARY KEY, who TEXT NOT NULL, origin TEXT NOT NULL, node TEXT NOT NULL,
-                action TEXT NOT NULL, subject TEXT NOT NULL, count INTEGER, reason TEXT NOT NULL) WITHOUT ROWID;
-            CREATE TABLE IF NOT EXISTS messages (key TEXT PRIMARY KEY, last TEXT NOT NULL, ids TEXT NOT NULL);
-            """)
-        return database
-    }
-
-    /// Stores entries and message lists, skipping those that exist, and deletes expired ones.
-    package func add(_ entries: [AuditEntry], _ lists: [AuditedMessages] = [], now: WallTime) throws(DatabaseError) {
-        let oldest = AuditLog.firstKey(at: now + (Duration.zero - AuditLog.lifetime))
-        let database = try open()
-        try database.transaction { () throws(DatabaseError) in
-            for entry in entries {
-                try database.run(
-                    "INSERT OR IGNORE INTO actions VALUES (?, ?, ?, ?, ?, ?, ?, ?)",
-                    [
-                        .text(entry.id), .text(entry.by), .text(entry.from), .text(entry.node), .text(entry.action),
-                        .text(entry.subject), entry.count.map { .integer(Int64($0)) } ?? .null, .text(entry.reason),
-                    ])
-            }
-            for list in lists {
-                try database.run(
-                    "INSERT OR IGNORE INTO messages VALUES (?, ?, ?)",
-                    [.text(list.key), .text(list.ids.last ?? ""), .text(list.ids.joined(separator: " "))])
-            }
-            try database.run("DELETE FROM actions WHERE id < ?", [.text(oldest)])
-            try database.run("DELETE FROM messages WHERE key < ?", [.text(oldest)])
-        }
-    }
+    package init(_ store: Store) { self.store = store }
 
     /// A key that sorts before all entries and message lists of this time.
     package static func firstKey(at time: WallTime) -> String {
         ULID(high: UInt64(max(0, time.milliseconds)) << 16, low: 0).description
     }
 
-    package func listKeys(after key: String) throws(DatabaseError) -> [String] {
-        var keys: [String] = []
-        try open().run("SELECT key FROM messages WHERE key > ? ORDER BY key", [.text(key)]) { keys.append($0.text(0)) }
-        return keys
+    /// Skips what is stored already.
+    package func add(_ entries: [AuditEntry], _ lists: [AuditedMessages]) async throws(DatabaseError) {
+        try await store.merge(entries.compactMap(\.stored) + lists.compactMap(\.stored))
     }
 
     /// Lists in the order of their keys, starting with this key or the next higher one.
-    package func lists(from key: String, limit: Int) throws(DatabaseError) -> [AuditedMessages] {
-        var lists: [AuditedMessages] = []
-        try open().run("SELECT key, ids FROM messages WHERE key >= ? ORDER BY key LIMIT \(limit)", [.text(key)]) {
-            row in
-            lists.append(
-                AuditedMessages(
-                    entry: String(row.text(0).prefix(26)), ids: row.text(1).split(separator: " ").map(String.init)))
+    package func lists(from key: String, limit: Int) async throws(DatabaseError) -> [AuditedMessages] {
+        try await store.read { file throws(DatabaseError) in
+            try file.entries([key], in: AuditLog.messages)
+                + file.entries(in: AuditLog.messages, after: key, before: "~", descending: false, limit: limit)
+        }.get().prefix(limit).map { entry in
+            AuditedMessages(
+                entry: String(entry.key.prefix(ULID.textSize)),
+                ids: entry.value.split(separator: 0x20).map { String(decoding: $0, as: UTF8.self) })
         }
-        return lists
     }
 
     /// Returns the matching entries, newest first.
-    package func find(_ query: Query) throws(DatabaseError) -> [AuditEntry] {
-        var conditions = ["id >= ?"]
-        var values: [Database.Value] = [.text(AuditLog.firstKey(at: query.since))]
-        if let before = query.before {
-            conditions.append("id < ?")
-            values.append(.text(before))
+    package func find(_ query: Query) async throws(DatabaseError) -> [AuditEntry] {
+        let (first, text, prefix) = (AuditLog.firstKey(at: query.since), query.text?.lowercased(), query.idPrefix)
+        let listed = if let prefix { try await actions(listing: prefix, since: first) } else { Set<String>() }
+        func matches(_ entry: AuditEntry) -> Bool {
+            guard entry.by == query.by ?? entry.by else { return false }
+            guard let text, !listed.contains(entry.id) else { return true }
+            return "\(entry.action) \(entry.subject) \(entry.reason)".lowercased().contains(bytes: text)
+                || prefix.map { entry.subject.contains(bytes: $0) } ?? false
         }
-        if let by = query.by {
-            conditions.append("who = ?")
-            values.append(.text(by))
+        var (found, next) = ([AuditEntry](), Optional(query.before ?? "~"))
+        while let before = next, found.count < query.limit {
+            let page = try await store.read { file throws(DatabaseError) in
+                try file.entries(in: AuditLog.actions, after: first, before: before, descending: true, limit: 500)
+            }.get()
+            found += try page.map { entry throws(DatabaseError) in try AuditEntry(entry) }.filter(matches)
+            next = page.last?.key
         }
-        if let text = query.text {
-            var condition = "instr(lower(action || ' ' || subject || ' ' || reason), ?)"
-            values.append(.text(text.lowercased()))
-            if text.utf8.count >= AuditLog.shortestID, let range = ULID.range(prefix: text) {
-                // Normalise the prefix to the stored form, since it may be given in lower case or as a UUID.
-                let prefix = String(range.lowerBound.description.prefix(text.utf8.count))
-                condition += """
-                     OR instr(subject, ?) OR id IN (
-                        SELECT substr(key, 1, 26) FROM messages WHERE substr(key, 27) <= ? AND last >= ? AND instr(ids, ?))
-                    """
-                values += [prefix, range.upperBound.description, prefix, prefix].map(Database.Value.text)
+        return Array(found.prefix(query.limit))
+    }
+
+    /// The ids of the entries whose lists have a message id with this prefix.
+    private func actions(listing prefix: String, since first: String) async throws(DatabaseError) -> Set<String> {
+        var (found, next) = (Set<String>(), Optional(first))
+        while let after = next {
+            let page = try await store.read { file throws(DatabaseError) in
+                try file.entries(in: AuditLog.messages, after: after, before: "~", descending: false, limit: 20)
+            }.get()
+            for list in page where String(decoding: list.value, as: UTF8.self).contains(bytes: prefix) {
+                found.insert(String(list.key.prefix(ULID.textSize)))
             }
-            conditions.append("(\(condition))")
+            next = page.last?.key
         }
-        var entries: [AuditEntry] = []
-        try open().run(
-            """
-            SELECT id, who, origin, node, action, subject, count, reason FROM actions
-            WHERE \(conditions.joined(separator: " AND ")) ORDER BY id DESC LIMIT \(query.limit)
-            """, values
-        ) { row in
-            guard let id = ULID(text: row.text(0)) else { return }
-            entries.append(
-                AuditEntry(
-                    id: id, by: row.text(1), from: row.text(2), node: row.text(3), action: row.text(4),
-                    subject: row.text(5), count: row.isNull(6) ? nil : Int(row.integer(6)), reason: row.text(7)))
+        return found
+    }
+}
+
+extension AuditEntry {
+    /// Nil if the id is malformed.
+    var stored: StoreEntry? {
+        var writer = ByteWriter()
+        for text in [by, from, node, action, subject, count.map(String.init) ?? "", reason] { writer.writeString(text) }
+        return StoreEntry(id, in: AuditLog.actions, writer.bytes, ofAction: id)
+    }
+
+    fileprivate init(_ entry: StoreEntry) throws(DatabaseError) {
+        var reader = ByteReader(entry.value)
+        guard let id = ULID(text: entry.key), let texts = try? (0..<7).map({ _ in try reader.readText() }) else {
+            throw .invalid("the audit entry \(entry.key) is malformed")
         }
-        return entries
+        self.init(
+            id: id, by: texts[0], from: texts[1], node: texts[2], action: texts[3], subject: texts[4],
+            count: Int(texts[5]),
+            reason: texts[6])
+    }
+}
+
+extension AuditedMessages {
+    var stored: StoreEntry? {
+        StoreEntry(key, in: AuditLog.messages, Array(ids.joined(separator: " ").utf8), ofAction: entry)
+    }
+}
+
+extension StoreEntry {
+    /// The time comes from the action's id, so that all nodes make the same entry of it.
+    fileprivate init?(_ key: String, in collection: String, _ value: [UInt8], ofAction id: String) {
+        guard let time = ULID(text: id)?.time else { return nil }
+        self.init(collection: collection, key: key, value: value, expiry: time + AuditLog.lifetime, time: time)
     }
 }

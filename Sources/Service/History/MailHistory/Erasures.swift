@@ -16,6 +16,8 @@ package final class Erasures: Sendable {
         package var time: Int64
         package var key: String
 
+        package init(hash: String, time: Int64, key: String) { (self.hash, self.time, self.key) = (hash, time, key) }
+
         /// Identifies the erasure without revealing the address.
         package var id: String { "\(hash)-\(time)" }
     }
@@ -137,7 +139,7 @@ package final class Erasures: Sendable {
         }
     }
 
-    /// The erasures that may not have been applied to the journals, the trace and feedback files, and `requests.db`.
+    /// The erasures that may not have been applied to the journals, the trace and feedback files, and the stores.
     package var unswept: Set<Entry> { state.withLock { state in Set(state.unswept.compactMap { state.entries[$0] }) } }
 
     /// Marks these erasures as swept. An address that was erased again in the meantime stays unswept.

@@ -25,6 +25,7 @@ package final class EventHost: @unchecked Sendable {
     package let log: EventLog
     private unowned let host: NodeHost
     private let directory: String
+    private let link: StoreLink
     private let collector: EventCollector
     private let sleeper = Sleeper("event-upkeep")
     private let senders = Mutex<[String: (webhook: Webhook, sender: WebhookSender, task: Task<Void, Never>)]>([:])
@@ -32,33 +33,24 @@ package final class EventHost: @unchecked Sendable {
     private let webhookProblems = Mutex<[Problem]>([])
     private var tasks: [Task<Void, Never>] = []
     private var recordChanges: UInt64?
-    /// The peers whose event logs this process has caught up with at least once.
-    private var fetched: Set<String> = []
     private var isAnnounced = false
 
-    init(_ host: NodeHost, directory: String, erasures: Erasures) {
-        (self.host, self.directory) = (host, directory)
-        let (loop, writer) = (host.loop, host.log)
-        let environment = Store.Environment(
-            now: { Clock.now() },
-            send: { [weak host] bytes, name in loop.post { [weak host] _ in host?.send(bytes, on: .events, to: name) }
-            },
-            changed: { [weak host] entries in
-                let collections = Set(entries.lazy.filter { !$0.value.isEmpty }.map(\.collection))
-                loop.post { [weak host] _ in host?.eventHost?.wakeSenders(of: collections) }
-            },
-            failed: { writer.log("store-failed", .error, [.init("reason", $0)]) })
-        let store = Store(directory: directory, peers: host.peerNames, overwrites: true, environment)
-        log = EventLog(store, directory: directory, erasures: erasures, quarantine: host.quarantine)
+    init(_ host: NodeHost, erasures: Erasures) {
+        (self.host, directory) = (host, "\(host.dataPath)/\(StoreChannel.events)")
+        link = StoreLink(.events, host) { [weak host, loop = host.loop] entries in
+            let collections = Set(entries.lazy.filter { !$0.value.isEmpty }.map(\.collection))
+            loop.post { [weak host] _ in host?.eventHost?.wakeSenders(of: collections) }
+        }
+        log = EventLog(link.store, directory: directory, erasures: erasures, quarantine: host.quarantine)
         collector = EventCollector(host, log, erasures: erasures)
     }
 
     func start() {
-        let (host, store) = (host, log.store)
+        let host = host
         followWebhooks()
         host.loop.spawnLocal {
             repeat {
-                await store.tick(peers: host.peerNames)
+                await self.link.tick()
                 self.followWebhooks()
                 self.review()
             } while await host.pause(StoreHost.tickInterval)
@@ -74,7 +66,6 @@ package final class EventHost: @unchecked Sendable {
         for task in tasks + senders.withLock({ $0.values.map(\.task) }) { task.cancel() }
         collector.stop()
         log.index.stop()
-        log.store.stop()
     }
 
     // MARK: Webhooks
@@ -116,8 +107,7 @@ package final class EventHost: @unchecked Sendable {
     /// Enables event collection and webhooks once this node has caught up with its peers' event logs, so as not to redo their work.
     private func review() {
         let (status, live) = (log.store.status, livePeers)
-        fetched.formUnion(status.caughtUp)
-        let isCurrent = live.isSubset(of: fetched) && 2 * (live.count + 1) > host.peerNames.count + 1
+        let isCurrent = link.hasFetchedAll && 2 * (live.count + 1) > host.peerNames.count + 1
         collector.setCurrent(isCurrent)
         log.flush()
         let canSend = isCurrent && status.writeFailure == nil && status.readFailure == nil
@@ -164,17 +154,10 @@ package final class EventHost: @unchecked Sendable {
     }
 
     func describe(in status: inout NodeStatus) {
-        let (stored, live) = (log.store.status, livePeers)
-        if !live.isSubset(of: fetched) || !live.isDisjoint(with: stored.backlog.keys) { status.isStoreCurrent = false }
-        status.problems += webhookProblems.withLock { $0 } + stored.damaged.map(Problem.storeDamaged)
-        if let failure = stored.readFailure ?? stored.writeFailure ?? log.index.health.failure {
-            status.problems.append(
-                Problem(
-                    .databaseFailed, severity: .warning, summary: failure.description,
-                    effect: "this node may not record events, or report opens and clicks",
-                    baton: "accepts and delivers mail as usual, and keeps trying",
-                    you: "check the file's permissions and the free space: df -h"))
-        }
+        status.problems += webhookProblems.withLock { $0 }
+        link.describe(
+            in: &status, otherFailure: log.index.health.failure,
+            effect: "this node may not record events, or report opens and clicks")
         if case (let count, let last?) = log.losses, Clock.instant() - last.at < .days(1) {
             status.problems.append(
                 Problem(

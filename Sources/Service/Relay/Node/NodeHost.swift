@@ -9,6 +9,7 @@ internal import Primitives
 internal import Routing
 internal import SMTP
 internal import SMTPServer
+internal import Store
 internal import Submission
 internal import Synchronization
 
@@ -26,8 +27,7 @@ package final class NodeHost: @unchecked Sendable {
         var log: LogWriter
         var events: EventRing
         var quarantine: QuarantinedItems
-        var storePath: String
-        var eventsPath: String
+        var dataPath: String
         var drainTimeout: Duration
         /// Ends the process when continuing would break a promise to peers. It returns only in tests.
         var mustEnd: @Sendable (String) -> Void
@@ -54,13 +54,17 @@ package final class NodeHost: @unchecked Sendable {
     /// Nil until cluster version 2 is active.
     var store: StoreHost?
     var eventHost: EventHost?
-    let storePath: String
-    let eventsPath: String
+    /// Nil until cluster version 3 is active.
+    var expiringStores: ExpiringStores?
+    /// The open stores, for any thread.
+    let stores = Mutex<[StoreChannel: Store]>([:])
+    let dataPath: String
     let eventSettings = Mutex(EventSettings())
     /// The API keys of applications that send over HTTP.
     let keys = SendingKeys()
     var credentials: ClusterCredentials?
     lazy var questions = PeerQuestions(self)
+    lazy var claims = RequestClaims(self)
     private lazy var clock = ClockWatch(self)
 
     private var effects: [NodeEffect] = []
@@ -93,17 +97,16 @@ package final class NodeHost: @unchecked Sendable {
         log = surroundings.log
         events = surroundings.events
         quarantine = surroundings.quarantine
-        storePath = surroundings.storePath
-        eventsPath = surroundings.eventsPath
+        dataPath = surroundings.dataPath
         mustEnd = surroundings.mustEnd
         draining = Draining(timeout: surroundings.drainTimeout)
     }
 
     /// Claims the journals, and starts accepting mail once the disk and the peers respond. Call it on the loop.
     func start() {
-        loop.addTurnHook { [weak self] in self?.endTurn() }
         ticks = DeadlineTimer(on: loop) { [weak self] in self?.feed(.tick) }
         clock.start()
+        loop.addTurnHook { [weak self] in self?.endTurn() }
         openStoreIfActive(isNew: false)
         isRunning = true
         node.start(at: Clock.now(), into: &effects)

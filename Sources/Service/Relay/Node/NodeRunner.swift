@@ -92,8 +92,7 @@ package final class NodeRunner: Sendable {
             in: NodeHost.Surroundings(
                 disk: disk, reader: reader, loginWorker: loginWorker, log: log,
                 events: EventRing(node: configuration.node.name), quarantine: quarantine,
-                storePath: directory.storePath,
-                eventsPath: directory.eventsPath,
+                dataPath: directory.path,
                 drainTimeout: configuration.delivery.drainTimeout, mustEnd: options.mustEnd))
         relay.value = host
         let resolver = try Resolver(on: loop)
@@ -242,7 +241,7 @@ package final class NodeRunner: Sendable {
         handle.feedback.stop()
         mail.stop()
         handle.host.eventHost?.stop()
-        handle.host.store?.store.stop()
+        for store in handle.host.stores.withLock({ $0.values }) { store.stop() }
         log.stop()
         directory.unlock()
     }

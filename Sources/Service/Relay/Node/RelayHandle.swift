@@ -106,6 +106,7 @@ package final class RelayHandle: @unchecked Sendable {
             var status = await host.status()
             host.store?.describe(in: &status)
             host.eventHost?.describe(in: &status)
+            host.expiringStores?.describe(in: &status)
             return status
         }
         if let failure = directory.writeFailure {

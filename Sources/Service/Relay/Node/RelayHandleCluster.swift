@@ -4,6 +4,7 @@ package import HTTP
 package import Node
 package import Primitives
 package import Store
+internal import Synchronization
 
 extension RelayHandle {
     /// How long a cluster-wide write waits for a majority.
@@ -63,6 +64,21 @@ extension RelayHandle {
 
     /// Nil before cluster version 2.
     package func store() async -> Store? { await onLoop { [host] in host.store?.store } }
+
+    /// Nil before cluster version 3.
+    package var auditStore: Store? { host.stores.withLock { $0[.audit] } }
+    package var requestStore: Store? { host.stores.withLock { $0[.requests] } }
+
+    package func isActive(version: UInt32) async -> Bool { await read { node, _ in node.mayWrite(version) } }
+
+    /// Makes the caller the only one in the cluster that works on this name, until `release`. Nil if another did not finish in time.
+    ///
+    /// - Parameter voters: The nodes to ask in a large cluster; nil for a majority of all.
+    package func claim(_ name: String, among voters: [ReplicaID]? = nil) async -> RequestClaim? {
+        await onLoopAsync { await $0.claims.acquire(name, among: voters) }
+    }
+
+    package func release(_ claim: RequestClaim) { host.loop.post { [host] _ in host.claims.release(claim) } }
 
     package func isStoreCurrent() async -> Bool { await onLoop { [host] in host.store?.isCurrent ?? false } }
 

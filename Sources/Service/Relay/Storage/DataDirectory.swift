@@ -36,7 +36,7 @@ package struct DataDirectoryError: Error, Hashable, Sendable, CustomStringConver
 ///     history/                traces of finished messages, and the message history (`MailHistory`)
 ///     store/                  suppressions, unsubscribes and tracking keys, from cluster version 2 on (`Store`)
 ///     events/                 recent events and webhooks' backlogs, and their index (`EventLog`)
-///     audit.db                the audit log
+///     audit/, requests/       the audit log, and responses to idempotent requests; `*.db` before cluster version 3
 ///     admin.sock              the admin API
 package final class DataDirectory: Sendable {
     /// The oldest supported format. The stored format is the disk's cluster version plus one (`VersionGate`), so that a
@@ -58,8 +58,6 @@ package final class DataDirectory: Sendable {
 
     package var journalsPath: String { path + "/journals" }
     package var historyPath: String { path + "/history" }
-    var storePath: String { path + "/store" }
-    var eventsPath: String { path + "/events" }
     package var adminSocketPath: String { path + "/admin.sock" }
     var reservePath: String { path + "/reserve" }
 

@@ -9,7 +9,6 @@ internal import Synchronization
 
 /// Connects the store to the node's peers, log and status, once cluster version 2 is active. Confined to the loop.
 final class StoreHost {
-    static let version: UInt32 = 2
     static let tickInterval = Duration.milliseconds(500)
     private static let catchUpTimeout = Duration.seconds(8)
 
@@ -18,13 +17,11 @@ final class StoreHost {
     let trackingKeys: TrackingKeyStore
     private unowned let host: NodeHost
 
-    init(_ host: NodeHost, directory: String) {
+    init(_ host: NodeHost) {
         self.host = host
-        let (loop, log) = (host.loop, host.log)
-        let environment = Store.Environment(
-            now: { Clock.now() },
-            send: { [weak host] bytes, name in loop.post { [weak host] _ in host?.send(bytes, on: .store, to: name) } },
-            changed: { [weak host] entries in
+        let loop = host.loop
+        store =
+            StoreLink(.store, host) { [weak host] entries in
                 let hashes = entries.compactMap { SuppressionStore.filterHash(of: $0.key, in: $0.collection) }
                 let collections = Set(entries.lazy.map(\.collection))
                 loop.post { [weak host] _ in
@@ -32,9 +29,7 @@ final class StoreHost {
                     if collections.contains(Unsubscriptions.collection) { host?.feed(.suppressions(.unsubscribed)) }
                     if collections.contains(TrackingKeyStore.collection) { host?.store?.trackingKeys.load() }
                 }
-            },
-            failed: { log.log("store-failed", .error, [.init("reason", $0)]) })
-        store = Store(directory: directory, peers: host.peerNames, overwrites: true, environment)
+            }.store
         suppressions = SuppressionStore(store, host)
         trackingKeys = TrackingKeyStore(store)
     }
@@ -95,50 +90,29 @@ final class StoreHost {
                     baton: "keeps fetching them", you: "before stopping another node: baton wait --for can-lose-one"))
         }
         if let failure = stored.readFailure ?? stored.writeFailure {
-            status.problems.append(
-                Problem(
-                    .databaseFailed, severity: .warning, summary: failure.description,
-                    effect: stored.readFailure == nil
-                        ? "this node cannot store changes to the suppression list"
-                        : "this node cannot check the suppression list, and sends mail to addresses on it",
-                    baton: "accepts and delivers mail as usual, and keeps trying",
-                    you: "check the file's permissions and the free space: df -h"))
+            let effect =
+                stored.readFailure == nil
+                ? "this node cannot store changes to the suppression list"
+                : "this node cannot check the suppression list, and sends mail to addresses on it"
+            status.problems.append(.storeFailed(failure, effect: effect))
         }
         status.problems += stored.damaged.map(Problem.storeDamaged)
-    }
-}
-
-extension Problem {
-    static func storeDamaged(_ path: String) -> Problem {
-        Problem(
-            .storeDamaged, severity: .warning, summary: "the store's file was damaged, and was moved to \(path)",
-            effect: "entries in the damaged part are lost unless another node has them",
-            baton: "fills a new file from the readable entries and from the other nodes",
-            you: "check the disk: dmesg · once its name ends in .damaged, delete the file")
     }
 }
 
 extension NodeHost {
     /// - Parameter isNew: The version was not active when the process started, so there is no file yet.
     func openStoreIfActive(isNew: Bool) {
-        guard store == nil, borrow({ $0.mayWrite(StoreHost.version) }) else { return }
-        store = StoreHost(self, directory: storePath)
-        store?.start(isNew: isNew)
-        eventHost = mail.map { EventHost(self, directory: eventsPath, erasures: $0.erasures) }
-        eventHost?.start()
-    }
-
-    /// The first byte of a `Store` message between nodes says which store it is for.
-    enum StoreChannel: UInt8 { case store, events }
-
-    func send(_ bytes: [UInt8], on channel: StoreChannel, to name: String) {
-        guard let peer = acquainted.last(where: { $0.replica.node == name }) else { return }
-        peers?.send(.store([channel.rawValue] + bytes), to: peer.replica)
-    }
-
-    func receive(forStore bytes: [UInt8], from name: String) {
-        let receiver = bytes.first == StoreChannel.events.rawValue ? eventHost?.log.store : store?.store
-        receiver?.receive(Array(bytes.dropFirst()), from: name)
+        if store == nil, borrow({ $0.mayWrite(StoreChannel.store.version) }) {
+            store = StoreHost(self)
+            store?.start(isNew: isNew)
+            eventHost = mail.map { EventHost(self, erasures: $0.erasures) }
+            eventHost?.start()
+        }
+        if expiringStores == nil, borrow({ $0.mayWrite(StoreChannel.audit.version) }) {
+            expiringStores = ExpiringStores(self)
+            expiringStores?.start()
+        }
     }
 
     var peerNames: Set<String> {

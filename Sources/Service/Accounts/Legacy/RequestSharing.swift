@@ -1,18 +1,18 @@
 internal import EventLoop
 internal import FoundationEssentials
 package import HTTP
-package import MailHistory
+internal import MailHistory
 internal import Node
 package import NodeServices
 internal import Primitives
 
-/// Replicates the idempotency log, so that every node gives the same response to a retry.
+/// Replicates `requests.db` before cluster version 3.
 ///
 /// In a large cluster an entry is sent at once only to its key's home nodes, which the others query (`NodeKeyLookups.swift`).
 extension SendingBackend {
     private static let path = "/api/v1/requests"
 
-    package func replicate(_ entry: RequestLog.Entry) async {
+    func sendToPeers(_ entry: StoredResponse) async {
         let request = HTTPRequest(method: "POST", path: Self.path, body: HTTPResponse.json([entry]).body)
         if let holders = await holders(of: entry.name) {
             _ = await services.askPeers(request, holders.homes + holders.subscribers, PeerTimeout.listing)
@@ -21,25 +21,19 @@ extension SendingBackend {
         }
     }
 
-    package func findEntry(_ name: String) async -> RequestLog.Entry? {
-        if let entry = await services.idempotencyLog.find(name) { return entry }
+    func findAtHomeNodes(_ name: String) async -> StoredResponse? {
         guard let homes = await holders(of: name)?.homes else { return nil }
         let request = HTTPRequest(method: "GET", path: "\(Self.path)/\(name)")
         var answers = await services.askPeers(request, homes, PeerTimeout.glance)
-        return answers.decoded(as: RequestLog.Entry.self).first?.answer
+        return answers.decoded(as: StoredResponse.self).first?.answer
     }
 
     package func findEntryHere(_ request: HTTPRequest) async -> HTTPResponse {
         await services.idempotencyLog.find(request.parameter).map { .json($0) } ?? .error(404, "no such entry")
     }
 
-    /// - Parameter name: A hexadecimal hash.
-    private func holders(of name: String) async -> KeyHolders? {
-        await services.peers.holders(ofKeyWithHash: UInt64(name.prefix(8), radix: 16) ?? 0)
-    }
-
     package func storeRequests(_ request: HTTPRequest) async throws -> HTTPResponse {
-        let entries = try JSONDecoder().decode([RequestLog.Entry].self, from: Data(request.body))
+        let entries = try JSONDecoder().decode([StoredResponse].self, from: Data(request.body))
         await services.idempotencyLog.add(entries, erasures: services.relay.mail?.erasures)
         return .text("")
     }
@@ -61,7 +55,7 @@ extension SendingBackend {
         let query = [(name: "since", value: "\(max(newest ?? dayAgo, dayAgo).milliseconds)")]
         var peers = await services.askPeers(
             HTTPRequest(method: "GET", path: Self.path, query: query), timeout: PeerTimeout.listing)
-        let entries = peers.decoded(as: [RequestLog.Entry].self).flatMap(\.answer)
+        let entries = peers.decoded(as: [StoredResponse].self).flatMap(\.answer)
         if !entries.isEmpty { await services.idempotencyLog.add(entries, erasures: services.relay.mail?.erasures) }
     }
 }

@@ -1,12 +1,39 @@
+internal import AdminTypes
 internal import FoundationEssentials
 internal import HTTP
 internal import MailHistory
 internal import NodeServices
 internal import Primitives
 
-/// Copies the audit log's message lists between nodes. Released nodes lack these routes, and fetch the lists once upgraded.
+/// Replicates `audit.db` before cluster version 3: a node sends each new entry to its peers, and fetches those that it missed.
+/// Released nodes lack the routes for lists of messages.
 extension AdminAPI {
     private static let path = "/api/v1/audit/messages"
+    /// The most entries in one response of another node.
+    private static let page = 5000
+
+    /// Stores entries that another node sends.
+    func storeAudit(_ request: HTTPRequest) async throws -> HTTPResponse {
+        let entries = try JSONDecoder().decode([AuditEntry].self, from: Data(request.body))
+        if let error = await services.audit.add(entries) { throw ServiceError("\(error)", .failed) }
+        return .json(DoneAnswer(text: ""))
+    }
+
+    /// Fetches the entries that this node missed while it was down, or lost with its disk.
+    func catchUpAudit() async {
+        var query = AuditLog.Query()
+        query.limit = 1
+        guard case .success(let newest) = await services.audit.find(query) else { return }
+        // Entries that it missed may be older than the newest one that it has.
+        let since = newest.first.flatMap { WallTime(rfc3339: $0.time) }.map { $0 + .days(-1) }
+        var question = HTTPRequest(method: "GET", path: "/api/v1/audit")
+        question.query = [(name: "limit", value: "\(AdminAPI.page)"), (name: "scope", value: "local")]
+        if let since { question.query.append((name: "since", value: since.rfc3339)) }
+        var peers = await services.askPeers(question, timeout: PeerTimeout.listing)
+        let entries = peers.decoded(as: AuditAnswer.self).flatMap(\.answer.entries).compactMap(\.validated)
+        if !entries.isEmpty { await services.audit.add(entries) }
+        await catchUpAuditedMessages(since: since ?? WallTime(milliseconds: 0))
+    }
 
     func storeAuditedMessages(_ request: HTTPRequest) async throws -> HTTPResponse {
         let list = try JSONDecoder().decode(AuditedMessages.self, from: Data(request.body))
@@ -23,7 +50,7 @@ extension AdminAPI {
     }
 
     /// Fetches the lists that this node lacks. It asks for the keys first, because a list can be large.
-    func catchUpAuditedMessages(since: WallTime) async {
+    private func catchUpAuditedMessages(since: WallTime) async {
         let first = AuditLog.firstKey(at: since)
         guard case .success(let own) = await services.audit.listKeys(after: first) else { return }
         var known = Set(own)

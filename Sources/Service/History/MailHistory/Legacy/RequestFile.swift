@@ -1,32 +1,14 @@
 package import Primitives
+package import Store
 
-/// Stores the responses to requests with an idempotency key, so that a retry within a day gets the same response. Nodes replicate
-/// the entries to each other. All functions block.
+/// `requests.db`, which holds the responses to idempotent requests before cluster version 3. All functions block.
 // Sendable: the owner ensures that only one thread uses it at a time.
-package final class RequestLog: @unchecked Sendable {
-    package struct Entry: Codable, Hashable, Sendable {
-        /// A hash of the idempotency key and the application's name.
-        package var name: String
-        /// A hash of the request's content.
-        package var digest: String
-        package var answer: String
-        /// Milliseconds since 1970.
-        package var at: Int64
-
-        package init(name: String, digest: String, answer: String, at: WallTime) {
-            self.name = name
-            self.digest = digest
-            self.answer = answer
-            self.at = at.milliseconds
-        }
-    }
-
-    private static let lifetime = Duration.hours(24)
+package final class RequestFile: LegacyDatabase, @unchecked Sendable {
     /// Expired entries are deleted once per this many insertions.
     private static let sweep = 1000
     private static let page = 1000
 
-    private let path: String
+    package let path: String
     private var database: Database?
     private var added = 0
 
@@ -47,24 +29,24 @@ package final class RequestLog: @unchecked Sendable {
         return new
     }
 
-    package func find(_ name: String, now: WallTime) throws(DatabaseError) -> Entry? {
-        let oldest = now + (Duration.zero - RequestLog.lifetime)
+    package func find(_ name: String, now: WallTime) throws(DatabaseError) -> StoredResponse? {
+        let oldest = now + (Duration.zero - StoredResponse.lifetime)
         return try entries("name = ? AND at >= ?", [.text(name), .integer(oldest.milliseconds)], limit: 1).first
     }
 
     /// The entries since this time, newest first.
-    package func entries(since: WallTime, limit: Int) throws(DatabaseError) -> [Entry] {
+    package func entries(since: WallTime, limit: Int) throws(DatabaseError) -> [StoredResponse] {
         try entries("at >= ? ORDER BY at DESC", [.integer(since.milliseconds)], limit: limit)
     }
 
     private func entries(
         _ condition: String, _ values: [Database.Value], limit: Int
-    ) throws(DatabaseError) -> [Entry] {
-        var found: [Entry] = []
+    ) throws(DatabaseError) -> [StoredResponse] {
+        var found: [StoredResponse] = []
         try open().run("SELECT name, digest, answer, at FROM requests WHERE \(condition) LIMIT \(limit)", values) {
             row in
             found.append(
-                Entry(
+                StoredResponse(
                     name: row.text(0), digest: row.text(1), answer: row.text(2),
                     at: WallTime(milliseconds: row.integer(3))))
         }
@@ -75,10 +57,10 @@ package final class RequestLog: @unchecked Sendable {
     ///
     /// - Returns: The number of replaced responses, and the name after which the next page begins, if there is one.
     package func redact(
-        containing text: String, after name: String, _ change: (Entry) -> String?
+        containing text: String, after name: String, _ change: (StoredResponse) -> String?
     ) throws(DatabaseError) -> (changed: Int, next: String?) {
         let page = try entries(
-            "name > ? AND answer GLOB ? ORDER BY name", [.text(name), .containing(text)], limit: RequestLog.page)
+            "name > ? AND answer GLOB ? ORDER BY name", [.text(name), .containing(text)], limit: RequestFile.page)
         let changed = page.compactMap { entry in change(entry).map { (name: entry.name, answer: $0) } }
         let database = try open()
         try database.transaction { () throws(DatabaseError) in
@@ -86,7 +68,7 @@ package final class RequestLog: @unchecked Sendable {
                 try database.run("UPDATE requests SET answer = ? WHERE name = ?", [.text(answer), .text(name)])
             }
         }
-        return (changed.count, page.count == RequestLog.page ? page.last?.name : nil)
+        return (changed.count, page.count == RequestFile.page ? page.last?.name : nil)
     }
 
     /// Removes all traces of replaced or expired responses from the files.
@@ -97,22 +79,29 @@ package final class RequestLog: @unchecked Sendable {
     }
 
     /// Stores entries. An existing entry with the same name is kept until it expires.
-    package func add(_ entries: [Entry], now: WallTime) throws(DatabaseError) {
+    package func add(_ entries: [StoredResponse], now: WallTime) throws(DatabaseError) {
         let database = try open()
         try database.transaction { () throws(DatabaseError) in
             for entry in entries {
                 try database.run(
                     """
                     INSERT INTO requests VALUES (?1, ?2, ?3, ?4) ON CONFLICT (name)
-                    DO UPDATE SET digest = ?2, answer = ?3, at = ?4 WHERE at < ?4 - \(RequestLog.lifetime.milliseconds)
+                    DO UPDATE SET digest = ?2, answer = ?3, at = ?4 WHERE at < ?4 - \(StoredResponse.lifetime.milliseconds)
                     """,
                     [.text(entry.name), .text(entry.digest), .text(entry.answer), .integer(entry.at)])
             }
             added += entries.count
-            guard added >= RequestLog.sweep else { return }
+            guard added >= RequestFile.sweep else { return }
             added = 0
-            let oldest = now + (Duration.zero - RequestLog.lifetime)
+            let oldest = now + (Duration.zero - StoredResponse.lifetime)
             try database.run("DELETE FROM requests WHERE at < ?", [.integer(oldest.milliseconds)])
         }
     }
+
+    package func storeEntries(after name: String) throws(DatabaseError) -> (entries: [StoreEntry], next: String?) {
+        let page = try entries("name > ? ORDER BY name", [.text(name)], limit: RequestFile.page)
+        return (page.compactMap(\.stored), page.last?.name)
+    }
+
+    package func close() { database = nil }
 }

@@ -1,0 +1,31 @@
+package import MailHistory
+internal import Node
+internal import NodeServices
+internal import Relay
+internal import SendingAPI
+internal import Store
+
+/// Makes every node give the same response to a request with an idempotency key.
+extension SendingBackend {
+    package func withClaim<Value>(on name: String, _ work: (StoredResponse?) async -> Value) async -> Value? {
+        guard let claim = await services.relay.claim(name, among: holders(of: name)?.homes) else { return nil }
+        defer { services.relay.release(claim) }
+        return await work(claim.response)
+    }
+
+    package func replicate(_ entry: StoredResponse) async {
+        guard let store = services.relay.requestStore else { return await sendToPeers(entry) }
+        // The mail is accepted either way, and replication continues after a timeout.
+        _ = await store.confirm(within: PeerTimeout.listing)
+    }
+
+    package func findEntry(_ name: String) async -> StoredResponse? {
+        if let entry = await services.idempotencyLog.find(name) { return entry }
+        return services.relay.requestStore == nil ? await findAtHomeNodes(name) : nil
+    }
+
+    /// - Parameter name: A hexadecimal hash.
+    func holders(of name: String) async -> KeyHolders? {
+        await services.peers.holders(ofKeyWithHash: UInt64(name.prefix(8), radix: 16) ?? 0)
+    }
+}

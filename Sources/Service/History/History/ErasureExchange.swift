@@ -1,0 +1,44 @@
+internal import MailHistory
+internal import NodeServices
+internal import Primitives
+internal import Relay
+internal import Store
+internal import Synchronization
+
+/// Keeps this node's erasures and the replicated store equal (`store.md`, 'Erasures').
+final class ErasureExchange: Sendable {
+    fileprivate static let collection = "erasures"
+
+    /// The number of stored erasures and the digest of the local ones, when they were last equal.
+    private let lastEqual = Mutex("")
+
+    /// Call this before copying history, because a peer may still have rows that another has erased.
+    func run(_ services: NodeServices, with members: [Membership.Member]) async throws(ServiceError) {
+        guard members.contains(where: \.isReachable) else { return }
+        guard await services.relay.isActive(version: 3), let store = await services.relay.store() else {
+            return try await services.fetchErasures(from: members)
+        }
+        try await services.waitForStore()
+        let state =
+            "\(store.status.counts[ErasureExchange.collection] ?? 0) \(try await services.withErasures { $0.digest })"
+        guard state != lastEqual.withLock({ $0 }) else { return }
+        let stored = try await store.entries(in: ErasureExchange.collection, prefix: "").compactMap(Erasures.Entry.init)
+        try await services.relay.mail?.add(stored).intoHistory()
+        let own = try await services.withErasures { $0.entries(after: "", limit: .max) }
+        do { try await store.merge(Set(own).subtracting(stored).map(\.stored)) } catch { throw ServiceError(error) }
+        lastEqual.withLock { $0 = state }
+    }
+}
+
+extension Erasures.Entry {
+    /// Each erasure has a key of its own, so the collection's count shows whether there are new ones.
+    var stored: StoreEntry {
+        StoreEntry(
+            collection: ErasureExchange.collection, key: id, value: Array(key.utf8), time: WallTime(milliseconds: time))
+    }
+
+    fileprivate init?(_ entry: StoreEntry) {
+        guard let hash = entry.key.split(atFirst: "-")?.before else { return nil }
+        self.init(hash: hash, time: entry.time.milliseconds, key: String(decoding: entry.value, as: UTF8.self))
+    }
+}

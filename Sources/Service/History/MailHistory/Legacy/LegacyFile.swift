@@ -1,0 +1,83 @@
+internal import Glibc
+internal import Platform
+package import Store
+internal import Synchronization
+
+/// A SQLite file that a store replaces from cluster version 3 on. Its functions block.
+package protocol LegacyDatabase: Sendable {
+    var path: String { get }
+    /// One page of its rows. The first cursor is empty, and the last `next` is nil.
+    func storeEntries(after cursor: String) throws(DatabaseError) -> (entries: [StoreEntry], next: String?)
+    func close()
+}
+
+/// Runs a `LegacyDatabase` on a thread of its own, until its rows have moved to the store (`store.md`, 'Expiring stores').
+package final class LegacyFile<Database: LegacyDatabase>: Sendable {
+    package let health = DatabaseHealth()
+    private let database: Database
+    private let thread: WorkThread
+    private let successor: @Sendable () -> Store?
+    private let moved = Atomic(false)
+
+    /// - Parameter successor: Returns nil before cluster version 3.
+    package init(_ database: Database, thread name: String, successor: @escaping @Sendable () -> Store?) {
+        (self.database, self.successor, thread) = (database, successor, WorkThread(name))
+        // Reveals a damaged file at start-up, before a request needs it.
+        thread.begin { [health] in
+            guard access(database.path, F_OK) == 0 else { return }
+            _ = health.observe { () throws(DatabaseError) in try database.storeEntries(after: "") }
+        }
+    }
+
+    deinit { thread.stop() }
+
+    package var store: Store? { successor() }
+    private var isMoved: Bool { moved.load(ordering: .acquiring) }
+    /// Whether the file may have rows that the store lacks, and `move` can still succeed.
+    package var isMoving: Bool { store != nil && !isMoved && health.failure == nil }
+
+    /// Nil if there is no file. Read the file before the store, or rows could move in between.
+    package func read<Value: Sendable>(_ work: @escaping @Sendable (Database) throws(DatabaseError) -> Value)
+        async throws(DatabaseError) -> Value?
+    {
+        guard !isMoved else { return nil }
+        return try await thread.run { [database, health] () -> Result<Value?, DatabaseError> in
+            guard access(database.path, F_OK) == 0 else { return .success(nil) }
+            return health.observe { () throws(DatabaseError) in try work(database) }
+        }.get()
+    }
+
+    /// Writes to the file. Once the store is open, it returns that instead, and the caller must write there.
+    package func write(_ work: @escaping @Sendable (Database) throws(DatabaseError) -> Void) async throws(DatabaseError)
+        -> Store?
+    {
+        if let store { return store }
+        return try await thread.run { [database, health, successor] () -> Result<Store?, DatabaseError> in
+            // Checked again on this thread, so that no row is written after `move` has begun.
+            if let store = successor() { return .success(store) }
+            return health.observe { () throws(DatabaseError) in try work(database) }.map { nil }
+        }.get()
+    }
+
+    /// Merges the rows into the store, if that is open, and then deletes the file. After a crash it simply runs again.
+    package func move() async throws(DatabaseError) {
+        guard !isMoved, let store else { return }
+        var next: String? = ""
+        while let cursor = next {
+            let page = try await read { database throws(DatabaseError) in try database.storeEntries(after: cursor) }
+            try await store.merge(page?.entries ?? [])
+            next = page?.next
+        }
+        try await thread.run { [database, health] in
+            database.close()
+            health.reset()
+            return health.observe { () throws(DatabaseError) in
+                for path in ["", "-wal", "-shm"].map({ database.path + $0 }) where unlink(path) != 0 && errno != ENOENT
+                {
+                    throw .invalid(FileError("remove", path).description)
+                }
+            }
+        }.get()
+        moved.store(true, ordering: .releasing)
+    }
+}

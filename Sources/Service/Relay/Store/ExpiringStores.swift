@@ -1,0 +1,56 @@
+internal import EventLoop
+internal import Node
+internal import Primitives
+internal import SQLiteDatabase
+internal import Store
+
+/// The stores of the audit log and of the responses to idempotent requests (`store.md`, 'Expiring stores'). Confined to the loop.
+final class ExpiringStores {
+    private static let deletionInterval = Duration.seconds(10)
+    /// The most entries that one transaction deletes.
+    private static let step = 1000
+
+    private unowned let host: NodeHost
+    private let audit: StoreLink
+    private let requests: StoreLink
+
+    init(_ host: NodeHost) {
+        self.host = host
+        audit = StoreLink(.audit, host, failureEvent: "audit-failed")
+        requests = StoreLink(.requests, host, failureEvent: "requests-failed")
+    }
+
+    func start() {
+        let host = host
+        for link in [audit, requests] {
+            host.loop.spawnLocal {
+                var nextDeletion = Clock.instant()
+                repeat {
+                    await link.tick()
+                    guard Clock.instant() >= nextDeletion else { continue }
+                    while await ExpiringStores.deleteExpired(from: link.store), !host.isStopped { await link.tick() }
+                    nextDeletion = Clock.instant() + ExpiringStores.deletionInterval
+                } while await host.pause(StoreHost.tickInterval)
+            }
+        }
+    }
+
+    /// Each node deletes from its own file. Returns whether more may remain.
+    private static func deleteExpired(from store: Store) async -> Bool {
+        guard let now = Clock.agreedWall(grace: WallTime.gracePeriod) else { return false }
+        let collections = Array(store.status.counts.keys)
+        let result = await store.read { file throws(DatabaseError) in
+            for name in collections where try file.discard(in: name, expiringBefore: now, limit: step) == step {
+                return true
+            }
+            return false
+        }
+        // The store logs a failure, and `status` shows it.
+        return (try? result.get()) == true
+    }
+
+    func describe(in status: inout NodeStatus) {
+        audit.describe(in: &status, effect: "operator actions are not recorded in this node's audit log")
+        requests.describe(in: &status, effect: "this node may recognise repeated API requests for only 15 minutes")
+    }
+}

@@ -1,0 +1,90 @@
+internal import Cluster
+internal import EventLoop
+internal import Logging
+internal import Node
+internal import Primitives
+internal import SQLiteDatabase
+internal import Store
+internal import Synchronization
+
+/// The first byte of a `Store` message between nodes says which store it is for. Each has a directory of its name.
+enum StoreChannel: UInt8 {
+    case store, events, audit, requests
+
+    /// The cluster version from which the store is open. Older releases would take its messages for those of `store`.
+    var version: UInt32 { self == .store || self == .events ? 2 : 3 }
+}
+
+/// Connects one store to the node's peers, log and status. Confined to the loop.
+final class StoreLink {
+    let store: Store
+    private unowned let host: NodeHost
+    /// The peers whose logs this process has read to the end at least once.
+    private var fetched: Set<String> = []
+
+    /// - Parameter failureEvent: The event under which failures are logged.
+    init(
+        _ channel: StoreChannel, _ host: NodeHost, failureEvent: StaticString = "store-failed",
+        changed: @escaping @Sendable ([StoreEntry]) -> Void = { _ in }
+    ) {
+        self.host = host
+        let (loop, log) = (host.loop, host.log)
+        let environment = Store.Environment(
+            now: { Clock.now() },
+            send: { [weak host] bytes, name in loop.post { [weak host] _ in host?.send(bytes, on: channel, to: name) }
+            },
+            changed: changed, failed: { log.log(failureEvent, .error, [.init("reason", $0)]) })
+        store = Store(directory: "\(host.dataPath)/\(channel)", peers: host.peerNames, overwrites: true, environment)
+        host.stores.withLock { [store] in $0[channel] = store }
+    }
+
+    func tick() async {
+        await store.tick(peers: host.peerNames)
+        fetched.formUnion(store.status.caughtUp)
+    }
+
+    /// Whether this process has read the log of each live peer to its end at least once.
+    var hasFetchedAll: Bool { fetched.isSuperset(of: host.livePeers.map(\.node)) }
+
+    /// A store that changes all the time is current if it has caught up once, and has no backlog.
+    ///
+    /// - Parameter effect: What a failure of the store means for the operator.
+    func describe(in status: inout NodeStatus, otherFailure: DatabaseError? = nil, effect: String) {
+        let stored = store.status
+        if !hasFetchedAll || host.livePeers.contains(where: { stored.backlog[$0.node] != nil }) {
+            status.isStoreCurrent = false
+        }
+        status.problems += stored.damaged.map(Problem.storeDamaged)
+        guard let failure = stored.readFailure ?? stored.writeFailure ?? otherFailure else { return }
+        status.problems.append(.storeFailed(failure, effect: effect))
+    }
+}
+
+extension Problem {
+    static func storeFailed(_ failure: DatabaseError, effect: String) -> Problem {
+        Problem(
+            .databaseFailed, severity: .warning, summary: failure.description, effect: effect,
+            baton: "accepts and delivers mail as usual, and keeps trying",
+            you: "check the file's permissions and the free space: df -h")
+    }
+
+    static func storeDamaged(_ path: String) -> Problem {
+        Problem(
+            .storeDamaged, severity: .warning, summary: "the store's file was damaged, and was moved to \(path)",
+            effect: "entries in the damaged part are lost unless another node has them",
+            baton: "fills a new file from the readable entries and from the other nodes",
+            you: "check the disk: dmesg · once its name ends in .damaged, delete the file")
+    }
+}
+
+extension NodeHost {
+    fileprivate func send(_ bytes: [UInt8], on channel: StoreChannel, to name: String) {
+        guard let peer = acquainted.last(where: { $0.replica.node == name }) else { return }
+        peers?.send(.store([channel.rawValue] + bytes), to: peer.replica)
+    }
+
+    func receive(forStore bytes: [UInt8], from name: String) {
+        guard let channel = bytes.first.flatMap(StoreChannel.init) else { return }
+        stores.withLock { $0[channel] }?.receive(Array(bytes.dropFirst()), from: name)
+    }
+}

@@ -209,7 +209,7 @@ def unusable_files():
         for content, text in (
             (b"", "not a file that baton backup wrote"),
             (b"hello\n" * 100, "not a file that baton backup wrote"),
-            (Path(a.data, "audit.db").read_bytes(), "not a file that baton backup wrote"),
+            (Path(a.data, "audit/store.db").read_bytes(), "not a file that baton backup wrote"),
             *((good[:size], "truncated or damaged") for size in (100, len(good) // 2, len(good) - 4096)),
             (good.replace(b"person299", b"person929"), "checksum"),
             (changed("DELETE FROM parts WHERE kind = 'audit'"), "checksum"),

@@ -5,10 +5,8 @@ import errno
 import json
 import os
 import smtplib
-import sqlite3
 import subprocess
 import time
-from contextlib import closing
 from pathlib import Path
 
 from history_storage import (
@@ -17,6 +15,7 @@ from history_storage import (
     BUSY,
     PATIENCE,
     SETTINGS,
+    add_released_request,
     await_rows,
     complain,
     enable_feedback,
@@ -74,17 +73,6 @@ def occurrences(node, *texts):
     """Every file of the node that contains one of these texts."""
     paths = [path for path in Path(node.data).rglob("*") if path.is_file()]
     return [f"{path.relative_to(node.data)}: {text}" for path in sorted(paths) for text in contains(path, texts)]
-
-
-def add_released_request(node):
-    """Release eaf190e stored the recipients of a request."""
-    answer = json.dumps([{"taken": {"id": "x", "messageID": "<x@example.com>", "to": f"Ann <{ANN}>"}}])
-    with closing(sqlite3.connect(f"{node.data}/requests.db")) as file, file:
-        file.execute(
-            "CREATE TABLE IF NOT EXISTS requests (name TEXT PRIMARY KEY, digest TEXT NOT NULL, answer TEXT NOT NULL,"
-            " at INTEGER NOT NULL) WITHOUT ROWID"
-        )
-        file.execute("INSERT INTO requests VALUES ('old', '', ?, ?)", (answer, int(time.time() * 1000) - 1000))
 
 
 def await_finalized(node):

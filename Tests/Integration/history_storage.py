@@ -25,6 +25,17 @@ DAY = 86_400
 PATIENCE = 120
 
 
+def add_released_request(node):
+    """Release eaf190e stored the recipients of a request."""
+    answer = json.dumps([{"taken": {"id": "x", "messageID": "<x@example.com>", "to": f"Ann <{ANN}>"}}])
+    with closing(sqlite3.connect(f"{node.data}/requests.db")) as file, file:
+        file.execute(
+            "CREATE TABLE IF NOT EXISTS requests (name TEXT PRIMARY KEY, digest TEXT NOT NULL, answer TEXT NOT NULL,"
+            " at INTEGER NOT NULL) WITHOUT ROWID"
+        )
+        file.execute("INSERT INTO requests VALUES ('old', '', ?, ?)", (answer, int(time.time() * 1000) - 1000))
+
+
 def upstream(stage):
     return Upstream(stage, lambda _, step, to: REPLIES.get(to) if step == "RCPT" else None)
 
@@ -296,10 +307,7 @@ def erasure():
         send(node, f"about {ANN}", BOB)
         await_rows(node, 5)  # One is the bounce.
         node.stop()
-        # Release eaf190e stored the recipients of a request.
-        with closing(sqlite3.connect(f"{node.data}/requests.db")) as file, file:
-            answer = json.dumps([{"taken": {"id": "x", "messageID": "<x@example.com>", "to": f"Ann <{ANN}>"}}])
-            file.execute("INSERT INTO requests VALUES ('old', '', ?, ?)", (answer, int(time.time() * 1000)))
+        add_released_request(node)
         node.start()
         secrets = ("annabelle", "zygomatic", "xylophone", "gone@", "quixotic")
         equal({line.split(": ")[1] for line in traces(node, *secrets)}, set(secrets), "traces before")

@@ -6,7 +6,6 @@ import http.client
 import json
 import resource
 import socket
-import sqlite3
 import ssl
 import time
 import uuid
@@ -16,6 +15,7 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 
 from api_client import API, MESSAGE
+from machines import Clock
 from signed_client import Client
 from support import Skipped, Stage, Upstream, certificate, check, command, equal, free_port, main, until, write_file
 
@@ -249,8 +249,10 @@ def expired_key():
             return api.post("/api/v1/messages", MESSAGE | {"text": text}, headers)
 
         equal(send("yesterday")[0], 202, "the first use")
-        with closing(sqlite3.connect(f"{api.node.data}/requests.db", timeout=30)) as database, database:
-            equal(database.execute("UPDATE requests SET at = at - 25 * 3600 * 1000").rowcount, 1, "stored keys")
+        api.node.stop()
+        clock = Clock(api.node)
+        clock.set(25 * 3600)
+        clock.launch().await_ready()
         second = send("today")
         equal((second[0], send("today"), send("other")[0]), (202, second, 409), "after the key expired")
 

@@ -9,8 +9,10 @@ import os
 import re
 import shutil
 import smtplib
+import sqlite3
 import subprocess
 import time
+from contextlib import closing
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -67,11 +69,14 @@ class ReleasedCluster:
         clock = ["env", f"LD_PRELOAD={self.clock}", f"CLOCK_START={int(time.time() + self.shift)}"]
         return [*clock, program, "serve", "--config", f"{self.directory}/{name}.json5"]
 
+    def launch(self, **programs):
+        for name, program in programs.items():
+            self.processes[name] = self.stage.spawn(self.serve(name, program), self.directory / f"{name}.log")
+
     def start(self, **programs):
         """Starts the named nodes with these programs, after killing those that run, and waits for the cluster."""
         self.kill(*programs)
-        for name, program in programs.items():
-            self.processes[name] = self.stage.spawn(self.serve(name, program), self.directory / f"{name}.log")
+        self.launch(**programs)
 
         def is_whole():
             for name, process in self.processes.items():
@@ -110,6 +115,32 @@ class ReleasedCluster:
     def finalize(self, version):
         self.succeed("cluster", "finalize", str(version), "--yes")
         self.await_version(version)
+
+    # The audit log and the responses to idempotent requests
+
+    def fill_logs(self, node, count):
+        """Adds rows in the format of eaf190e and 35bd6ba."""
+        now = int((time.time() + self.shift) * 1000)
+        prefix = "".join("0123456789ABCDEFGHJKMNPQRSTVWXYZ"[now >> shift & 31] for shift in range(45, -1, -5))
+        tables = {
+            ("audit", "actions", "id, who, origin, node, action, subject, count, reason"):
+                [(f"{prefix}{row:016}", "a", "socket", node, "test", f"filler {row}", 1, "") for row in range(count)],
+            ("requests", "requests", "name, digest, answer, at"):
+                [(f"{row:064}", "filler", "[]", now) for row in range(count)],
+        }
+        for (name, table, columns), rows in tables.items():
+            with closing(sqlite3.connect(self.directory / node / f"{name}.db")) as file, file:
+                file.execute(f"CREATE TABLE IF NOT EXISTS {table} ({columns.replace(',', ' PRIMARY KEY,', 1)})")
+                file.executemany(f"INSERT INTO {table} VALUES ({', '.join('?' * len(rows[0]))})", rows)
+
+    def count_filled(self, node, name):
+        """How many rows of `fill_logs` are in the store."""
+        try:
+            with closing(sqlite3.connect(f"file:{self.directory}/{node}/{name}/store.db?mode=ro", uri=True)) as file:
+                return file.execute("SELECT count(*) FROM entries WHERE instr(value, ?)", [b"filler"]).fetchone()[0]
+        except sqlite3.OperationalError:
+            # The store is not open yet.
+            return 0
 
     # What the upstreams have received
 

@@ -39,7 +39,8 @@ def slow(test):
 def preloading(stage, name, **variables):
     """A context in which nodes start with faults.c or clock.c."""
     library, source = f"{stage.directory}/{name}.so", f"{ROOT}/Tests/Integration/{name}.c"
-    subprocess.run(["clang", "-shared", "-fPIC", "-o", library, source, "-ldl"], check=True)
+    if not os.path.exists(library):
+        subprocess.run(["clang", "-shared", "-fPIC", "-o", library, source, "-ldl"], check=True)
     return mock.patch.dict(os.environ, LD_PRELOAD=library, FAULTS=f"{stage.directory}/faults", **variables)
 
 

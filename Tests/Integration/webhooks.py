@@ -13,8 +13,8 @@ from urllib.parse import urlencode, urlsplit
 import small_disks
 from erasure import occurrences
 from event_support import ANN, BOB, BUSY, GONE, KEY, Endpoint, Service, links
-from health import preloading
 from history_storage import complain
+from machines import DAY, Clock
 from releases import released_program, start_released
 from stage import send
 from store import finalize
@@ -310,23 +310,35 @@ def size_limit():
 def ageing():
     """a backlog is dropped after 3 days and events after 30, while links still work a year later"""
     with Stage() as stage:
-        service = Service(stage).start()
-        service.add_webhook("app", Endpoint(stage, lambda _: 503).url)
+        service, endpoint = Service(stage).start(), Endpoint(stage, lambda _: 503)
+        service.add_webhook("app", endpoint.url)
         service.send("news", trackClicks=True, tags=["spring"])
         path = links(service.copies("news")[ANN])["c"]
         service.await_events("delivered")
 
+        clock = Clock(service.node)
+
         def restart(days):
             service.node.stop()
-            with preloading(stage, "clock", CLOCK_START=str(int(time.time()) + days * 86400)):
-                service.node.start()
+            clock.set(days * DAY)
+            clock.launch().await_ready()
             service.await_links(service.node)
             until(lambda: service.call("GET", "/api/v1/events").status == 200, "the key is known")
 
+        def dropped():
+            return service.json("webhook", "list")["webhooks"][0]["dropped"]
+
         restart(days=4)
-        until(lambda: service.json("webhook", "list")["webhooks"][0]["dropped"] == 2, "the backlog is dropped", 60)
+        tries = len(endpoint.posts)
+        clock.skip(300)
+        until(lambda: len(endpoint.posts) > tries, "the backlog is tried again", 60)
+        equal(dropped(), 0, "dropped events during the grace period")
+        clock.skip(7200)
+        until(lambda: dropped() == 2, "the backlog is dropped", 60)
         equal(len(service.feed()), 2, "events after 4 days")
         restart(days=365)
+        equal(len(service.feed()), 2, "events during the grace period")
+        clock.skip(700)
         until(lambda: not service.feed(), "the events are deleted", 60)
         equal(service.visit(path).status, 302, "the status of a click")
         equal([event["recipient"] for event in service.await_events("clicked")], [ANN], "who clicked")

@@ -1,0 +1,78 @@
+#!/usr/bin/env python3
+"""Nodes whose wall clocks are wrong."""
+
+import time
+from datetime import datetime
+
+from event_support import ANN, BUSY, Service
+from machines import DAY, Clock, await_safe
+from support import Stage, check, equal, main, submit, until
+
+CONTENT = b"Subject: hello\r\n\r\nHello\r\n"
+
+
+def deferrals(node):
+    return node.log().count("status=deferred")
+
+
+def boots_ahead():
+    """A node that boots days ahead uses the majority's time, reports that, and expires nothing"""
+    with Stage() as stage:
+        service = Service(stage, 3, delivery={"retry": ["1s"], "lifetime": "1d"}).start()
+        a, b, c = service.nodes
+        submit(a, CONTENT, to=[BUSY])
+        await_safe(a)
+        c.kill()
+        clock = Clock(c)
+        clock.set(4 * DAY)
+        clock.launch().await_ready()
+        until(lambda: "clock" in a.problems(), "the wrong clock is reported")
+        for node in (a, b):
+            service.run("drain", node.name, "--yes")
+        until(lambda: deferrals(c) >= 2, "the node with the wrong clock retries the message")
+        equal((c.queued(), service.upstream.mail), (1, []), "queued messages and bounces")
+
+
+def no_future_ids():
+    """Mail that a node accepts while its clock is a year ahead is dated today, as is all later mail"""
+    with Stage() as stage:
+        service = Service(stage, 3).start()
+        a, _, c = service.nodes
+        c.stop()
+        clock = Clock(c)
+        clock.launch().await_ready()
+        await_safe(a)
+        clock.set(365 * DAY)
+        for node in (c, a):
+            accepted = service.json("trace", service.send("news", node=node)["id"])["accepted"]
+            error = datetime.fromisoformat(accepted).timestamp() - time.time()
+            check(abs(error) < 600, f"mail from {node.name} is dated {accepted}")
+
+
+def no_agreement():
+    """Without an agreed time mail flows, but scheduled mail waits until a majority agrees"""
+    with Stage() as stage:
+        service = Service(stage, 3).start()
+        a, b, c = service.nodes
+        submit(a, b"Subject: scheduled\r\n\r\nHello\r\n", options=["HOLDFOR=3600"])
+        await_safe(a)
+        for node in service.nodes:
+            node.kill()
+        clocks = [Clock(node) for node in service.nodes]
+        for days, clock in enumerate(clocks, 1):
+            clock.set(days * DAY)
+            clock.launch()
+        for node in service.nodes:
+            node.await_ready()
+        until(lambda: a.problems().get("clock", {}).get("severity") == "degraded", "the disagreement is reported")
+        await_safe(a)
+        for node in (b, c):
+            submit(node, CONTENT)
+        until(lambda: len(service.upstream.mail) >= 2, "new mail is delivered")
+        equal([mail.parsed()["Subject"] for mail in service.upstream.mail], ["hello"] * 2, "subjects")
+        clocks[1].set(DAY)
+        equal(list(service.copies("scheduled")), [ANN], "recipients of the scheduled mail")
+
+
+if __name__ == "__main__":
+    main(boots_ahead, no_future_ids, no_agreement)

@@ -1,0 +1,147 @@
+#!/usr/bin/env python3
+"""Requests that take effect once, and feeds that miss nothing, whichever nodes they reach."""
+
+import json
+import shutil
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from itertools import pairwise
+
+from broadcasts import await_sent, prepare, recipients
+from event_support import ANN, Service, links
+from machines import Clock, await_safe, paused
+from support import Stage, check, equal, main, until
+
+
+def keyed(service, node, key, text="Hello"):
+    """Returns the status and the body."""
+    message = {"from": "shop@example.com", "to": f"{key}@example.net", "subject": key, "text": text}
+    response = service.call("POST", "/api/v1/messages", message, node, {"Idempotency-Key": key})
+    return response.status, json.loads(response.body)
+
+
+def at_once(nodes, call):
+    with ThreadPoolExecutor(len(nodes)) as pool:
+        return list(pool.map(call, nodes))
+
+
+def await_key(service, node):
+    until(lambda: service.call("GET", "/api/v1/events", node=node).status == 200, f"{node.name} knows the key")
+
+
+def concurrent_keys():
+    """One idempotency key on several nodes at once sends one message, also while a node is down"""
+    with Stage() as stage:
+        service = Service(stage, 3).start()
+        nodes = service.nodes
+        for number in range(40):
+            if number == 20:
+                await_safe(service.node)
+                nodes.pop().stop()
+            same = at_once(nodes, lambda node, key=f"same{number}": keyed(service, node, key))
+            equal(same, [(202, same[0][1])] * len(nodes), "responses to equal requests")
+            other = at_once(nodes, lambda node, key=f"other{number}": keyed(service, node, key, node.name)[0])
+            equal(sorted(other), [202] + [409] * (len(nodes) - 1), "statuses of different requests")
+        service.node.await_empty()
+        equal(Counter(recipients(service).values()), {1: 80}, "copies per recipient")
+
+
+def replaced_hosts():
+    """The audit log and the responses to idempotent requests survive the replacement of every host"""
+    with Stage() as stage:
+        service = Service(stage, 3).start()
+        service.run("suppressions", "add", "old@example.net")
+        first = keyed(service, service.node, "order")
+        for node, other in pairwise([*service.nodes, service.node]):
+            node.stop()
+            shutil.rmtree(node.data)
+            node.start()
+            await_safe(other)
+        for node in service.nodes:
+            await_key(service, node)
+            equal((keyed(service, node, "order"), keyed(service, node, "order", "x")[0]), (first, 409), "repeats")
+            entries = json.loads(node.get("/api/v1/audit?scope=local&text=old@")[1])["entries"]
+            equal([entry["action"] for entry in entries], ["suppressions add"], f"audit entries on {node.name}")
+        equal(recipients(service), {"order@example.net": 1}, "deliveries")
+
+
+def concurrent_broadcasts():
+    """A broadcast that is posted to all nodes at once goes out once"""
+    with Stage() as stage:
+        service = Service(stage, 3).start()
+        prepare(service, 20)
+        body = {"list": "news", "template": "issue", "from": "news@example.com"}
+        responses = at_once(service.nodes, lambda node: service.call("POST", "/api/v1/broadcasts", body, node))
+        equal(sorted(response.status for response in responses), [200, 409, 409], "statuses")
+        started = service.json("broadcast", "list")["broadcasts"]
+        equal(len(started), 1, "broadcasts")
+        await_sent(service, started[0]["id"])
+        equal(Counter(recipients(service).values()), {1: 20}, "copies per contact")
+
+
+class Reader:
+    """Follows the feed in small pages, and asks each node in turn."""
+
+    def __init__(self, service):
+        self.service, self.after, self.events = service, "", []
+
+    def read(self, nodes):
+        while True:
+            for node in nodes:
+                response = self.service.call("GET", f"/api/v1/events?limit=3&after={self.after}", node=node)
+                equal(response.status, 200, response.body)
+                page = json.loads(response.body)
+                self.after, self.events = page["next"] or "", self.events + page["events"]
+            if not page["events"]:
+                return
+
+    def await_count(self, kind, count, nodes):
+        def distinct():
+            self.read(nodes)
+            return {event["data"]["eventId"] for event in self.events if event["type"] == f"email.{kind}"}
+
+        until(lambda: len(distinct()) == count, f"the reader has {count} events of the type {kind}")
+
+
+def late_events():
+    """A feed has each event once, also those that arrive late or from a slow clock, and outlives its node"""
+    with Stage() as stage:
+        service = Service(stage, 3).start()
+        (a, b, c), reader = service.nodes, Reader(service)
+        c.stop()
+        clock = Clock(c)
+        clock.set(-30)
+        clock.launch().await_ready()
+        await_key(service, c)
+        service.await_links(c)
+        for number, node in enumerate(service.nodes * 4, 1):
+            service.send(f"news{number}", node=node, trackClicks=True)
+            reader.await_count("delivered", number, service.nodes)
+        equal(len(reader.events), 24, "events, with any repeats")
+        with paused(a, b):
+            equal(service.visit(links(service.copies("news1")[ANN])["c"], node=c).status, 302, "status of the click")
+        reader.await_count("clicked", 1, service.nodes)
+
+        await_safe(a)
+        a.kill()
+        shutil.rmtree(a.data)
+        await_key(service, a.start())
+        service.send("last", node=b)
+        reader.await_count("delivered", 13, service.nodes)
+        check(len(reader.events) < 35, f"{len(reader.events)} events were read, of 27")
+
+
+def released_cursor():
+    """A cursor in the format of 0.2.0 continues after its event"""
+    with Stage() as stage:
+        service = Service(stage).start()
+        reader = Reader(service)
+        for number in (1, 2):
+            service.send("news")
+            reader.await_count("delivered", number, service.nodes)
+            reader.after = reader.after.split("_")[0]
+        equal(len(reader.events), 4, "events, with any repeats")
+
+
+if __name__ == "__main__":
+    main(concurrent_keys, replaced_hosts, concurrent_broadcasts, late_events, released_cursor)

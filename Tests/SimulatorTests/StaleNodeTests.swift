@@ -15,6 +15,20 @@ struct StaleNodeTests {
     func retiredJournal() { #expect(Simulation.revertedBeforeRetirement().violation == nil) }
 
     @Test(
+        "seeds that once failed",
+        arguments: [
+            ("two reverted disks revive a retired journal", 104), ("a reverted disk forgets a lease renewal", 108),
+            ("a revert brings back an empty copy that no claim can end", 284),
+        ] as [(String, UInt64)])
+    func regressions(_: String, seed: UInt64) {
+        var plan = Plan(seed: seed, nodes: 3)
+        plan.useStaleNodes()
+        let simulation = Simulation(plan)
+        simulation.run()
+        #expect(simulation.violation == nil && simulation.totals.faults[.revertedDisk] != nil)
+    }
+
+    @Test(
         "the scenarios detect their mutants",
         arguments: ["no-witness-wait", "reverted-votes", "reverted-journal-unknown", "reverted-journal-revived"])
     func mutants(_ name: String) { #expect(Simulation.scenario(without: name)?.violation != nil) }

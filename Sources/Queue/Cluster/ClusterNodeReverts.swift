@@ -17,6 +17,8 @@ struct RevertWatch: Sendable {
     var confirmed: Set<String> = []
     /// For each reverted peer, the lost mark for which this node has already rescued its copies.
     var rescued: [ReplicaID: ProgressMark] = [:]
+    /// For each node, the journals of this disk that its last report did not know.
+    var unknownTo: [String: Set<JournalID>] = [:]
 
     /// After a start or an isolation, the node waits for these nodes' reports, but only until the end of `wait`.
     var unheard: Set<String> = []
@@ -85,13 +87,14 @@ extension ClusterNode {
 
     // MARK: Reports
 
-    func progressReport(for peer: ReplicaID) -> ProgressReport? {
+    func progressReport(for peer: ReplicaID, answering pulse: Pulse) -> ProgressReport? {
         guard let reverts else { return nil }
         let isConfirmed = reverts.confirmed.contains(peer.node)
         return ProgressReport(
             runs: isConfirmed ? reverts.announced.suffix(1) : reverts.announced, lost: reverts.stored.lost,
             uncheckedVotes: isConfirmed ? [] : reverts.progress.uncheckedVotes.sorted(),
-            seen: reverts.progress.peers[peer] ?? .zero)
+            seen: reverts.progress.peers[peer] ?? .zero,
+            unknown: pulse.renewals.filter { $0.epoch == 0 && journals[$0.journal]?.isBlank ?? true }.map(\.journal))
     }
 
     /// Older releases send no report.
@@ -103,6 +106,7 @@ extension ClusterNode {
         if let report {
             checkOwnDisk(against: report.seen, of: peer, &turn)
             checkDisk(of: peer, incarnation: incarnation, report, &turn)
+            buryForgotten(report.unknown, reportedBy: peer, &turn)
         }
         guard report.map({ $0.seen.incarnation == settings.incarnation }) ?? true else { return }
         reverts?.confirmed.insert(peer.node)
@@ -151,6 +155,18 @@ extension ClusterNode {
         reverts?.progress.peers[peer] = max(seen, latest)
     }
 
+    /// Ends the journals that a revert has brought back and that no claim can end, for example because this disk was still joining.
+    private mutating func buryForgotten(_ unknown: [JournalID], reportedBy peer: ReplicaID, _ turn: inout ClusterTurn) {
+        let candidates = unknown.filter(mayHaveLost)
+        reverts?.unknownTo[peer.node] = Set(candidates)
+        for journal in candidates
+        where presentDisks.keys.allSatisfy({ reverts?.unknownTo[$0]?.contains(journal) == true }) {
+            guard journals[journal]?.isOutdated == true else { continue }
+            journals[journal]?.markObsolete(rescuing: true, &turn)
+            buryIfRetired(journal, &turn)
+        }
+    }
+
     // MARK: Storing
 
     mutating func storeProgressIfDue(_ turn: inout ClusterTurn) {
@@ -174,6 +190,16 @@ extension ClusterNode {
 }
 
 extension Replica {
+    fileprivate var isBlank: Bool { copy.isEmpty && opening == nil }
+    /// Whether the copy may have lost frames, and no owner has confirmed it since the start.
+    fileprivate var isOutdated: Bool { !copy.isWhole && caughtUpAt == nil }
+
+    /// - Parameter rescuing: It is not certain that the journal was retired, so its unfinished messages must be checked.
+    mutating func markObsolete(rescuing: Bool, _ turn: inout ClusterTurn) {
+        if rescuing, !copy.isEmpty { turn.ask(disk: .rescue(journal)) }
+        isObsolete = true
+    }
+
     /// Marks the copy of a reverted disk as not whole, unless an owner has confirmed it since the start.
     mutating func distrustCopy(_ turn: inout ClusterTurn) {
         guard caughtUpAt == nil, copy.isWhole else { return }

@@ -32,6 +32,8 @@ extension ClusterNode {
     private mutating func startClaim(_ journal: JournalID, _ turn: inout ClusterTurn) {
         let present = otherNodes
         journals[journal]?.presentNodes = present
+        let isReverted = mayHaveLost(journal)
+        journals[journal]?.isReverted = isReverted
         journals[journal]?.startClaim(&turn)
     }
 
@@ -76,7 +78,7 @@ extension ClusterNode {
     mutating func handlePulse(_ pulse: Pulse, from sender: ReplicaID, incarnation: UInt64, _ turn: inout ClusterTurn) {
         var reply = PulseReply(
             sentAt: pulse.sentAt, digest: gossip.digest(), deltas: gossip.deltas(for: pulse.digest), renewed: [],
-            lost: [], progress: progressReport(for: sender))
+            lost: [], progress: progressReport(for: sender, answering: pulse))
         for item in pulse.renewals {
             if item.epoch == 0, journals[item.journal]?.declaresUnwanted(sender, turn) == true {
                 reply.unwanted.append(item.journal)

@@ -79,6 +79,8 @@ package struct ProgressReport: Hashable, Sendable {
     var uncheckedVotes: [UncheckedVote]
     /// The last mark that the sender has seen of the receiver's disk.
     var seen: ProgressMark
+    /// Of the journals that the receiver asked about, those of which the sender has nothing.
+    var unknown: [JournalID] = []
 
     /// The journals in which the sender voted after it had lost this mark, and before it knew of that revert.
     func journalsVotedIn(after mark: ProgressMark) -> [JournalID] {
@@ -94,6 +96,7 @@ package struct ProgressReport: Hashable, Sendable {
         writer.write(lost)
         writer.writeList(uncheckedVotes) { $0.write($1) }
         writer.write(seen)
+        writer.writeList(unknown) { $0.write($1.ulid) }
     }
 }
 
@@ -130,6 +133,7 @@ extension ByteReader {
         ProgressReport(
             runs: try readList { reader throws(MalformedBytes) in try reader.readMark() }, lost: try readMark(),
             uncheckedVotes: try readList { reader throws(MalformedBytes) in try reader.readVote() },
-            seen: try readMark())
+            seen: try readMark(),
+            unknown: try readList { reader throws(MalformedBytes) in JournalID(try reader.readULID()) })
     }
 }

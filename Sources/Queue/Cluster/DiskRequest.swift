@@ -30,7 +30,7 @@ package enum DiskRequest: Sendable {
     case scan(JournalID, scan: UInt64, upTo: UInt64)
     /// Renames the file to `*.damaged`, after its messages were moved to another journal.
     case setAside(JournalID)
-    /// Renames the file to `*.rescued`, from where its unfinished messages are queued again. A `cut` to 0 follows.
+    /// Renames the file to `*.rescued`, from where its unfinished messages are queued again. A `cut` to 0 or a burial follows.
     case rescue(JournalID)
     /// Answered by `.progressStored`; only one may be in flight.
     indirect case storeProgress(DiskProgress)

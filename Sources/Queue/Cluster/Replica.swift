@@ -56,7 +56,9 @@ package struct Replica: Sendable {
     var appendedAt = Instant(nanoseconds: .min)
     /// When this process last saw that the copy had all of an owner's frames, or became the owner itself.
     var caughtUpAt: Instant?
-    /// A claim has shown that the other replicas have buried and forgotten the journal.
+    /// Whether this disk was reverted after the journal was opened, as of the start of the last claim.
+    var isReverted = false
+    /// The other replicas have buried and forgotten the journal.
     var isObsolete = false
     /// The replica set of a journal that is being opened and has no `open` frame yet.
     var opening: [ReplicaID]?

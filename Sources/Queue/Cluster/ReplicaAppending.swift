@@ -54,12 +54,12 @@ extension Replica {
     }
 
     /// Promises the append's epoch to its sender. The promise does not block other claims yet, because the sender counts this
-    /// replica towards its lease only after a renewal.
+    /// replica towards its lease only after a renewal. For a lease after `upSince` it does, since a revert may have lost a renewal.
     private mutating func follow(_ append: Append, _ sender: ReplicaID, _ turn: inout ClusterTurn) {
         stepDown(.fenced(by: append.epoch), &turn)
         let followed = Promise(epoch: append.epoch, owner: sender, lease: append.lease)
         promise = followed
-        promiseState = .ended(at: turn.now)
+        promiseState = .binding(until: turn.now)
         highestSeen = max(highestSeen, append.epoch)
         if !turn.settings.has(.appendPromiseUnsynced) { store(followed, &turn) }
     }

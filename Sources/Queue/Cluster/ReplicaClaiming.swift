@@ -124,10 +124,11 @@ extension Replica {
     private mutating func evaluateGrants(_ turn: inout ClusterTurn) {
         guard case .claiming(var claim) = role, case .asking = claim.stage else { return }
         guard isGranted(claim, by: claim.replicas, turn) else { return askWitnesses(&turn) }
-        // Every committed frame is in any majority of whole copies, until the journal is buried.
-        let empty = replicas.count { claim.grants[$0].map { $0.isWhole && $0.end == 0 } ?? false }
-        if !copy.isWhole, empty > replicas.count / 2, !turn.settings.has(.revertedJournalRevived) {
-            return isObsolete = true
+        if !copy.isWhole, !turn.settings.has(.revertedJournalRevived) {
+            // Every committed frame is in any majority of whole copies, until the journal is buried.
+            let (empty, half) = (replicas.compactMap { claim.grants[$0] }.filter { $0.end == 0 }, replicas.count / 2)
+            if empty.count(where: \.isWhole) > half { return markObsolete(rescuing: false, &turn) }
+            if isReverted, empty.count > half { return markObsolete(rescuing: true, &turn) }
         }
         if let better = claim.betterWitness(me, turn.settings) { return ask([better], &turn) }
         let best = claim.best(me, turn.settings)

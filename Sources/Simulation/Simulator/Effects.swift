@@ -59,13 +59,22 @@ extension Simulation {
         case .cut(let journal, let end, _):
             checkCut(journal, to: end, machine)
             forgetHolders(journal, from: end, machine.disk)
-        case .entomb(let tombstone, _): committedRetirement(tombstone.journal, machine)
+        case .entomb(let tombstone, _):
+            committedRetirement(tombstone.journal, machine)
+            // A journal whose opening never committed is buried without being retired.
+            if chronicles[tombstone.journal]?.committed.isEmpty == true {
+                machine.disk.acknowledgedEpochs[tombstone.journal] = nil
+            }
         case .setAside(let journal):
             checkMayGo(journal, "set aside")
             chronicles[journal]?.isSetAside = true
         case .compact(let journal, let checkpoint, _): checkCompaction(of: journal, checkpoint: checkpoint, machine)
-        // Every simulated revert has a witness in time, so no copy may need a rescue.
-        case .rescue(let journal): fail("\(machine.name) sets its copy of \(journal.short) aside")
+        case .rescue(let journal):
+            // Every simulated revert has a witness in time, so no copy that is still needed may be set aside.
+            guard let chronicle = chronicles[journal], !chronicle.isRetired, !chronicle.committed.isEmpty else {
+                return
+            }
+            fail("\(machine.name) sets its copy of \(journal.short) aside")
         case .writeWithGaps, .forgetTombstone, .damaged, .whole, .read, .scan, .storeRecords, .storeProgress, .markDisk:
             break
         }

@@ -183,8 +183,8 @@ extension ClusterNode {
     mutating func progressStored(at now: Instant) {
         guard var watch = reverts, let since = watch.storingSince.take() else { return }
         watch.announced = watch.stored.runs
-        // Leave a slow disk nearly all of its time for mail.
-        watch.nextStore = max(watch.nextStore, since + max(RevertWatch.storeInterval, (now - since) * 20))
+        // Leave a slow disk most of its time for mail. A longer interval would leave more reverts without a witness.
+        watch.nextStore = max(watch.nextStore, since + max(RevertWatch.storeInterval, (now - since) * 4))
         reverts = watch
     }
 }

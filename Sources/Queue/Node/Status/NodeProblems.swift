@@ -50,7 +50,7 @@ extension Node {
                 Problem(
                     .diskReverted, severity: .warning,
                     summary: "the data directory went back to an earlier state, as after a revert to a snapshot",
-                    effect: "this node's copies did not count until they had caught up",
+                    effect: "if it started while other nodes were down, delivered or cancelled mail may have been sent",
                     baton: "repairs them from the other nodes",
                     you: "before stopping another node: baton wait --for can-lose-one"))
         }

@@ -27,6 +27,7 @@ def boots_ahead():
         clock.set(4 * DAY)
         clock.launch().await_ready()
         until(lambda: "clock" in a.problems(), "the wrong clock is reported")
+        check("peer-refused" not in a.problems(), "the node with the wrong clock is reported as refused")
         for node in (a, b):
             service.run("drain", node.name, "--yes")
         until(lambda: deferrals(c) >= 2, "the node with the wrong clock retries the message")

@@ -326,7 +326,8 @@ extension Problem {
             return Problem(
                 .nodeNameTaken, severity: .warning, subject: peer.reason, summary: "\(peer.address): \(peer.reason)",
                 effect: "one of the two nodes with this name is excluded from the cluster",
-                baton: "uses the one that connected first", you: "give the other node a unique node.name")
+                baton: "uses the one that connected first",
+                you: "give the other node a unique node.name; after a replacement, wait a few minutes instead")
         }
         return Problem(
             .peerRefused, severity: .warning, subject: peer.reason, summary: "\(peer.address): \(peer.reason)",

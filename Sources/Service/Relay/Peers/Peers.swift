@@ -37,6 +37,8 @@ package final class Peers {
     private var ungreeted: [Connection] = []
     private var knocks: Set<ReplicaID> = []
     private var warnings = PeerWarnings()
+    /// Kept apart from `warnings`, which `status` reports as refusals.
+    private var clockWarnings = PeerWarnings()
     /// Peers that are refused because their disk was rolled back, with the incarnation of the refused process.
     private(set) var outcasts: [ReplicaID: UInt64] = [:]
     private var random: SeededRandom
@@ -352,11 +354,13 @@ package final class Peers {
         clockHeard()
         let offset = hello.wall - now.wall
         let ahead = offset.milliseconds
-        guard abs(ahead) > Limits.clockTolerance.milliseconds else { return }
-        warn(
-            "clock-apart", about: peer.id.node, once: "clock",
+        guard abs(ahead) > Limits.clockTolerance.milliseconds,
+            clockWarnings.isNew(about: peer.id.node, "clock", "", remedy: "", .other, now)
+        else { return }
+        let reason =
             "the peer's wall clock is \((ahead < 0 ? Duration.zero - offset : offset).short) "
-                + "\(ahead < 0 ? "behind" : "ahead of") this node's: synchronize both with NTP")
+            + "\(ahead < 0 ? "behind" : "ahead of") this node's: synchronize both with NTP"
+        report("clock-apart", .warning, [.init("peer", peer.id.node), .init("reason", reason)])
     }
 
     // MARK: Closed connections

@@ -2,7 +2,7 @@
 """Nodes whose wall clocks are wrong."""
 
 import time
-from datetime import datetime
+from datetime import UTC, datetime
 
 from event_support import ANN, BUSY, Service
 from machines import DAY, Clock, await_safe
@@ -75,5 +75,46 @@ def no_agreement():
         equal(list(service.copies("scheduled")), [ANN], "recipients of the scheduled mail")
 
 
+def brief_step():
+    """The history keeps its messages and records their outcomes while the majority's clocks are briefly years ahead"""
+    with Stage() as stage:
+        service = Service(stage)
+        clock = Clock(service.node)
+        clock.launch().await_ready()
+        submit(service.node, CONTENT, options=["HOLDFOR=3600"])
+
+        def states():
+            return [mail["state"] for mail in service.json("find", "--to", ANN)["mail"]]
+
+        until(states, "the history has the message")
+        clock.set(730 * DAY)
+        service.run("queue", "retry", "--to", ANN, "--state", "scheduled", "--yes")
+        service.node.await_empty()
+        until(lambda: states() == ["delivered"], "the history has the outcome")
+
+
+def scheduled_without_agreement():
+    """Nodes whose clocks are years ahead or behind accept scheduled mail, and send it on time once the clocks agree"""
+    with Stage() as stage:
+        service = Service(stage, 3).start()
+        _, b, c = service.nodes
+        for node in service.nodes:
+            node.kill()
+        clocks = [Clock(node) for node in service.nodes]
+        for years, clock in zip((0, 2, -2), clocks):
+            clock.set(years * 365 * DAY)
+            clock.launch()
+        await_safe(service.node)
+        for node in (b, c):
+            for subject, delay in (("soon", 5), ("later", 3600)):
+                send_at = datetime.fromtimestamp(time.time() + delay, UTC).isoformat(timespec="seconds")
+                service.send(subject, f"{node.name}@example.net", node, sendAt=send_at)
+        for clock in clocks:
+            clock.set(0)
+        service.copies("soon", 2)
+        until(lambda: b.queued() == 2, "only the later messages remain")
+        equal([mail.parsed()["Subject"] for mail in service.upstream.mail], ["soon"] * 2, "subjects")
+
+
 if __name__ == "__main__":
-    main(boots_ahead, no_future_ids, no_agreement)
+    main(boots_ahead, no_future_ids, no_agreement, brief_step, scheduled_without_agreement)

@@ -137,6 +137,8 @@ extension Pipeline {
         }
         let (now, longest) = (Clock.wall(), settings.maximumHold ?? .zero)
         guard let release = mail.envelope.options.release(accepted: now), release > now + longest else { return nil }
+        // A clock that no majority has confirmed cannot tell how far ahead a date is.
+        if case .until = mail.envelope.options.hold, longest > .zero, Clock.agreedWall() == nil { return nil }
         return Reply(501, 5, 5, 4, "Mail can be scheduled at most \(longest.short) ahead (smtp.maximumHold)")
     }
 

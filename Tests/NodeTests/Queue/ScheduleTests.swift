@@ -162,6 +162,19 @@ struct ScheduleTests {
         #expect(probe.wanted == ["up"])
     }
 
+    @Test("mail that a clock four days ahead has scheduled is not delayed by that error", arguments: EnvelopeOptionsTests.holds)
+    func scheduledAhead(hold: EnvelopeOptions.Hold) throws {
+        let probe = try NodeProbe("up").started().restarted(clockError: .days(4))
+        _ = probe.submit { $0.envelope.options.hold = hold }
+        probe.advance(.minutes(10))
+        probe.stepWallClock(.days(-4))
+        probe.feed(.timeAgreed(true))
+        probe.advance(.minutes(100))
+        #expect(probe.connects.isEmpty)
+        probe.advance(.minutes(21))
+        #expect(probe.wanted == ["up"])
+    }
+
     @Test("the schedule does not care about the wall clock going back")
     func clockBack() throws {
         let probe = NodeProbe("up").started()

@@ -134,6 +134,13 @@ struct Message: ~Copyable, Sendable {
         }
     }
 
+    /// `start`, unless a clock that was ahead accepted the message. A delay is then measured by the monotonic clock alone.
+    func requestedStart(_ now: Now) -> WallTime {
+        guard accepted > now.wall else { return start }
+        guard case .until(let time) = options.hold else { return now.wall }
+        return start == accepted ? time : start
+    }
+
     private func startInstant(_ now: Now) -> Instant {
         now.instant + min(max(.zero, start - now.wall), start - accepted)
     }

@@ -85,12 +85,13 @@ struct MessageQueue: ~Copyable, Sendable {
     /// was computed.
     mutating func isHeldBack(_ key: MessageKey, _ clock: ClockState, _ now: Now) -> Bool {
         guard let due = self[key].nextDue, due <= now.instant else { return true }
-        if let later = clock.postponement(of: self[key].start, now) {
+        let start = self[key].requestedStart(now)
+        if let later = clock.postponement(of: start, now) {
             self[key].schedule(at: later)
             return true
         }
-        if case .until = self[key].options.hold, self[key].start > now.wall {
-            self[key].scheduleStart(now)
+        if case .until = self[key].options.hold, start > now.wall {
+            self[key].schedule(at: now.instant + (start - now.wall))
             return true
         }
         self[key].isScheduled = false

@@ -102,7 +102,7 @@ final class FeedbackStore: Sendable {
     }
 
     private func bound() throws(FileError) {
-        let oldest = (Clock.agreedWall() ?? .epoch) + (Duration.zero - HeardEvents.lifetime)
+        let oldest = (Clock.agreedWall(grace: WallTime.gracePeriod) ?? .epoch) + (Duration.zero - HeardEvents.lifetime)
         var left = FeedbackStore.limit
         for name in try names().reversed() {
             let path = directory + "/" + name

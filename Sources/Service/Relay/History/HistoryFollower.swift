@@ -114,7 +114,9 @@ package final class HistoryFollower: Sendable {
 
     /// The first day within the retention period.
     var firstDay: Int {
-        Clock.agreedWall().map { MailHistory.day(of: $0 + (Duration.zero - (currentLimits.retention ?? .zero))) } ?? 0
+        let retention = currentLimits.retention ?? .zero
+        guard let now = Clock.agreedWall(grace: min(retention, WallTime.gracePeriod)) else { return 0 }
+        return MailHistory.day(of: now + (Duration.zero - retention))
     }
 
     package func find(_ query: MailQuery) async -> Result<MailFindings, DatabaseError> {

@@ -35,7 +35,7 @@ struct EventsTests {
     @Test("SES: a bounce names message, recipient and reply")
     func sesBounce() throws {
         let event = try #require(try ses(EventSamples.sesBounce).first)
-        #expect(event.kind == .bounced)
+        #expect(event.kind == .bounced && event.isHardBounce)
         #expect(event.recipient == "ann@example.com")
         #expect(event.remoteID == remote)
         #expect(event.messageID == "<8f1c@shop.example>")
@@ -153,6 +153,7 @@ struct EventsTests {
             let key = try #require(PublicKey.publicKey(text: bytes(key)))
             let found = try events(SendGridEvents.read(sendGrid(EventSamples.sendGrid), key: key))
             #expect(found.map(\.kind) == [.deferred, .delivered, .bounced, .bounced, .complained])
+            #expect(!found.contains { $0.isHardBounce }, "a block is no hard bounce")
             #expect(found.map(\.eventID) == ["sgev-1", "sgev-2", "sgev-3", "sgev-4", "sgev-5"])
             #expect((found[0].code, found[0].enhanced) == (421, EnhancedCode(4, 7, 0)))
             #expect(found[0].remoteID == "14c5d75ce93.dfd.64b469")
@@ -189,6 +190,7 @@ struct EventsTests {
     @Test("Mailgun: failures, permanent and temporary, deliveries and complaints")
     func mailgun() throws {
         let failed = try #require(try events(mailgun(EventSamples.mailgunFailed)).first)
+        #expect(failed.isHardBounce)
         #expect((failed.kind, failed.code, failed.enhanced) == (.bounced, 550, EnhancedCode(5, 1, 1)))
         #expect(
             (failed.messageID, failed.recipient, failed.remoteHost) == (
@@ -246,7 +248,7 @@ struct EventsTests {
         let bounce = try #require(try events(postmark(EventSamples.postmarkBounce, basic)).first)
         #expect((bounce.kind, bounce.code, bounce.enhanced) == (.bounced, 550, EnhancedCode(5, 1, 1)))
         #expect(bounce.remoteID == "883953f4-6105-42a2-a16a-77a8eac79483")
-        #expect(bounce.recipient == "john@example.com")
+        #expect(bounce.recipient == "john@example.com" && bounce.isHardBounce)
         #expect(bounce.at?.rfc3339 == "2026-11-30T12:09:10.000Z")
         #expect(try events(postmark(EventSamples.postmarkDelivery, basic)).map(\.kind) == [.delivered])
         #expect(try events(postmark(EventSamples.postmarkComplaint, basic)).map(\.kind) == [.complained])

@@ -19,6 +19,8 @@ package struct FeedbackRecord: Hashable, Sendable {
     package var eventID: String
     /// How the report arrived: `event` for HTTP, `report` for mail.
     package var source: String
+    /// As in `ReportedEvent`. It is not stored.
+    package var isHardBounce = false
 
     /// Recorded as the recipient of an unattributed failure.
     package static let unknownRecipient = Array("unknown-recipient".utf8)
@@ -38,6 +40,7 @@ package struct FeedbackRecord: Hashable, Sendable {
         remoteHost = event.remoteHost
         eventID = event.eventID
         self.source = source
+        isHardBounce = event.isHardBounce
     }
 
     // MARK: Encoding

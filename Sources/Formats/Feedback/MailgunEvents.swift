@@ -51,6 +51,7 @@ package enum MailgunEvents {
             report.code = code
         }
         if report.text.isEmpty { report.text = event["reject"]?["reason"].string ?? event["reason"].string }
+        report.isHardBounce = kind == .bounced && event["reason"].string == "bounce"
         report.remoteHost = status?["mx-host"].string ?? ""
         report.messageID = ReportedEvent.bracketed(event["message"]?["headers"]?["message-id"].string ?? "")
         report.sentID = ULID(text: event["user-variables"]?[key].string ?? "").map(MessageID.init)

@@ -33,6 +33,7 @@ package enum PostmarkEvents {
         var report = ReportedEvent(kind, recipient: recipient)
         let details = event["Details"].string
         report.set(reply: details.isEmpty ? event["Description"].string : details)
+        report.isHardBounce = event["Type"].string == "HardBounce"
         report.remoteID = event["MessageID"].string
         report.sentID = ULID(text: event["Metadata"]?[key].string ?? "").map(MessageID.init)
         report.eventID = event["ID"].string

@@ -37,6 +37,21 @@ struct FeedbackTests {
         #expect(probe.status.suppressions == 0)
     }
 
+    @Test(
+        "an upstream's own verdict suppresses an address at once, unless the reply shows another cause",
+        arguments: [
+            (550, "Requested action not taken: mailbox unavailable", true), (nil, "action: failed", true),
+            (554, "Client host blocked using zen.spamhaus.org", false), (552, "mailbox full", false),
+        ] as [(Int?, String, Bool)])
+    func verdicts(code: Int?, text: String, isSuppressed: Bool) {
+        let probe = NodeProbe("ses").started()
+        probe.feed(.feedback(event(.bounced, to: "unconfirmed@example.net", code, nil, text)))
+        var confirmed = event(.bounced, to: "confirmed@example.net", code, nil, text)
+        confirmed.isHardBounce = true
+        probe.feed(.feedback(confirmed))
+        #expect(probe.status.suppressions == (isSuppressed ? 1 : 0))
+    }
+
     @Test("a bad recipient is suppressed and says nothing against the upstream; so does a complaint")
     func recipients() {
         let probe = NodeProbe("ses", "own") { $0.suppressions.check = .rcpt }.started()

@@ -18,6 +18,8 @@ package struct FeedbackEvent: Hashable, Sendable {
     package var remoteHost: String?
     /// The SMTP user or API key that submitted the message; empty if there is none or it is unknown.
     package var user = ""
+    /// The upstream itself calls the bounce hard.
+    package var isHardBounce = false
 
     package init(
         _ kind: FeedbackKind, of message: MessageID?, upstream: String, recipient: Address, code: Int? = nil,
@@ -50,12 +52,13 @@ extension Node {
             let found = router.classifier.classify(
                 code: event.code, enhanced: event.enhanced?.description ?? "", text: text,
                 provider: router.providers.name(provider), stage: nil)
-            if event.kind == .bounced, found.replyClass == .badRecipient {
+            let isConfirmed = event.isHardBounce && found.allowsHardBounce
+            if event.kind == .bounced, found.replyClass == .badRecipient || isConfirmed {
                 let reply = Reply(event.code ?? 550, event.enhanced, text: event.text)
                 // If the message is unknown, no earlier delivery to the address can be proved.
                 let submitted = event.message?.ulid.time ?? WallTime(milliseconds: 0)
                 confirmUnknownUser(
-                    event.recipient, reply, provider, upstream: event.upstream, user: event.user, submitted: submitted,
+                    event.recipient, reply, provider, upstream: event.upstream, user: event.user, submitted: submitted, isConfirmed: isConfirmed,
                     now, &effects)
             }
             // Throttling counts against the upstream too: although the upstream retries by itself, the mail is delayed.

@@ -38,10 +38,11 @@ extension Node {
     /// suppressed, and should be deferred.
     ///
     /// - Parameter submitted: For a bounce that is reported after the upstream's 250, when the message was submitted.
+    /// - Parameter isConfirmed: The upstream has judged the bounce hard, so one suffices.
     @discardableResult
     mutating func confirmUnknownUser(
         _ address: Address, _ reply: Reply, _ provider: ProviderID, upstream: String, user: String,
-        submitted: WallTime? = nil, _ now: Now, _ effects: inout [NodeEffect]
+        submitted: WallTime? = nil, isConfirmed: Bool = false, _ now: Now, _ effects: inout [NodeEffect]
     ) -> Bool {
         let place = RecentRefusals.Place(address, provider)
         let name = provider == .other ? address.domainKey : router.providers.name(provider)
@@ -56,7 +57,7 @@ extension Node {
             }
         }
         hardBounced(
-            address, reply, upstream: upstream, user: user,
+            address, reply, upstream: upstream, user: user, isConfirmed: isConfirmed,
             expiry: isOutage ? min(Node.suppressionDuringOutage, configuration.suppressions.expiry) : nil, now, &effects
         )
         return true

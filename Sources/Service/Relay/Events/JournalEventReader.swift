@@ -145,9 +145,10 @@ extension MailEvent.Cause {
         }
     }
 
-    init(bounce text: String, code: Int?, enhanced: String) {
+    init(bounce text: String, code: Int?, enhanced: String, isCalledHard: Bool = false) {
         let found = ReplyClassifier.standard.classify(
             code: code, enhanced: enhanced, text: text, provider: nil, stage: nil)
-        self = found.replyClass == .badRecipient || found.replyClass == .badDomain ? .hard : .soft
+        let isHard = found.replyClass == .badRecipient || found.replyClass == .badDomain || isCalledHard && found.allowsHardBounce
+        self = isHard ? .hard : .soft
     }
 }

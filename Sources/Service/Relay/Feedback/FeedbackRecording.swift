@@ -317,5 +317,6 @@ extension FeedbackEvent {
             code: record.code, enhanced: record.enhanced, text: record.text,
             // Any recipient can forge a mailed report, so the node must not learn mail hosts from it.
             remoteHost: record.remoteHost.isEmpty || record.source == "report" ? nil : record.remoteHost)
+        isHardBounce = record.isHardBounce
     }
 }

@@ -66,8 +66,8 @@ struct WireEvent: Codable {
     var enhanced: String?
     var text: String
     var remoteHost: String
-    /// Older nodes omit this field.
-    var isOnlyRecorded: Bool?
+    /// Older nodes omit these fields.
+    var isOnlyRecorded, isHardBounce: Bool?
 
     init(_ event: ReportedEvent) {
         kind = event.kind.rawValue
@@ -84,6 +84,7 @@ struct WireEvent: Codable {
         text = event.text
         remoteHost = event.remoteHost
         isOnlyRecorded = event.isOnlyRecorded ? true : nil
+        isHardBounce = event.isHardBounce ? true : nil
     }
 
     /// Nil for a kind that this version does not know.
@@ -103,6 +104,7 @@ struct WireEvent: Codable {
         event.text = text
         event.remoteHost = remoteHost
         event.isOnlyRecorded = isOnlyRecorded ?? false
+        event.isHardBounce = isHardBounce ?? false
         return event
     }
 }

@@ -95,7 +95,7 @@ def formats():
         common = {"delivered", "bounced", "complained", "opened", "clicked"}
         for name, extra in {
             "sendgrid": {"queued", "deferred", "rejected", "unsubscribed", "subscribed"},
-            "mailgun": {"queued", "deferred", "unsubscribed"}, "postmark": {"deferred", "unsubscribed", "subscribed"},
+            "mailgun": {"queued", "deferred", "unsubscribed"}, "postmark": {"unsubscribed", "subscribed"},
             # Anymail has no names for SES's DeliveryDelay and Subscription.
             "resend": {"sent", "deferred"}, "ses": {"sent", "unknown"},
         }.items():
@@ -106,6 +106,29 @@ def formats():
             equal(len({event[2] for event in found[name]}), 1, f"the number of message ids in {name}'s events")
             if name in ("sendgrid", "mailgun", "postmark"):
                 equal(click[3:5], [["spring"], {"order": 'Nº "42"'}], f"{name}'s tags and metadata")
+        check("deferred" not in {event[0] for event in found["postmark"]}, "a deferral is a Postmark bounce")
+
+
+def echoed_headers():
+    """SES events carry the message's header fields up to 10 kB, Resend's only a few, and SendGrid's bounces a status"""
+    with Stage() as stage:
+        upstream = Upstream(stage, lambda _, step, __: "550 No such user here" if step == "RCPT" else None)
+        service, endpoint = Service(stage, upstream=upstream).start(), Endpoint(stage)
+        for name in ("ses", "resend", "sendgrid"):
+            service.add_webhook(name, f"{endpoint.url}/{name}", "--format", name, "--events", "bounced")
+        filler = "".join(f"X-Filler-{number}: {'x' * 500}\r\n" for number in range(25))
+        header = f"To: {GONE}\r\nMessage-ID: <7@example.com>\r\nX-Campaign: spring\r\n{filler}Subject: Hello\r\n"
+        submit(service.node, f"From: app@example.com\r\n{header}\r\nHello\r\n".encode(), to=[GONE])
+        until(lambda: len(endpoint.posts) == 3, "each format has its bounce", 60)
+        bodies = {post.path: json.loads(post.body) for post in endpoint.posts}
+        mail = json.loads(bodies["/ses"]["Message"])["mail"]
+        fields = {field["name"]: field["value"] for field in mail["headers"]}
+        equal([fields["Message-ID"], fields["X-Campaign"]], ["<7@example.com>", "spring"], "SES's fields")
+        equal(sum(name.startswith("X-Filler") for name in fields), 19, "long fields")
+        common = mail["commonHeaders"]
+        equal([common["to"], common["subject"]], [[GONE], "Hello"], "SES's common fields")
+        equal([field["name"] for field in bodies["/resend"]["data"]["headers"]], ["From", "Subject"], "Resend's fields")
+        equal(bodies["/sendgrid"][0]["status"], "5.0.0", "SendGrid's status")
 
 
 def feeds():
@@ -384,5 +407,5 @@ def upgrade():
 
 if __name__ == "__main__":
     small_disks.isolate()
-    main(formats, feeds, bad_endpoints, address_rule, failover, replacement_and_erasure, full_disk,
+    main(formats, echoed_headers, feeds, bad_endpoints, address_rule, failover, replacement_and_erasure, full_disk,
          dead_endpoint_pins_nothing, size_limit, ageing, busy_endpoints, upgrade)

@@ -7,6 +7,8 @@ extension MailEvent {
     private var isSubscription: Bool { kind == .unsubscribed || kind == .resubscribed }
     private var link: JSON { kind == .clicked ? .text(detail) : .absent }
     private var isUnattended: Bool { machine == "apple" || machine == "scanner" }
+    /// The enhanced status code of a failure. Without one, "other undefined status" of the reply's class (RFC 3463 §3.1).
+    private var status: String { !enhanced.isEmpty ? enhanced : code / 100 == 4 || kind == .deferred ? "4.0.0" : "5.0.0" }
     private var timestamp: JSON { .text(time.rfc3339) }
 
     package var standard: JSON {
@@ -60,7 +62,7 @@ extension MailEvent {
         case .bounced:
             // listmonk blocks the address unless the classification is "technical" or "content", in lower case.
             return .object([
-                "reason": .text(replyLine), "status": .optional(enhanced),
+                "reason": .text(replyLine), "status": .text(status),
                 "type": .text(cause == .hard ? "bounce" : "blocked"),
                 "bounce_classification": .text(cause == .hard ? "Invalid Address" : "technical"),
             ])
@@ -125,6 +127,7 @@ extension MailEvent {
         case .accepted, .relayed, .cancelled, .restored, .suppressed: return nil
         case .delivered:
             own = .object(["RecordType": .text("Delivery"), "DeliveredAt": timestamp, "Details": .text(replyLine)])
+        // Only the backlogs of 0.2.0 have these.
         case .deferred: own = postmarkBounce("Transient", code: 2)
         case .bounced:
             own = cause == .hard ? postmarkBounce("HardBounce", code: 1) : postmarkBounce("SoftBounce", code: 4096)
@@ -162,8 +165,17 @@ extension MailEvent {
 
     // MARK: Resend and Amazon SES
 
-    private var echoedHeaders: JSON {
-        .list(message.headers.map { .object(["name": .text($0.name), "value": .text($0.value)]) })
+    private func list(of headers: [MessageFacts.Pair]) -> JSON {
+        .list(headers.map { .object(["name": .text($0.name), "value": .text($0.value)]) })
+    }
+
+    private var commonHeaders: JSON {
+        func text(_ name: String) -> JSON { .optional(message.header(name) ?? "") }
+        func addresses(_ name: String) -> JSON { message.header(name).map { .texts([$0]) } ?? .absent }
+        return .object([
+            "from": addresses("From"), "to": addresses("To"), "cc": addresses("Cc"), "replyTo": addresses("Reply-To"),
+            "date": text("Date"), "messageId": .optional(message.messageID), "subject": text("Subject"),
+        ])
     }
 
     /// The tags as name-value pairs, for Resend and SES. The first tag that is not already in the metadata as `campaign` is
@@ -202,7 +214,7 @@ extension MailEvent {
         let data = JSON.object([
             "email_id": .text(message.request.ulid.uuid), "created_at": .text(message.id.ulid.time.rfc3339),
             "from": .text(message.header("From") ?? message.sender), "to": .texts([recipient]),
-            "subject": .text(message.header("Subject") ?? ""), "headers": echoedHeaders,
+            "subject": .text(message.header("Subject") ?? ""), "headers": list(of: message.headers.filter { EchoedHeaders.someNames.contains($0.name.lowercased()) }),
             "tags": .pairs(namedTags),
         ])
         return .object(["type": .text("email." + name), "created_at": timestamp, "data": data.merging(own)])
@@ -212,7 +224,7 @@ extension MailEvent {
     var ses: JSON {
         let person = JSON.object(["emailAddress": .text(recipient)])
         let failed = JSON.list([
-            person.merging(.object(["status": .optional(enhanced), "diagnosticCode": .text(replyLine)]))
+            person.merging(.object(["status": .text(status), "diagnosticCode": .text(replyLine)]))
         ])
         let visit = JSON.object(["userAgent": .text(userAgent), "ipAddress": .optional(client), "link": link])
         let type: String
@@ -242,7 +254,7 @@ extension MailEvent {
         }
         let mail = JSON.object([
             "messageId": .text(message.request.description), "timestamp": .text(message.id.ulid.time.rfc3339),
-            "source": .text(message.sender), "destination": .texts([recipient]), "headers": echoedHeaders,
+            "source": .text(message.sender), "destination": .texts([recipient]), "headers": list(of: message.headers), "commonHeaders": commonHeaders,
             "tags": .pairs(namedTags) { .texts([$0]) },
         ])
         let key = type.prefix(1).lowercased() + type.dropFirst()

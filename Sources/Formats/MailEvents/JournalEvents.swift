@@ -9,7 +9,7 @@ package struct AcceptedMessage: Sendable {
     package let recipients: [String]
 
     /// - Parameter start: The first bytes of the content, if header fields are to be echoed.
-    package init(_ accept: AcceptRecord, start: [UInt8]) {
+    package init(_ accept: AcceptRecord, start: [UInt8], echoing echoed: EchoedHeaders = .some) {
         let fields = accept.headerFields
         var facts = MessageFacts(accept.id, user: accept.user)
         facts.sender = String(decoding: accept.reversePath ?? [], as: UTF8.self)
@@ -32,14 +32,21 @@ package struct AcceptedMessage: Sendable {
                 facts.metadata.append(.init(name, value))
             }
         }
-        if !start.isEmpty {
-            let header = HeaderSection(ofStuffed: start, limit: start.count)
-            for name in MessageFacts.echoedFields {
-                facts.headers += header.values(of: name.lowercased()).map { .init(name, DecodedText.decoded($0)) }
-            }
-        }
+        facts.headers = AcceptedMessage.headers(in: start, echoed)
         self.facts = facts
         recipients = accept.recipients.prefix(accept.ownRecipientCount).map { String(decoding: $0, as: UTF8.self) }
+    }
+
+    private static func headers(in start: [UInt8], _ echoed: EchoedHeaders) -> [MessageFacts.Pair] {
+        var room = echoed == .all ? EchoedHeaders.maximumBytes : 0
+        return HeaderSection(ofStuffed: start, limit: start.count).fields.compactMap { name, value in
+            guard !EchoedHeaders.someNames.contains(name.lowercased()) else { return .init(name, DecodedText.decoded(value)) }
+            let size = name.utf8.count + value.utf8.count
+            // Baton adds these two itself.
+            guard size <= room, !["received", "dkim-signature"].contains(name.lowercased()) else { return nil }
+            room -= size
+            return .init(name, DecodedText.decoded(value))
+        }
     }
 
     package var acceptedEvents: [MailEvent] {

@@ -1,5 +1,18 @@
 package import Primitives
 
+/// Which of a message's header fields its events must carry.
+package enum EchoedHeaders: Comparable, Sendable {
+    case none
+    /// Those that receivers of Resend's format read.
+    case some
+    /// As in SES's events, up to `maximumBytes`.
+    case all
+
+    /// SES's own limit is 10 KB.
+    static let maximumBytes = 10_000
+    static let someNames = ["from", "subject", "x-tag", "x-tags", "x-metadata"]
+}
+
 package struct MessageFacts: Hashable, Sendable {
     package struct Pair: Hashable, Sendable {
         package var name: String
@@ -35,12 +48,8 @@ package struct MessageFacts: Hashable, Sendable {
     package var list = ""
     package var tags: [String] = []
     package var metadata: [Pair] = []
-    /// The header fields in `echoedFields`, if a webhook's format needs them. For a test message, the data that
-    /// `describeTest` stores.
+    /// The header fields that a webhook's format needs. For a test message, the data that `describeTest` stores.
     package var headers: [Pair] = []
-
-    /// Receivers of Resend's and SES's formats read these from the event.
-    package static let echoedFields = ["From", "Subject", "X-Tag", "X-Tags", "X-Metadata"]
 
     package init(_ id: MessageID, user: String, flags: Flags = []) {
         (self.id, request, self.user, self.flags) = (id, id, user, flags)
@@ -49,7 +58,7 @@ package struct MessageFacts: Hashable, Sendable {
     /// Hashes only the id, because `EventBatch` looks the facts up for every recipient, and labels can be long.
     package func hash(into hasher: inout Hasher) { hasher.combine(id) }
 
-    func header(_ name: String) -> String? { headers.first { $0.name == name }?.value }
+    func header(_ name: String) -> String? { headers.first { $0.name.lowercased() == name.lowercased() }?.value }
 }
 
 /// Something that happened to a message for one recipient (`events.md`).

@@ -7,7 +7,7 @@ package struct Webhook: Codable, Hashable, Sendable {
         case standard, sendgrid, mailgun, postmark, resend, ses
 
         package var hasBatches: Bool { self == .standard || self == .sendgrid }
-        package var echoesHeaders: Bool { self == .resend || self == .ses }
+        package var echoedHeaders: EchoedHeaders { self == .ses ? .all : self == .resend ? .some : .none }
     }
 
     package static let maximumCount = 100
@@ -47,7 +47,8 @@ package struct Webhook: Codable, Hashable, Sendable {
         return switch format {
         case .standard, .sendgrid, .ses: true
         case .mailgun: event.kind != .resubscribed
-        case .postmark: event.kind != .accepted && event.kind != .suppressed
+        // Receivers count every `Bounce` record against the recipient, so a deferral must not become one.
+        case .postmark: ![.accepted, .deferred, .suppressed].contains(event.kind)
         case .resend: event.kind != .unsubscribed && event.kind != .resubscribed
         }
     }

@@ -18,10 +18,19 @@ package struct HeaderSection: Hashable, Sendable {
 
     /// The unfolded, trimmed values of all fields with this lower-case name.
     package func values(of name: String) -> [String] {
-        Self.fields(named: Array(name.utf8), in: bytes).map { field in
-            let value = bytes[field.value].filter { $0 != 0x0d && $0 != 0x0a }.drop(while: isBlank)
-            return String(decoding: value.dropLast(value.reversed().prefix(while: isBlank).count), as: UTF8.self)
-        }
+        Self.fields(named: Array(name.utf8), in: bytes).map { unfolded($0.value) }
+    }
+
+    /// All fields in their order, with unfolded, trimmed values.
+    package var fields: [(name: String, value: String)] {
+        var (reader, all) = (HeaderReader(bytes, in: bytes.indices, lineEndings: .crlf), [(name: String, value: String)]())
+        while let field = reader.next(), field.isValid { all.append((unfolded(field.name), unfolded(field.value))) }
+        return all
+    }
+
+    private func unfolded(_ range: Range<Int>) -> String {
+        let value = bytes[range].filter { $0 != 0x0d && $0 != 0x0a }.drop(while: isBlank)
+        return String(decoding: value.dropLast(value.reversed().prefix(while: isBlank).count), as: UTF8.self)
     }
 
     /// The ranges of the fields with this lower-case name, including their line endings.

@@ -128,8 +128,8 @@ struct JournalEventReader {
         guard case .accept(let accept) = frame.record else { return nil }
         let webhooks = policy.webhooks.lazy.filter { [user = accept.user] in $0.covers(user: user) }
         guard !webhooks.isEmpty || !StoredField.events.values(in: accept.headerFields).isEmpty else { return nil }
-        return AcceptedMessage(
-            accept, start: webhooks.contains(where: \.format.echoesHeaders) ? try file.start(of: frame) : [])
+        let echoed = webhooks.map(\.format.echoedHeaders).max() ?? EchoedHeaders.none
+        return AcceptedMessage(accept, start: echoed == .none ? [] : try file.start(of: frame), echoing: echoed)
     }
 }
 

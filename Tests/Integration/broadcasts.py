@@ -77,7 +77,7 @@ def messages():
         rows = [f"{ANN},<Ann>,TRUE", f'{BOB},"Bob\nBcc: x@example.org",false', f"{GONE},,"]
         rows += [f"{name}@example.net,{name}," for name in ("left", "blocked", "removed", "erased")]
         load(service, "email,First Name,vip\n" + "\n".join(rows))
-        html = '<p>{{first_name}}{{#if vip}}!{{/if}} <a href="https://example.com/a">A</a></p>' + " " * 300_000
+        html = '<p>{{first_name}}{{#if vip}}!{{/if}} <a href="https://example.com/?a">A</a></p>' + " " * 300_000
         save(service.node, "issue", "--subject", "For {{first_name}}", html=html)
         service.run("unsubscribes", "add", "left@example.net", "--user", "shop", "--list", "*")
         service.run("suppressions", "add", "blocked@example.net")
@@ -116,7 +116,7 @@ def messages():
         report = service.json("broadcast", "report", identifier)
         equal([report["total"][key] for key in ("accepted", "delivered", "bounced")], [3, 2, 1], "the report")
         equal(
-            (report["total"]["rates"]["open"], report["links"][0]["url"]), (0.5, "https://example.com/a"), "engagement"
+            (report["total"]["rates"]["open"], report["links"][0]["url"]), (0.5, "https://example.com/?a"), "engagement"
         )
         # The sender is that of the last broadcast, and the hard bounce has suppressed its address.
         second = service.json("broadcast", "send", "--list", "news", "--template", "issue", "--yes", "--wait")

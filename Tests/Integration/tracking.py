@@ -13,9 +13,9 @@ from urllib.parse import urlencode, urlsplit
 
 import dkim
 import html5lib
-from event_support import ANN, BOB, BROWSER, GONE, HTML, Service, links
+from event_support import ANN, BOB, BROWSER, GONE, HTML, Service, links, request
 from history_storage import complain
-from support import BATON, Stage, check, command, connect, equal, main, submit, until, write_file
+from support import BATON, Stage, check, command, connect, equal, free_port, main, submit, until, write_file
 
 SENDER = "shop@example.com"
 NEWSLETTER = """<!DOCTYPE html><html><head><title><a href="https://title.example/"></title>
@@ -364,7 +364,10 @@ def smtp_options():
 def reports():
     """reports count total and unique visits, flag machines, limit repeats, and warn of a complaint rate"""
     with Stage() as stage:
-        service = Service(stage, feedback=True, tracking={"opens": ["shop"], "clicks": ["shop"]}).start()
+        port, token = free_port(), "the-token-of-a-user-who-only-reads"
+        users = [{"name": "reader", "role": "read", "tokenFile": write_file(stage, "token", token)}]
+        tracking, admin = {"opens": ["shop"], "clicks": ["shop"]}, {"listen": f"127.0.0.1:{port}", "users": users}
+        service = Service(stage, feedback=True, tracking=tracking, admin=admin).start()
         readers = [f"reader{number}@gmail.com" for number in range(4)]
         sent = service.send("news", [*readers, GONE], tags=["=spring"], list="news")
         paths = [links(service.copies("news", 4)[reader]) for reader in readers]
@@ -383,11 +386,14 @@ def reports():
         found = report["rows"][0]["engagement"]
         equal([report["rows"][0]["key"], found["opened"], found["opens"], found["openedByMachine"], found["clicks"]],
               ["google", 2, 21, 1, 1], "the counts")
-        equal(report["links"], [{"url": "https://example.com/offer", "clicked": 1, "clicks": 1}], "the top links")
+        equal(report["links"], [{"url": "https://example.com/offer?a=1&b=2", "clicked": 1, "clicks": 1}], "top links")
         check("50 %" in service.run("report", "--rates"), "the text has no open rate")
         check("'=spring" in service.run("report", "--rates", "--by", "tag", "--csv"), "a tag is a formula")
         check("opened, clicked, unsubscribed" in service.run("find", "--to", readers[0]), "find shows no visits")
         check("clicked https://example.com/offer" in service.run("trace", sent["id"]), "trace shows no click")
+        for path in ("report", f"trace/{sent['id']}"):
+            body = request(port, "GET", f"/api/v1/{path}", headers={"Authorization": f"Bearer {token}"}).body
+            check(b'https://example.com"' in body and b"offer" not in body, f"the role read sees {body}")
         for reader in readers[:3]:
             until(lambda reader=reader: complain(service.feedback[0], sent["messageId"], reader), "a complaint")
         problem = until(lambda: service.node.problems().get("complaint-rate"), "status warns", 620)

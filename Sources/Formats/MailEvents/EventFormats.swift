@@ -8,7 +8,9 @@ extension MailEvent {
     private var link: JSON { kind == .clicked ? .text(detail) : .absent }
     private var isUnattended: Bool { machine == "apple" || machine == "scanner" }
     /// The enhanced status code of a failure. Without one, "other undefined status" of the reply's class (RFC 3463 §3.1).
-    private var status: String { !enhanced.isEmpty ? enhanced : code / 100 == 4 || kind == .deferred ? "4.0.0" : "5.0.0" }
+    private var status: String {
+        !enhanced.isEmpty ? enhanced : code / 100 == 4 || kind == .deferred ? "4.0.0" : "5.0.0"
+    }
     private var timestamp: JSON { .text(time.rfc3339) }
 
     package var standard: JSON {
@@ -214,7 +216,8 @@ extension MailEvent {
         let data = JSON.object([
             "email_id": .text(message.request.ulid.uuid), "created_at": .text(message.id.ulid.time.rfc3339),
             "from": .text(message.header("From") ?? message.sender), "to": .texts([recipient]),
-            "subject": .text(message.header("Subject") ?? ""), "headers": list(of: message.headers.filter { EchoedHeaders.someNames.contains($0.name.lowercased()) }),
+            "subject": .text(message.header("Subject") ?? ""),
+            "headers": list(of: message.headers.filter { EchoedHeaders.someNames.contains($0.name.lowercased()) }),
             "tags": .pairs(namedTags),
         ])
         return .object(["type": .text("email." + name), "created_at": timestamp, "data": data.merging(own)])
@@ -254,7 +257,8 @@ extension MailEvent {
         }
         let mail = JSON.object([
             "messageId": .text(message.request.description), "timestamp": .text(message.id.ulid.time.rfc3339),
-            "source": .text(message.sender), "destination": .texts([recipient]), "headers": list(of: message.headers), "commonHeaders": commonHeaders,
+            "source": .text(message.sender), "destination": .texts([recipient]), "headers": list(of: message.headers),
+            "commonHeaders": commonHeaders,
             "tags": .pairs(namedTags) { .texts([$0]) },
         ])
         let key = type.prefix(1).lowercased() + type.dropFirst()

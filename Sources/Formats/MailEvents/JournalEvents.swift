@@ -40,7 +40,9 @@ package struct AcceptedMessage: Sendable {
     private static func headers(in start: [UInt8], _ echoed: EchoedHeaders) -> [MessageFacts.Pair] {
         var room = echoed == .all ? EchoedHeaders.maximumBytes : 0
         return HeaderSection(ofStuffed: start, limit: start.count).fields.compactMap { name, value in
-            guard !EchoedHeaders.someNames.contains(name.lowercased()) else { return .init(name, DecodedText.decoded(value)) }
+            guard !EchoedHeaders.someNames.contains(name.lowercased()) else {
+                return .init(name, DecodedText.decoded(value))
+            }
             let size = name.utf8.count + value.utf8.count
             // Baton adds these two itself.
             guard size <= room, !["received", "dkim-signature"].contains(name.lowercased()) else { return nil }

@@ -83,6 +83,10 @@ package struct AdminAPI: HTTPService {
         }
     }
 
+    func mayOperate(_ request: HTTPRequest) -> Bool {
+        if case .user(_, let role)? = try? authenticate(request) { role >= .operate } else { false }
+    }
+
     func currentUser(_ request: HTTPRequest) throws(BadRequest) -> UserAnswer {
         guard case .user(let name, let role) = try authenticate(request) else {
             throw BadRequest("a peer is not a user", status: 404)

@@ -76,7 +76,9 @@ struct MessageCopy: Sendable {
         (self.entry, self.request) = (entry, request)
         var envelope = Envelope(reversePath: request.sender, recipients: recipients, body: .eightBit)
         if let options { envelope.options = options }
-        if let time = request.sendAt, time > order.time || Clock.agreedWall() == nil { envelope.options.hold = .until(time) }
+        if let time = request.sendAt, time > order.time || Clock.agreedWall() == nil {
+            envelope.options.hold = .until(time)
+        }
         if let delay = request.delay { envelope.options.hold = .interval(UInt32(clamping: Int(delay.inSeconds))) }
         if request.requiresTLS { envelope.options.tls = .required }
         envelope.options.priority = order.key.priority(requested: request.priority ?? envelope.options.priority)

@@ -162,7 +162,9 @@ struct ScheduleTests {
         #expect(probe.wanted == ["up"])
     }
 
-    @Test("mail that a clock four days ahead has scheduled is not delayed by that error", arguments: EnvelopeOptionsTests.holds)
+    @Test(
+        "mail that a clock four days ahead has scheduled is not delayed by that error",
+        arguments: EnvelopeOptionsTests.holds)
     func scheduledAhead(hold: EnvelopeOptions.Hold) throws {
         let probe = try NodeProbe("up").started().restarted(clockError: .days(4))
         _ = probe.submit { $0.envelope.options.hold = hold }

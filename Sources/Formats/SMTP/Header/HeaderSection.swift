@@ -23,7 +23,9 @@ package struct HeaderSection: Hashable, Sendable {
 
     /// All fields in their order, with unfolded, trimmed values.
     package var fields: [(name: String, value: String)] {
-        var (reader, all) = (HeaderReader(bytes, in: bytes.indices, lineEndings: .crlf), [(name: String, value: String)]())
+        var (reader, all) = (
+            HeaderReader(bytes, in: bytes.indices, lineEndings: .crlf), [(name: String, value: String)]()
+        )
         while let field = reader.next(), field.isValid { all.append((unfolded(field.name), unfolded(field.value))) }
         return all
     }

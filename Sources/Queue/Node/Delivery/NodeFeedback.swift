@@ -58,7 +58,8 @@ extension Node {
                 // If the message is unknown, no earlier delivery to the address can be proved.
                 let submitted = event.message?.ulid.time ?? WallTime(milliseconds: 0)
                 confirmUnknownUser(
-                    event.recipient, reply, provider, upstream: event.upstream, user: event.user, submitted: submitted, isConfirmed: isConfirmed,
+                    event.recipient, reply, provider, upstream: event.upstream, user: event.user, submitted: submitted,
+                    isConfirmed: isConfirmed,
                     now, &effects)
             }
             // Throttling counts against the upstream too: although the upstream retries by itself, the mail is delayed.

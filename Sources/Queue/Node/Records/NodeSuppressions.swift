@@ -47,7 +47,8 @@ extension Node {
     /// One bounce suffices if its code says that the mailbox does not exist (RFC 3463: X.1.1, X.1.3, X.1.6, X.1.10,
     /// X.2.1), or if the upstream confirms that. Otherwise this node must see a second one, because a reply's text alone can be misleading.
     mutating func hardBounced(
-        _ address: Address, _ reply: Reply, upstream: String, user: String = "", isConfirmed: Bool = false, expiry: Duration? = nil, _ now: Now,
+        _ address: Address, _ reply: Reply, upstream: String, user: String = "", isConfirmed: Bool = false,
+        expiry: Duration? = nil, _ now: Now,
         _ effects: inout [NodeEffect]
     ) {
         guard configuration.suppressions.hardBounces, reply.code >= 500 else { return }

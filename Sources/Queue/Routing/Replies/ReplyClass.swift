@@ -89,5 +89,7 @@ package struct Classification: Hashable, Sendable {
 
     /// Whether the reply is consistent with an address that does not exist. A block of the upstream, the sender or the message is
     /// not, and neither is a full mailbox or a recipient's own block, even if a provider calls that bounce hard.
-    package var allowsHardBounce: Bool { replyClass == .badRecipient || replyClass == .badDomain || against == .nothing }
+    package var allowsHardBounce: Bool {
+        replyClass == .badRecipient || replyClass == .badDomain || against == .nothing
+    }
 }

@@ -66,7 +66,8 @@ extension AdminAPI {
     }
 
     func report(_ request: HTTPRequest) async throws(ServiceError) -> ReportAnswer {
-        let query = try await reportQuery(request)
+        var query = try await reportQuery(request)
+        query.showsWholeLinks = mayOperate(request)
         if isPeer { return try await history(request).totals(query) }
         return try await history(request).report(query, compares: request.value("compare") != nil)
     }

@@ -43,7 +43,7 @@ extension AdminAPI {
         all.message = message
         all.silent = silent
         if isPeer { return all }
-        await addVisits(to: &all)
+        await addVisits(to: &all, showsWholeLinks: mayOperate(request))
         return all
     }
 
@@ -66,7 +66,7 @@ extension AdminAPI {
         return (id, message)
     }
 
-    private func addVisits(to trace: inout TraceAnswer) async {
+    private func addVisits(to trace: inout TraceAnswer, showsWholeLinks: Bool) async {
         for (address, visits) in zip(
             trace.recipients, await HistoryService(services).visits(of: trace.recipients.map { (trace.id, $0) }))
         {
@@ -74,7 +74,8 @@ extension AdminAPI {
                 let note =
                     visit.machine.isEmpty
                     ? "" : " (likely \(visit.machine == "scanner" ? "a scanner" : "a privacy proxy"))"
-                let text = "\(address): \(visit.kind)\(visit.detail.isEmpty ? "" : " " + visit.detail)\(note)"
+                let detail = showsWholeLinks ? visit.detail : visit.publicDetail
+                let text = "\(address): \(visit.kind)\(detail.isEmpty ? "" : " " + detail)\(note)"
                 return TraceAnswer.Event(time: visit.time.rfc3339, node: "", text: text, mark: nil, recipient: address)
             }
         }

@@ -141,8 +141,10 @@ package final class EventIndex: @unchecked Sendable {
                 WHERE message = ? AND recipient = ?
                 """, [.integer(event.time.milliseconds)] + texts.map(Database.Value.text) + row)
         case .opened, .clicked, .unsubscribed, .resubscribed:
-            // Strip a link's query string, because it often differs for each recipient.
-            let detail = event.kind == .clicked ? String(event.detail.prefix { $0 != "?" && $0 != "#" }) : event.detail
+            // Erasure does not look at this index, so it keeps no query that may contain an address.
+            let keepsQuery = !event.detail.contains(bytes: "@") && !event.detail.contains(bytes: "%40")
+            let link = event.detail.prefix { $0 != "#" && (keepsQuery || $0 != "?") }
+            let detail = event.kind == .clicked ? String(link) : event.detail
             try database.run(
                 "INSERT OR IGNORE INTO visits VALUES (?, ?, ?, ?, ?, ?, ?)",
                 row + [

@@ -24,7 +24,7 @@ extension Engagement {
 
 package struct EventReport: Sendable {
     package struct Link: Codable, Hashable, Sendable {
-        /// The link's URL without its query string.
+        /// The link's URL without its fragment, or only its origin (`ReportQuery.showsWholeLinks`).
         package var url: String
         package var clicked: Int
         package var clicks: Int
@@ -44,10 +44,21 @@ package struct Visit: Sendable {
     package var time: WallTime
     package var detail: String
     package var machine: String
+
+    /// `detail` without the path and the query of a link.
+    package var publicDetail: String {
+        guard kind == "clicked", let (scheme, rest) = detail.split(atFirst: ":") else { return detail }
+        return "\(scheme)://\(rest.dropFirst(2).prefix { $0 != "/" && $0 != "?" })"
+    }
 }
 
 extension EventIndex {
     private static let topLinks = 20
+    /// A link of a broadcast, or else its origin: the path or query of other mail can be a secret, as in `/reset/TOKEN`.
+    private static let publicLink = """
+        CASE WHEN instr(r.tags, '"broadcast-') THEN detail ELSE substr(detail, 1, instr(detail, '://') + 1
+            + instr(substr(replace(detail, '?', '/') || '/', instr(detail, '://') + 3), '/')) END
+        """
 
     /// Builds a report from the local index alone, since every node has all events.
     package func report(_ query: ReportQuery) async throws(DatabaseError) -> EventReport {
@@ -81,7 +92,7 @@ extension EventIndex {
             }
             try database.run(
                 """
-                SELECT detail, count(DISTINCT hex(r.message) || r.recipient), count(*)
+                SELECT \(query.showsWholeLinks ? "detail" : EventIndex.publicLink), count(DISTINCT hex(r.message) || r.recipient), count(*)
                 FROM visits v CROSS JOIN recipients r ON r.message = v.message AND r.recipient = v.recipient
                 WHERE kind = 'clicked' AND detail <> '' AND \(condition)
                 GROUP BY 1 ORDER BY 2 DESC, 3 DESC, 1 LIMIT \(EventIndex.topLinks)

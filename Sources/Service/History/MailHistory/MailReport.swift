@@ -40,6 +40,8 @@ package struct ReportQuery: Hashable, Sendable {
     package var upstream: String?
     package var user: String?
     package var tag: String?
+    /// Whether the paths and queries of all links are shown, and not only those of broadcasts.
+    package var showsWholeLinks = false
     /// Whether intervals without mail get a row, too.
     package var fillsGaps = false
     /// The nodes that are queried. Each journal is counted only by its first replica that is among them.

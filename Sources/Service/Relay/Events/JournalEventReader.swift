@@ -148,7 +148,9 @@ extension MailEvent.Cause {
     init(bounce text: String, code: Int?, enhanced: String, isCalledHard: Bool = false) {
         let found = ReplyClassifier.standard.classify(
             code: code, enhanced: enhanced, text: text, provider: nil, stage: nil)
-        let isHard = found.replyClass == .badRecipient || found.replyClass == .badDomain || isCalledHard && found.allowsHardBounce
+        let isHard =
+            found.replyClass == .badRecipient || found.replyClass == .badDomain
+            || isCalledHard && found.allowsHardBounce
         self = isHard ? .hard : .soft
     }
 }

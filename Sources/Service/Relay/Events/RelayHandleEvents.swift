@@ -64,6 +64,8 @@ extension MailEvent {
         (upstream, code, enhanced, reply) = (
             record.upstream, record.code ?? 0, record.enhanced?.description ?? "", text
         )
-        if kind == .bounced { cause = Cause(bounce: text, code: record.code, enhanced: enhanced, isCalledHard: record.isHardBounce) }
+        if kind == .bounced {
+            cause = Cause(bounce: text, code: record.code, enhanced: enhanced, isCalledHard: record.isHardBounce)
+        }
     }
 }

@@ -74,6 +74,12 @@ extension Node {
         if let takeovers = egress.turnover[id]?.takeovers {
             // A rolling restart during an outage causes a few takeovers, which should not delay the handover further.
             tenure = Node.fruitlessTenure * (1 << min(max(takeovers - 3, 0), 4))
+            // Each takeover restarts the wait for late outcomes, so a journal that kept moving would never retry uncertain mail.
+            if takeovers > 7, now.instant - wonAt >= tenure,
+                unfinished(in: id).contains(where: { queue[$0].isUncertain })
+            {
+                tenure = Node.lateOutcomeTimeout + .minutes(1)
+            }
         }
         return now.instant - wonAt >= tenure
     }

@@ -186,6 +186,8 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
         }
     }
 
+    func catchUpRecords() async {}
+
     func giveUp(_ disks: [ReplicaID]) async -> RecordOutcome {
         state.withLock {
             $0.givenUp += disks

@@ -143,5 +143,18 @@ def released_cursor():
         equal(len(reader.events), 4, "events, with any repeats")
 
 
+def returning_node():
+    """A node that was down knows the keys that were added and removed meanwhile, as soon as it is ready"""
+    with Stage() as stage:
+        service = Service(stage, 3).start()
+        node = service.nodes[2]
+        node.stop()
+        service.run("key", "add", "new", "--sender", "example.com")
+        service.run("key", "remove", "shop")
+        node.start()
+        equal(service.call("GET", "/api/v1/events", node=node).status, 401, "status for the removed key")
+        service.run("key", "remove", "new", node=node)
+
+
 if __name__ == "__main__":
-    main(concurrent_keys, replaced_hosts, concurrent_broadcasts, late_events, released_cursor)
+    main(concurrent_keys, replaced_hosts, concurrent_broadcasts, late_events, released_cursor, returning_node)

@@ -306,8 +306,11 @@ package struct ClusterRecords: Sendable {
     }
 
     /// Whether some peer has announced no write that this node lacks.
-    package var isCaughtUp: Bool {
-        seen.values.contains { $0.heads.allSatisfy { $0.node == me || current.through($0.node) >= $0.through } }
+    package var isCaughtUp: Bool { seen.values.contains(where: covers) }
+
+    /// Whether this node has every write of other nodes that the digest announces.
+    package func covers(_ digest: RecordsDigest) -> Bool {
+        digest.heads.allSatisfy { $0.node == me || current.through($0.node) >= $0.through }
     }
 
     /// Whether a majority of the known nodes, counting this one, has this version or its replacement on disk. A node

@@ -63,12 +63,12 @@ package struct RecordsDelta: Hashable, Sendable {
 // MARK: Encoding, for peer messages and the records file
 
 extension RecordsDigest {
-    func write(to writer: inout ByteWriter) {
+    package func write(to writer: inout ByteWriter) {
         writer.write(heads)
         writer.write(place: after)
     }
 
-    init(from reader: inout ByteReader) throws(MalformedBytes) {
+    package init(from reader: inout ByteReader) throws(MalformedBytes) {
         self.init(heads: try reader.readHeads(), after: try reader.readPlace())
     }
 }

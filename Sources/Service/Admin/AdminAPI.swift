@@ -62,6 +62,8 @@ package struct AdminAPI: HTTPService {
             let caller = try authenticate(request)
             var request = request
             if case .remote = scope, case .user(let name, _) = caller { request.user = name }
+            // A change is decided by the local records, such as whether the key to remove exists.
+            if request.method == "POST", !isPeer { await services.records.catchUpRecords() }
             return await AdminAPI.routes.respondWithinLimits(to: request, from: caller, in: self)
         } catch {
             return error.response

@@ -45,6 +45,12 @@ extension Node {
 
     // MARK: The exchange
 
+    package var hasCaughtUpWithRecords: Bool { shared.records.isCaughtUp }
+
+    package func recordsDigest(for peer: ReplicaID) -> RecordsDigest { shared.records.digest(for: peer) }
+
+    package func hasRecords(in digest: RecordsDigest) -> Bool { shared.records.covers(digest) }
+
     /// Once per heartbeat: expires and applies records, and sends each peer a digest of those on this disk.
     mutating func exchangeRecords(_ now: Now, _ effects: inout [NodeEffect]) {
         guard now.instant >= shared.exchange.next else { return }

@@ -127,8 +127,6 @@ extension Node {
     /// A counter that increases whenever a record of this kind changes.
     package func recordChanges(ofKind kind: String) -> UInt64 { shared.records.changes(ofKind: kind) }
 
-    package var hasCaughtUpWithRecords: Bool { shared.records.isCaughtUp }
-
     /// The reply to RCPT; nil if the recipient may be accepted.
     package mutating func blockedRecipientReply(
         for address: Address, stored: StoredSuppressions = StoredSuppressions(), at now: Now

@@ -14,7 +14,7 @@ package final class ClusterCredentials {
     private static let interval = Duration.milliseconds(250)
     /// After this time a change is in effect on every reachable node.
     package static let delay = interval * 2
-    /// How long a node with a new disk keeps its listeners closed while it waits for its peers' records.
+    /// How long a starting node keeps its listeners closed while it waits for its peers' records.
     private static let catchUpTimeout = Duration.seconds(10)
 
     private unowned let host: NodeHost
@@ -22,16 +22,16 @@ package final class ClusterCredentials {
     private let worker = WorkThread("credentials")
     private var configuration: Configuration
     private var decoded = DecodedCredentials()
-    /// Listeners stay closed until this deadline, because the node would reject valid passwords and leave mail unsigned.
+    /// Listeners stay closed until this deadline, because the node would apply outdated credentials and DKIM keys.
     private var catchUpDeadline: Instant?
     private(set) var managedKeys: [ManagedKey] = []
 
     var isCatchingUp: Bool { catchUpDeadline != nil }
 
     /// Blocks while it parses the keys, so create it before the node connects to its peers.
-    init(_ host: NodeHost, _ pipeline: Pipeline, _ configuration: Configuration, hasNewDisk: Bool) {
+    init(_ host: NodeHost, _ pipeline: Pipeline, _ configuration: Configuration) {
         (self.host, self.pipeline, self.configuration) = (host, pipeline, configuration)
-        if hasNewDisk, host.peers != nil { catchUpDeadline = Clock.instant() + ClusterCredentials.catchUpTimeout }
+        if host.peers != nil { catchUpDeadline = Clock.instant() + ClusterCredentials.catchUpTimeout }
         decoded.update(changedRecords())
         apply(Set(DecodedCredentials.kinds))
     }

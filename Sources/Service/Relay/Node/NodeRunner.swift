@@ -148,7 +148,7 @@ package final class NodeRunner: Sendable {
             host.deliveries = handle.deliveries
             host.server = handle.server
             host.credentials = ClusterCredentials(
-                host, handle.pipeline, configuration, hasNewDisk: handle.directory.previousIncarnation == 0)
+                host, handle.pipeline, configuration)
             do throws(ListenError) {
                 try host.peers?.start()
             } catch {

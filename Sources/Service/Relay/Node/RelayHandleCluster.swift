@@ -82,6 +82,8 @@ extension RelayHandle {
 
     package func isStoreCurrent() async -> Bool { await onLoop { [host] in host.store?.isCurrent ?? false } }
 
+    package func catchUpRecords() async { await onLoopAsync { await RecordsBarrier($0).wait() } }
+
     package func catchUpStore() async -> Bool { await onLoopAsync { await $0.store?.catchUp() ?? true } }
 
     /// Returns once the request is committed or refused.

@@ -1,0 +1,45 @@
+internal import Cluster
+internal import EventLoop
+internal import Node
+internal import Primitives
+
+/// Waits until this node has every cluster record that a majority has confirmed (`queue.md`, 'Cluster records'). Confined to the loop.
+final class RecordsBarrier {
+    /// The whole request, and the first byte of its response. Those of the admin API begin with a brace.
+    private static let mark: UInt8 = 4
+    private static let timeout = Duration.seconds(2)
+
+    private unowned let host: NodeHost
+    private var digests: [RecordsDigest] = []
+
+    init(_ host: NodeHost) { self.host = host }
+
+    /// Gives up after `timeout`, because an operator must be able to act while peers hang.
+    func wait() async {
+        let (host, peers, deadline) = (host, host.livePeers, Clock.instant() + RecordsBarrier.timeout)
+        for peer in peers {
+            host.loop.spawnLocal {
+                let answer = await host.questions.ask(peer, [RecordsBarrier.mark], timeout: RecordsBarrier.timeout)
+                guard let answer else { return }
+                var reader = ByteReader(Array(answer.dropFirst()))
+                // Older releases respond with an error.
+                let digest = answer.first == RecordsBarrier.mark ? try? RecordsDigest(from: &reader) : nil
+                self.digests.append(digest ?? RecordsDigest(heads: []))
+            }
+        }
+        let needed = min(host.clusterSize / 2, peers.count)
+        // The digests' records arrive by the regular exchange.
+        while digests.count(where: { digest in host.borrow { $0.hasRecords(in: digest) } }) < needed {
+            guard Clock.instant() < deadline, await host.pause(.milliseconds(2)) else { return }
+        }
+    }
+
+    /// Nil for any other request.
+    static func answer(_ request: [UInt8], from peer: ReplicaID, _ host: NodeHost) -> [UInt8]? {
+        guard request == [mark] else { return nil }
+        var writer = ByteWriter()
+        writer.write(mark)
+        host.borrow { $0.recordsDigest(for: peer) }.write(to: &writer)
+        return writer.bytes
+    }
+}

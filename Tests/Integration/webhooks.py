@@ -144,6 +144,9 @@ def feeds():
         service.send("untagged")
         service.await_events("delivered", 8)
         service.await_events("bounced")
+        # A search by time lists an event only once it has had time to reach every node.
+        everything = "/v3/example.com/events?ascending=no&event=delivered+OR+failed"
+        until(lambda: len(json.loads(service.call("GET", everything).body)["items"]) == 9, "searches list the events")
         query = {"event": "delivered OR opened OR failed", "tags": "bulk-email AND NOT (a OR b)",
                  "begin": time.time() - 600.5, "end": time.time(), "ascending": "yes", "limit": 3}
         path, items = f"/v3/example.com/events?{urlencode(query)}", []

@@ -47,7 +47,7 @@ package struct FeedCursor: Hashable, Sendable, CustomStringConvertible {
     package init(batch: String, count: Int) { (self.batch, self.count) = (batch, count) }
 
     package init?(_ text: String) {
-        let parts = text.split(separator: "_", maxSplits: FeedCursor.maximumPositions)
+        let parts = text.split(separator: "_", maxSplits: FeedCursor.maximumPositions, omittingEmptySubsequences: false)
         guard let (batch, digits) = parts.first.flatMap({ String($0).split(atLast: "-") }), let count = UInt16(digits),
             (15...64).contains(batch.utf8.count), batch.utf8.allSatisfy("0123456789abcdef".utf8.contains)
         else { return nil }

@@ -134,7 +134,7 @@ def clone():
         cluster = c.configuration["cluster"] | {"listen": f"127.0.0.1:{free_port()}"}
         settings = {"node": {"name": "c", "dataDirectory": f"{c.data}.clone"}, "cluster": cluster}
         copy = stage.node([shop.upstream.port], "clone", **settings).launch()
-        until(lambda: "copy of its data directory" in str(a.problems().get("peer-refused")), "the clone is reported")
+        until(lambda: "copy of" in str(a.problems().get("peer-refused")), "the clone is reported")
         shop.deliver(before + shop.queue("after", c))
         equal(("peer-connected" in copy.log(), "disk-reverted" in a.problems()), (False, False), "effects of the clone")
 

@@ -195,9 +195,10 @@ extension Simulation {
         simulation.start(2)
         simulation.run(for: .seconds(5))
         for node in 0..<2 {
-            simulation.drain(node)
+            simulation.kill(node)
             simulation.run(for: .seconds(1))
         }
+        simulation.start(0)
         simulation.run(for: .seconds(10))
         simulation.settle()
         return simulation

@@ -18,7 +18,7 @@ from machines import DAY, Clock
 from releases import released_program, start_released
 from stage import send
 from store import finalize
-from support import BATON, Skipped, Stage, check, command, equal, main, submit, until
+from support import BATON, Skipped, Stage, Upstream, check, command, equal, main, submit, until
 
 SLOW = bool(os.environ.get("BATON_SLOW_TESTS"))
 PYTHON = "/opt/baton-tests/frameworks/bin/python"

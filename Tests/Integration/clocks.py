@@ -101,7 +101,7 @@ def scheduled_without_agreement():
         for node in service.nodes:
             node.kill()
         clocks = [Clock(node) for node in service.nodes]
-        for years, clock in zip((0, 2, -2), clocks):
+        for years, clock in zip((0, 2, -2), clocks, strict=True):
             clock.set(years * 365 * DAY)
             clock.launch()
         await_safe(service.node)

@@ -17,11 +17,13 @@ struct StaleNodeTests {
     @Test(
         "seeds that once failed",
         arguments: [
-            ("two reverted disks revive a retired journal", 104), ("a reverted disk forgets a lease renewal", 108),
-            ("a revert brings back an empty copy that no claim can end", 284),
-        ] as [(String, UInt64)])
-    func regressions(_: String, seed: UInt64) {
-        var plan = Plan(seed: seed, nodes: 3)
+            ("two reverted disks revive a retired journal", 104, 3),
+            ("a reverted disk forgets a lease renewal", 108, 3),
+            ("a revert brings back an empty copy that no claim can end", 284, 3),
+            ("an acknowledgement from before a revert commits a frame", 559, 5),
+        ] as [(String, UInt64, Int)])
+    func regressions(_: String, seed: UInt64, nodes: Int) {
+        var plan = Plan(seed: seed, nodes: nodes)
         plan.useStaleNodes()
         let simulation = Simulation(plan)
         simulation.run()

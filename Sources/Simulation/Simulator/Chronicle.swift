@@ -266,7 +266,8 @@ extension Simulation {
         let count = min(file.frames.count, chronicle.committed.count)
         while agreed < count, file.frames[agreed] == chronicle.committed[agreed] { agreed += 1 }
         if agreed != file.agreed { disk.files[id]?.agreed = agreed }
-        if disk.reverts > 0, agreed == chronicle.committed.count { disk.revertedJournals.remove(id) }
+        // Until a witness is heard, an acknowledgement from before the revert may still commit a frame that this copy lacks.
+        if disk.reverts > 0, !awaitsWitness, agreed == chronicle.committed.count { disk.revertedJournals.remove(id) }
         return disk.files[id]
     }
 

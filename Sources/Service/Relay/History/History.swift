@@ -129,7 +129,7 @@ package final class History: Sendable {
     private func dropOldest() throws {
         var left = limits.size.bytes
         let oldest =
-            (Clock.agreedWall(grace: min(limits.age, WallTime.gracePeriod)) ?? .epoch) + (Duration.zero - limits.age)
+            (ClockWatch.timeForDeletion(retention: limits.age) ?? .epoch) + (Duration.zero - limits.age)
         for name in try files().sorted(by: >) {
             let path = directory.historyPath + "/" + name
             var status = stat()

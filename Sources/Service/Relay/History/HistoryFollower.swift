@@ -115,7 +115,7 @@ package final class HistoryFollower: Sendable {
     /// The first day within the retention period.
     var firstDay: Int {
         let retention = currentLimits.retention ?? .zero
-        guard let now = Clock.agreedWall(grace: min(retention, WallTime.gracePeriod)) else { return 0 }
+        guard let now = ClockWatch.timeForDeletion(retention: retention) else { return 0 }
         return MailHistory.day(of: now + (Duration.zero - retention))
     }
 

@@ -67,8 +67,7 @@ final class HistoryUpkeep: Sendable {
     func run(_ limits: MailHistory.Limits, _ writer: HistoryWriter?, health: DatabaseHealth) {
         let (now, pressure) = (Clock.instant(), pressure)
         // Without an agreed time, only a lack of disk space justifies deleting.
-        let grace = min(limits.retention ?? .zero, WallTime.gracePeriod)
-        let mayDelete = Clock.agreedWall(grace: grace) != nil || pressure > .none
+        let mayDelete = ClockWatch.timeForDeletion(retention: limits.retention ?? .zero) != nil || pressure > .none
         let (isBoundDue, isTidyDue) = schedule.withLock { schedule in
             let isDue = mayDelete && now >= schedule.boundAt || pressure > schedule.pressure
             if isDue { (schedule.boundAt, schedule.pressure) = (now + HistoryUpkeep.interval, pressure) }

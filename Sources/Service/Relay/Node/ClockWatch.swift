@@ -2,13 +2,21 @@ internal import Cluster
 internal import EventLoop
 internal import Node
 internal import Primitives
+internal import Synchronization
 
 /// Compares the system's wall clock with the peers', and makes `Clock` follow the majority. Confined to the loop.
 final class ClockWatch {
+    private static let hasStepped = Atomic(false)
+
+    /// The time by which records older than `retention` may be deleted. Nil without agreement, and for a while after a step.
+    static func timeForDeletion(retention: Duration) -> WallTime? {
+        Clock.agreedWall(grace: hasStepped.load(ordering: .acquiring) ? min(retention, WallTime.gracePeriod) : .zero)
+    }
+
     private unowned let host: NodeHost
     /// The system clock's `Now.origin` at the last review.
     private var lastOrigin = Clock.systemNow().origin
-    private var isAgreed = false
+    private var agreedOrigin: WallTime?
 
     init(_ host: NodeHost) { self.host = host }
 
@@ -35,9 +43,9 @@ final class ClockWatch {
         guard let origin = MajorityTime.choose(own: own, peers: host.peers?.clockOrigins ?? [], nodes: size) else {
             return
         }
+        let before = exchange(&agreedOrigin, with: origin)
+        if before?.agrees(with: origin) == false { ClockWatch.hasStepped.store(true, ordering: .releasing) }
         Clock.adopt(origin: origin)
-        guard !isAgreed else { return }
-        isAgreed = true
-        host.feed(.timeAgreed(true))
+        if before == nil { host.feed(.timeAgreed(true)) }
     }
 }

@@ -21,6 +21,7 @@ struct StaleNodeTests {
             ("a reverted disk forgets a lease renewal", 108, 3),
             ("a revert brings back an empty copy that no claim can end", 284, 3),
             ("an acknowledgement from before a revert commits a frame", 559, 5),
+            ("a reverted node restarts before it has stored its witness's mark", 2300, 3),
         ] as [(String, UInt64, Int)])
     func regressions(_: String, seed: UInt64, nodes: Int) {
         var plan = Plan(seed: seed, nodes: nodes)

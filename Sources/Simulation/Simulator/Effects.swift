@@ -70,7 +70,11 @@ extension Simulation {
             chronicles[journal]?.isSetAside = true
         case .compact(let journal, let checkpoint, _): checkCompaction(of: journal, checkpoint: checkpoint, machine)
         case .rescue(let journal):
-            // Every simulated revert has a witness in time, so no copy that is still needed may be set aside.
+            // With a witness in time, no copy that is still needed may be set aside. Otherwise only the mail is checked.
+            if isWitnessLate {
+                chronicles[journal]?.isDamaged = true
+                return
+            }
             guard let chronicle = chronicles[journal], !chronicle.isRetired, !chronicle.committed.isEmpty else {
                 return
             }

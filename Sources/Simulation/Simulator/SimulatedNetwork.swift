@@ -203,10 +203,12 @@ extension Simulation {
         }
     }
 
-    /// Invariant 9: a disk that was never a replica of a journal grants no claim for it.
+    /// Invariant 9: a disk that never had a copy of a journal grants no claim for it.
     private func checkGrants(_ answers: ClaimAnswers, _ machine: Machine) {
         for case .granted(let offer) in answers.items {
             if let chronicle = chronicles[offer.journal], !chronicle.everyReplica.contains(machine.replica) {
+                // A node that was joining can have the longest copy, and the claimant then needs its grant (`betterWitness`).
+                if offer.end > 0 { continue }
                 fail("I9: \(machine.name) grants \(offer.journal.short), whose replica it is not")
             }
         }

@@ -45,7 +45,7 @@ package final class Simulation {
     /// Whether any machine's wall clock has stepped.
     var hasStepped = false
     /// The disk that was last reverted, and the mark that it must learn to have lost.
-    var lastRevert: (disk: SimulatedDisk, lost: ProgressMark)?
+    var lastRevert: (machine: Machine, process: Int, disk: SimulatedDisk, lost: ProgressMark)?
     /// For scenarios: how long an upstream takes to answer a dot.
     var dotDelay: Duration?
     var nextTicket: UInt64 = 0

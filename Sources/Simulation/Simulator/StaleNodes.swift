@@ -18,6 +18,9 @@ extension Simulation {
     /// The guarantee needs a witness that responds in time, so no new fault begins until the node has heard one.
     var awaitsWitness: Bool { lastRevert.map { $0.disk.progress.lost < $0.lost } ?? false }
 
+    /// A drain has restarted the reverted node before its slow disk stored what the witness said.
+    var isWitnessLate: Bool { awaitsWitness && lastRevert.map { $0.machine.process > $0.process } == true }
+
     private func revertIfWitnessed(_ machine: Machine, to snapshot: SimulatedDisk) {
         let witnesses = live.filter { $0 !== machine && !$0.isDraining && !$0.isWaitingForClients }
         guard !isHealed, !awaitsWitness, mayBreak(machine.replica), snapshot.reverts == machine.disk.reverts,
@@ -27,7 +30,7 @@ extension Simulation {
         else { return }
         network.heal()
         revert(machine, to: snapshot)
-        lastRevert = (snapshot, seen)
+        lastRevert = (machine, machine.process + 1, snapshot, seen)
         for other in machines where other !== machine { resume(other) }
         boot(machine)
     }

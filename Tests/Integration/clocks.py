@@ -4,6 +4,7 @@
 import time
 from datetime import UTC, datetime
 
+from broadcasts import prepare, start
 from event_support import ANN, BUSY, Service
 from machines import DAY, Clock, await_safe
 from support import Stage, check, equal, main, submit, until
@@ -51,10 +52,12 @@ def no_future_ids():
 
 
 def no_agreement():
-    """Without an agreed time mail flows, but scheduled mail waits until a majority agrees"""
+    """Without an agreed time mail flows, but scheduled mail and broadcasts wait until a majority agrees"""
     with Stage() as stage:
         service = Service(stage, 3).start()
         a, b, c = service.nodes
+        prepare(service, 1)
+        start(service, "--at", datetime.fromtimestamp(time.time() + 3600, UTC).isoformat(timespec="seconds"))
         submit(a, b"Subject: scheduled\r\n\r\nHello\r\n", options=["HOLDFOR=3600"])
         await_safe(a)
         for node in service.nodes:
@@ -73,6 +76,7 @@ def no_agreement():
         equal([mail.parsed()["Subject"] for mail in service.upstream.mail], ["hello"] * 2, "subjects")
         clocks[1].set(DAY)
         equal(list(service.copies("scheduled")), [ANN], "recipients of the scheduled mail")
+        until(lambda: len(service.upstream.mail) == 4, "the broadcast arrives", 60)
 
 
 def brief_step():

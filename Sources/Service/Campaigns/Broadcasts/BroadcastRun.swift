@@ -1,3 +1,4 @@
+internal import EventLoop
 internal import Journal
 internal import MailAPI
 internal import Node
@@ -62,7 +63,8 @@ struct BroadcastRun {
             hasChanged = await cancelMessages(of: broadcast)
         } else if isExpanded {
             (progress.waitingFor, progress.isBlocked) = (nil, false)
-        } else if !broadcast.isPaused, broadcast.state != .scheduled, now >= retryAt ?? now {
+        } else if !broadcast.isPaused, broadcast.state != .scheduled, !broadcast.awaitsAgreedTime, now >= retryAt ?? now
+        {
             hasChanged = await expand(broadcast, status, &progress, at: now)
         }
         let interval = progress == broadcast.progress ? Broadcast.heartbeat : BroadcastRun.progressInterval
@@ -212,4 +214,11 @@ struct BroadcastRun {
 extension String {
     /// Replaces the address in a failure reason, because erasure does not search the stored progress.
     fileprivate func omitting(_ address: String) -> String { replacing(bytes: address, with: "the recipient") }
+}
+
+extension Broadcast {
+    /// A scheduled broadcast does not start by a clock that no majority has confirmed (`protocol.md`, 'Time').
+    fileprivate var awaitsAgreedTime: Bool {
+        definition.sendAt != nil && progress.cursor.position == 0 && Clock.agreedWall() == nil
+    }
 }

@@ -58,7 +58,9 @@ extension Peers {
         switch refusal {
         case .otherCluster: sameName
         case .rolledBack, .forgotten: newDisk
-        case .ourselves, .olderProcess, .clone: "stop the refused process, and give it an empty data directory"
+        // The original and its copy refuse each other, so neither can be named as the one to stop.
+        case .ourselves, .olderProcess: "stop the process that uses the copied data directory"
+        case .clone: "stop the refused process, and give it an empty data directory"
         case .noSharedProtocol: "install the same version on both nodes"
         case .nameTaken: "give one of them a unique node.name"
         case .notHere, .otherVersion: ""

@@ -50,13 +50,16 @@ def paused(*nodes):
             node.process.send_signal(signal.SIGCONT)
 
 
-def take_snapshot(node):
+def take_snapshot(node, is_cluster_whole=True):
     """Copies the data directory of a running node."""
     shutil.rmtree(f"{node.data}.snapshot", ignore_errors=True)
     with paused(node):
         subprocess.run(["cp", "-a", "--sparse=always", node.data, f"{node.data}.snapshot"], check=True)
     # The pause may have cost the node its leases.
-    await_safe(node)
+    if is_cluster_whole:
+        await_safe(node)
+    else:
+        node.await_ready()
 
 
 def revert(node):

@@ -32,6 +32,15 @@ class Shop(Service):
                 self.await_change(Path(one.data, "progress"))
         return recipients
 
+    def queue_around_snapshot(self):
+        """Queues mail on c before its snapshot, and more after it while b is down. Returns both lists of recipients."""
+        _, b, c = self.nodes
+        early = self.queue("early", c)
+        # If b outlived the snapshot, it could witness the revert itself.
+        b.kill()
+        take_snapshot(c, is_cluster_whole=False)
+        return early, self.queue("late", c)
+
     @staticmethod
     def await_change(path):
         before = path.read_bytes()
@@ -49,10 +58,7 @@ def stale_majority():
     with Stage() as stage:
         shop = Shop(stage)
         a, b, c = shop.nodes
-        early = shop.queue("early", c)
-        take_snapshot(c)
-        b.kill()
-        late = shop.queue("late", c)
+        early, late = shop.queue_around_snapshot()
         revert(c)
         for node in (b.launch(), c.launch()):
             node.await_ready()
@@ -102,10 +108,7 @@ def late_witness():
     with Stage() as stage:
         shop = Shop(stage)
         a, b, c = shop.nodes
-        early = shop.queue("early", c)
-        take_snapshot(c)
-        b.kill()
-        late = shop.queue("late", c)
+        early, late = shop.queue_around_snapshot()
         a.kill()
         revert(c)
         for node in (b.launch(), c.launch()):

@@ -44,7 +44,7 @@ extension ClusterNode {
     /// Records the wall time of the effect `reverted`, which the core cannot read.
     package mutating func dateRevert(_ time: WallTime) { reverts?.progress.revertedAt = time }
 
-    /// Whether this disk may once have had a copy of the journal, although it has no record of one.
+    /// Whether the journal is older than this disk's last revert, which may therefore have deleted the local copy.
     func mayHaveLost(_ journal: JournalID) -> Bool {
         guard let time = reverts?.progress.revertedAt, !settings.has(.revertedJournalUnknown) else { return false }
         return journal.ulid.time < time || journal.ulid.time.agrees(with: time)
@@ -73,7 +73,7 @@ extension ClusterNode {
         if now - last > settings.lease { beginWait(at: now) }
     }
 
-    /// Whether the message could truncate or delete this node's copy, which must not happen before its peers have reported.
+    /// Whether the peer message could truncate or delete a local copy. That must wait until the disks are checked for reverts.
     func mayDestroyCopy(_ message: Message) -> Bool {
         switch message {
         case .append(let append):

@@ -60,7 +60,7 @@ package enum Mutation: String, Hashable, Sendable, CaseIterable {
     case halfWithoutRemoved = "half-without-removed"
 
     // Reverted disks.
-    /// A node votes without waiting for its peers' reports of its disk's progress.
+    /// A starting node votes at once, before its peers can tell it that its disk was reverted.
     case noWitnessWait = "no-witness-wait"
     /// A reverted disk's copies stay whole.
     case revertedVotes = "reverted-votes"

@@ -29,7 +29,7 @@ package final class IdempotencyLog: Sendable {
         let stored = await legacy.store?.read { file throws(DatabaseError) in
             try file.entry(name, in: StoredResponse.collection)
         }
-        // The store logs a failure, and `status` shows it.
+        // The error can be dropped here, because the store logs it and `baton status` reports it.
         guard let entry = try? stored?.get(), entry.isVisible(at: now) else { return nil }
         return StoredResponse(entry)
     }

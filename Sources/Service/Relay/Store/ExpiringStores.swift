@@ -45,7 +45,7 @@ final class ExpiringStores {
             }
             return false
         }
-        // The store logs a failure, and `status` shows it.
+        // The error can be dropped here, because the store logs it and `baton status` reports it.
         return (try? result.get()) == true
     }
 

@@ -121,7 +121,7 @@ final class RequestClaims {
         let stored = await host.stores.withLock { $0[.requests] }?.read { file throws(DatabaseError) in
             try file.entries([name], in: StoredResponse.collection).filter { $0.isVisible(at: Clock.wall()) }
         }
-        // The store logs a failure, and `status` shows it.
+        // The error can be dropped here, because the store logs it and `baton status` reports it.
         return [RequestClaims.mark, isGranted ? 1 : 0] + StoreExport.encode((try? stored?.get()) ?? [])
     }
 

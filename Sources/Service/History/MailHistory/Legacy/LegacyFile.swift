@@ -36,7 +36,7 @@ package final class LegacyFile<Database: LegacyDatabase>: Sendable {
     /// Whether the file may have rows that the store lacks, and `move` can still succeed.
     package var isMoving: Bool { store != nil && !isMoved && health.failure == nil }
 
-    /// Nil if there is no file. Read the file before the store, or rows could move in between.
+    /// Nil if there is no file. Query the file first and the store second, or a row that `move` migrates meanwhile is missed.
     package func read<Value: Sendable>(_ work: @escaping @Sendable (Database) throws(DatabaseError) -> Value)
         async throws(DatabaseError) -> Value?
     {

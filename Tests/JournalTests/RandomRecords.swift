@@ -45,6 +45,9 @@ struct RandomRecords {
         case .hold: return .hold(command())
         case .release: return .release(command())
         case .cancel: return .cancel(command())
+        case .discard: return .discard(command())
+        case .deferral: return .deferral(command())
+        case .resend: return .resend(command(), upstream: text())
         case .redirect: return .redirect(command(), upstream: text())
         }
     }

@@ -96,6 +96,7 @@ class Plan:
             "of clusters": ["--seeds", many],
             "with producers": ["--producers", "--events", "--seeds", some],
             "with stale nodes": ["--stale", "--seeds", "5000" if self.is_thorough else some],
+            "with late reports": ["--reports", "--seeds", some],
             "with incidents": ["--incidents", "Tests/RoutingTests/Replies/replies.tsv", "--seeds", many],
             "with rejected senders": ["--refusals", "Tests/RoutingTests/Replies/replies.tsv", "--seeds", some],
         }

@@ -49,7 +49,9 @@ package struct CompactionPlan: Sendable {
                 guard isKept, case .pieces(_, let pieces) = accept.content else { break }
                 for piece in pieces { if let index = bodies[piece.offset] { places[index].isKept = true } }
             case .unknown(let kind): throw CompactionError(description: "it has a frame of the unknown kind \(kind)")
-            case .attempt, .outcome, .hold, .release, .cancel, .redirect, .abort, .gap, .position: break
+            case .attempt, .outcome, .hold, .release, .cancel, .redirect, .discard, .deferral, .resend, .abort, .gap,
+                .position:
+                break
             }
             places.append(Place(range: frame.offset..<frame.end, epoch: frame.header.epoch, isKept: isKept))
             try visit(frame, !messages.isEmpty && messages.allSatisfy(retained.contains))

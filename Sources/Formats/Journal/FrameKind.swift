@@ -24,6 +24,9 @@ package enum FrameKind: UInt8, Hashable, Sendable, CaseIterable {
     case release = 49
     case cancel = 50
     case redirect = 51
+    case discard = 52
+    case deferral = 53
+    case resend = 54
 }
 
 extension Record {
@@ -50,6 +53,9 @@ extension Record {
             case .release: .release
             case .cancel: .cancel
             case .redirect: .redirect
+            case .discard: .discard
+            case .deferral: .deferral
+            case .resend: .resend
             }
         return known.rawValue
     }
@@ -62,6 +68,7 @@ extension Record {
         case .attempt(let attempt): attempt.message
         case .outcome(let outcome): outcome.message
         case .hold(let command), .release(let command), .cancel(let command), .redirect(let command, _): command.message
+        case .discard(let command), .deferral(let command), .resend(let command, _): command.message
         default: nil
         }
     }
@@ -120,6 +127,7 @@ enum ResultTag {
     static let suppressed: UInt64 = 5
     static let reportedOn: UInt64 = 6
     static let greylistedSource: UInt64 = 7
+    static let kept: UInt64 = 8
 }
 
 /// Tags of the optional fields of a command frame (`hold`, `release`, `cancel`).

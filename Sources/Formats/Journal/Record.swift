@@ -28,6 +28,12 @@ package enum Record: Hashable, Sendable {
     indirect case release(CommandRecord)
     indirect case cancel(CommandRecord)
     indirect case redirect(CommandRecord, upstream: String)
+    // Frames about kept recipients (`queue.md`, 'Kept mail').
+    indirect case discard(CommandRecord)
+    /// The upstream has reported that it is still trying.
+    indirect case deferral(CommandRecord)
+    /// Queues the recipients again, which this upstream had accepted.
+    indirect case resend(CommandRecord, upstream: String)
     /// A frame kind from a newer version. The frame is kept and replicated, but this node never takes over its journal.
     case unknown(kind: UInt8)
 }
@@ -241,6 +247,8 @@ package struct RecipientResult: Hashable, Sendable {
     /// The upstream has taken over the DSNs that the sender requested (RFC 3461 §5.2.1). This is stored because a node
     /// that receives the result as a late outcome never saw the upstream's connection.
     package var isReportedOn = false
+    /// The recipient is delivered, but the message stays in the journal until a `discard` or `resend` frame follows.
+    package var isKept = false
     /// Set if the recipient was greylisted: the source address of the connection, or empty if the system chose it.
     @Rare package var greylistedSource: String? = nil
 

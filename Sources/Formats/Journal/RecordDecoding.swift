@@ -102,11 +102,13 @@ private struct RecordReader {
         case .hold: return .hold(try command())
         case .release: return .release(try command())
         case .cancel: return .cancel(try command())
-        case .redirect:
+        case .discard: return .discard(try command())
+        case .deferral: return .deferral(try command())
+        case .redirect, .resend:
             let record = try commandFields()
             let upstream = try fields.readText()
             try skipFields()
-            return .redirect(record, upstream: upstream)
+            return kind == .resend ? .resend(record, upstream: upstream) : .redirect(record, upstream: upstream)
         }
     }
 
@@ -265,6 +267,7 @@ private struct RecordReader {
             case ResultTag.held: result.isHeld = true
             case ResultTag.suppressed: result.isSuppressed = true
             case ResultTag.reportedOn: result.isReportedOn = true
+            case ResultTag.kept: result.isKept = true
             case ResultTag.greylistedSource: result.greylistedSource = text(value)
             default: break
             }

@@ -33,7 +33,8 @@ extension Record {
         case .attempt(let attempt): attempt.write(to: &sink)
         case .outcome(let outcome): outcome.write(to: &sink)
         case .hold(let command), .release(let command), .cancel(let command): command.write(to: &sink)
-        case .redirect(let command, let upstream):
+        case .discard(let command), .deferral(let command): command.write(to: &sink)
+        case .redirect(let command, let upstream), .resend(let command, let upstream):
             command.write(to: &sink)
             sink.string(upstream)
         case .unknown: preconditionFailure("a frame of an unknown kind is copied, never encoded")
@@ -188,6 +189,7 @@ extension RecipientResult {
         sink.flag(ResultTag.held, isHeld)
         sink.flag(ResultTag.suppressed, isSuppressed)
         sink.flag(ResultTag.reportedOn, isReportedOn)
+        sink.flag(ResultTag.kept, isKept)
         if let greylistedSource { sink.field(ResultTag.greylistedSource, Array(greylistedSource.utf8)) }
     }
 }

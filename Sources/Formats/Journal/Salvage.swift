@@ -66,6 +66,8 @@ package struct Salvage: Sendable {
         /// Numbers of attempts whose outcome was seen.
         var outcomes: Set<UInt32> = []
         var mayBeDelivered: Set<UInt32> = []
+        /// The delivered recipients that a `resend` frame may queue again.
+        var kept: Set<UInt32> = []
     }
 
     fileprivate struct Attempt {
@@ -97,6 +99,8 @@ package struct Salvage: Sendable {
         case .release(let command): carryOut(command, frame.offset) { $0?.isHeld = false }
         case .redirect(let command, let upstream): carryOut(command, frame.offset) { $0?.redirect = upstream }
         case .cancel(let command): carryOut(command, frame.offset) { $0 = nil }
+        case .discard(let command): stopKeeping(command, isResent: false, frame.offset)
+        case .resend(let command, _): stopKeeping(command, isResent: true, frame.offset)
         case .body:
             if let content = frame.content, !frame.isPunched { bodies[content.lowerBound] = content.upperBound }
         case .unknown(let kind): unknownKinds.insert(kind)
@@ -106,7 +110,7 @@ package struct Salvage: Sendable {
             finished.formUnion(Set(messages.keys).union(orphans.keys).subtracting(retained))
             messages = messages.filter { retained.contains($0.key) }
             orphans = orphans.filter { retained.contains($0.key) }
-        case .open, .takeover, .replicas, .seal, .retire, .abort, .gap, .position, .cursor: break
+        case .open, .takeover, .replicas, .seal, .retire, .abort, .gap, .position, .cursor, .deferral: break
         }
     }
 
@@ -118,6 +122,7 @@ package struct Salvage: Sendable {
             gap.couldHoldAnEnd && (tail == .damaged || gap.at < scan.lastEnd)
         }
         for message in messages.values.sorted(by: { ($0.offset, $0.accept.id) < ($1.offset, $1.accept.id) }) {
+            if message.unfinished == 0 { continue }
             guard hasContent(message.accept) else {
                 report.unreadable.append(message.accept.id)
                 continue
@@ -173,6 +178,7 @@ package struct Salvage: Sendable {
         if outcome.attempt > 0 { messages[outcome.message]?.outcomes.insert(outcome.attempt) }
         for result in outcome.results {
             if result.status == .unanswered { messages[outcome.message]?.mayBeDelivered.insert(result.recipient) }
+            if result.isKept { messages[outcome.message]?.kept.insert(result.recipient) }
             update(outcome.message, [result.recipient], offset) { recipient in
                 guard !result.status.isFinal else { return recipient = nil }
                 recipient?.tries = result.tries
@@ -192,6 +198,18 @@ package struct Salvage: Sendable {
         update(command.message, command.recipients.isEmpty ? all : command.recipients, offset, change)
     }
 
+    private mutating func stopKeeping(_ command: CommandRecord, isResent: Bool, _ offset: UInt64) {
+        guard var message = messages.removeValue(forKey: command.message) else { return }
+        for recipient in command.recipients where Int(recipient) < message.recipients.count {
+            guard message.kept.remove(recipient) != nil, isResent else { continue }
+            message.recipients[Int(recipient)] = SalvagedRecipient(index: recipient)
+            message.unfinished += 1
+        }
+        messages[command.message] = message
+        // If the damage hides the outcome, a `discard` still proves the delivery.
+        update(command.message, command.recipients, offset) { if !isResent { $0 = nil } }
+    }
+
     /// Applies `change` to those of the recipients that are unfinished, and drops the message when none is left.
     private mutating func update(
         _ id: MessageID, _ recipients: [UInt32], _ offset: UInt64, _ change: (inout SalvagedRecipient?) -> Void
@@ -205,7 +223,7 @@ package struct Salvage: Sendable {
             if message.recipients[index] == nil { message.unfinished -= 1 }
             message.lastSeen[index] = offset
         }
-        guard message.unfinished > 0 else {
+        guard message.unfinished > 0 || !message.kept.isEmpty else {
             finished.insert(id)
             return punched.finished(message.accept.content)
         }

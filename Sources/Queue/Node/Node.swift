@@ -42,6 +42,7 @@ package struct Node: ~Copyable, Sendable {
     var cluster: ClusterNode
     var peers = SeenPeers()
     var queue = MessageQueue()
+    var kept = KeptMail()
     var waits: Waits
     var router: Router
     var outbound: Outbound
@@ -67,6 +68,7 @@ package struct Node: ~Copyable, Sendable {
             classifier: configuration.classifier, me: configuration.replica.description,
             start: configuration.incarnation)
         outbound = Outbound(lanes: Lanes(configuration.upstreams))
+        outbound.hasFeedback = configuration.upstreams.contains(where: \.isConfirmed)
         waits = Waits(
             stalled: StalledMessages(upstreams: configuration.upstreams.count),
             lifetimes: Lifetimes(configuration))
@@ -140,6 +142,8 @@ package struct Node: ~Copyable, Sendable {
         case .transactionProgressed(let connection): outbound.update(connection) { $0.lastProgress = now.instant }
         case .connectionExpired(let connection): retire(connection, now, &effects)
         case .feedback(let event): feedbackReceived(event, now, &effects)
+        case .claim(let ticket, let claim): decide(claim, ticket, now, &effects)
+        case .eraseKept(let id): eraseKept(id, now, &effects)
         case .suppressions(let event): handle(event, now, &effects)
         case .command(let ticket, let command): self.command(ticket, command, now, &effects)
         case .record(let ticket, let key, let value, let expiry):
@@ -184,6 +188,7 @@ package struct Node: ~Copyable, Sendable {
         guard state == .serving else { return next }
         consider(queue.nextDue)
         consider(nextWait)
+        consider(kept.nextReview)
         consider(stallDeadline)
         if !waits.review.isDone || waits.stalled.left > 0 { consider(present.instant) }
         consider(waits.destinations.failedProbes.isEmpty ? waits.destinations.nextProbe : present.instant)
@@ -227,6 +232,7 @@ package struct Node: ~Copyable, Sendable {
         reviewStalls(now, &effects)
         moveCongestedJobs(now, &effects)
         reviewMessages(now)
+        reviewKeptMail(now, &effects)
         attendWaits(now)
         attendStalled(now, &effects)
         beginDueTries(now, &effects)

@@ -36,6 +36,7 @@ package struct NodeConfiguration: Hashable, Sendable {
     package var uncertain = UncertainPolicy.resend
     package var bounces = BounceSettings()
     package var softBounce = false
+    package var keep = KeepSettings()
     package var routing = RoutingSettings()
     package var replyRules: ReplyRulesFile?
     package var suppressions = SuppressionSettings()

@@ -121,6 +121,10 @@ package enum Note: Sendable {
     /// After a block, the upstream has regained this percentage of its share of mail to the provider.
     case upstreamReturning(String, provider: String, percent: Int)
     case upstreamUnblocked(String, provider: String)
+    /// The upstream's reports are overdue, or no longer are.
+    case upstreamSilent(String, isSilent: Bool)
+    /// A recipient that this upstream had accepted is queued again.
+    indirect case resent(CommandRecord, to: Address, upstream: String)
     /// The upstream rejects nearly all mail, so the rejected messages are held instead of bounced.
     case bounceStorm(String, results: String)
     indirect case takeover(JournalID, epoch: UInt64, from: String, messages: Int, uncertain: Int, took: Duration)

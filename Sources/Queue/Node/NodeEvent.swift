@@ -103,6 +103,10 @@ package enum NodeEvent: Sendable {
 
     /// A report about a message that arrived after the upstream's 250.
     indirect case feedback(FeedbackEvent)
+    /// Applies a report to a kept recipient. Answered by `.commandAnswer`, which `KeptVerdict` interprets.
+    indirect case claim(Ticket, DeliveryClaim)
+    /// Discards a kept message, if this node owns its journal.
+    case eraseKept(MessageID)
     /// A response or notification from the store that holds the suppression list.
     indirect case suppressions(SuppressionEvent)
 
@@ -233,7 +237,9 @@ package final class Submission: Sendable {
 
 /// An operator's command on one message (`queue.md`, 'Commands').
 package struct Command: Sendable {
-    package enum Verb: String, Sendable, CaseIterable { case retry, hold, release, cancel, restore, bounce, redirect }
+    package enum Verb: String, Sendable, CaseIterable {
+        case retry, hold, release, cancel, restore, bounce, redirect, resend
+    }
 
     package var verb: Verb
     package var message: MessageID

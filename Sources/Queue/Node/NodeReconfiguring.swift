@@ -23,6 +23,7 @@ extension Node {
         router.change(settings: new.routing)
         if configuration.replyRules != before.replyRules { router.classifier = configuration.classifier }
         waits.lifetimes = Lifetimes(configuration)
+        outbound.hasFeedback = new.upstreams.contains(where: \.isConfirmed)
         if new.upstreams != before.upstreams || new.routes != before.routes
             || new.bounces.upstreams != before.bounces.upstreams
             || new.recipients.isRestricted && new.recipients != before.recipients

@@ -35,6 +35,15 @@ package struct SuppressionSettings: Hashable, Sendable {
     package init() {}
 }
 
+/// The limits for mail that is kept until its upstream confirms the delivery. Size and recipients are counted per node.
+package struct KeepSettings: Hashable, Sendable {
+    /// Nil if no mail is kept.
+    package var duration: Duration? = .hours(4)
+    package var size = ByteCount.gibibytes(1)
+    package var recipients = 100_000
+    package init() {}
+}
+
 package struct ReplyRulesFile: Hashable, Sendable {
     /// The file's name, shown in explanations of which rule matched.
     package var file: String

@@ -56,6 +56,10 @@ package struct Metrics {
         sample("baton_suppressed_total", [], Double(status.counters.suppressed))
         header("baton_bounces_dropped_total", "counter", "Bounces dropped because they could not be delivered.")
         sample("baton_bounces_dropped_total", [], Double(status.counters.bouncesDropped))
+        header("baton_resent_total", "counter", "Recipients queued again after an upstream had accepted them.")
+        sample("baton_resent_total", [], Double(status.counters.resent))
+        header("baton_kept_dropped_total", "counter", "Kept recipients discarded early for lack of room.")
+        sample("baton_kept_dropped_total", [], Double(status.counters.keptDropped))
     }
 
     private mutating func requests(_ counts: [RequestCounts.Key: UInt64]) {
@@ -131,6 +135,10 @@ package struct Metrics {
         for (state, count) in states { sample("baton_queue_messages", [("state", state)], Double(count)) }
         header("baton_queue_bytes", "gauge", "Total size of queued messages in bytes.")
         sample("baton_queue_bytes", [], Double(queue.bytes))
+        header("baton_kept_messages", "gauge", "Messages kept until their upstream confirms the delivery.")
+        sample("baton_kept_messages", [], Double(queue.kept ?? 0))
+        header("baton_kept_bytes", "gauge", "Total size of kept messages in bytes.")
+        sample("baton_kept_bytes", [], Double(queue.keptBytes ?? 0))
         header(
             "baton_queue_oldest_seconds", "gauge",
             "Age of the oldest message (any), and the longest wait of a message that is due (due).")

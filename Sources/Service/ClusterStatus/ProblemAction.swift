@@ -31,7 +31,7 @@ extension ProblemAnswer.Action {
             .journalDamaged, .journalNewer, .nodeDown, .noMajority, .tooFewNodes, .journalOwnerless, .noAnswer,
             .partition, .packetLoss,
             .clock, .copyLacking, .singleCopy, .versionSkew, .configurationSkew, .peerRefused, .nodeNameTaken,
-            .noUpstream, .upstreamSecretUnusable,
+            .noUpstream, .upstreamSecretUnusable, .upstreamSilent,
             .upstreamUnreachableHere, .upstreamCertificate, .upstreamBudgetSpent, .upstreamQuotaSpent, .suspended,
             .redirected, .recordsFull:
             return nil

@@ -191,6 +191,8 @@ extension Configuration {
           //   certificateFile: "b.pem", privateKeyFile: "b.key",       // plain HTTP if omitted
           //   domain: "b.example.net",         // bounce domain, with these nodes as MX; accepts only reports to signed senders
           //   secretFile: "feedback.secret",   // signs those senders (default: the cluster secret); same on every node
+          //   keepFor: "4h",                   // keeps unconfirmed mail, to resend it through another upstream; or "off"
+          //   keepSize: "1GiB", keepRecipients: 100000,                // limits of the kept mail on each node
           // },
 
           // Message history for baton find and baton report. Totals are kept for 13 months.

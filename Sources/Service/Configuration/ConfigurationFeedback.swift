@@ -2,7 +2,7 @@ package import EventLoop
 import Feedback
 internal import Platform
 import Primitives
-import Routing
+package import Routing
 import SMTP
 
 extension Configuration {
@@ -16,9 +16,12 @@ extension Configuration {
         package var domain: String?
         /// The file with the secret that signs tagged senders. Nil uses the cluster's secrets.
         package var secretFile: String?
+        package var keep = KeepSettings()
     }
 
-    static let feedbackKeys = ["listen", "certificateFile", "privateKeyFile", "domain", "secretFile"]
+    static let feedbackKeys = [
+        "listen", "certificateFile", "privateKeyFile", "domain", "secretFile", "keepFor", "keepSize", "keepRecipients",
+    ]
 
     /// Call it after `readUpstreams` and `readCluster`, because it checks their results.
     mutating func readFeedback(_ file: ConfigurationSection, _ directory: String) {
@@ -34,8 +37,23 @@ extension Configuration {
                 }
             }
             checkListener(section)
+            readKeeping(section)
         }
         for (index, upstream) in upstreams.enumerated() { checkFeedback(upstream, at: "upstreams[\(index)]", file) }
+    }
+
+    private mutating func readKeeping(_ section: ConfigurationSection) {
+        if case .string("off")? = section.value("keepFor")?.kind {
+            feedback.keep.duration = nil
+        } else if let value = section.value("keepFor") {
+            guard case .string(let text) = value.kind, let duration = Duration(text: text), duration > .zero else {
+                return section.error("keepFor", "expected \"off\" or a duration such as \"4h\", got \(value.described)")
+            }
+            feedback.keep.duration = section.duration("keepFor", in: .seconds(1)...Duration.days(7))
+        }
+        feedback.keep.size =
+            section.size("keepSize", in: .mebibytes(1)...ByteCount.gibibytes(1024)) ?? feedback.keep.size
+        feedback.keep.recipients = section.integer("keepRecipients", in: 1...1_000_000) ?? feedback.keep.recipients
     }
 
     private func checkListener(_ section: ConfigurationSection) {

@@ -19,6 +19,8 @@ extension Note {
             .diskLow:
             .warning
         case .compactionFailed: .warning
+        case .upstreamSilent(_, let isSilent): isSilent ? .warning : .info
+        case .resent: .info
         case .damage, .diskStalled: .error
         case .diskResumed: .info
         }
@@ -37,6 +39,16 @@ extension Note {
             (
                 "upstream-ejected",
                 [.init("upstream", name), .init("mail", mail), .init("period", period.short), .init("reply", reply)]
+            )
+        case .upstreamSilent(let name, true): ("upstream-silent", [.init("upstream", name)])
+        case .upstreamSilent(let name, false): ("upstream-reporting", [.init("upstream", name)])
+        case .resent(let command, let recipient, let upstream):
+            (
+                "resent",
+                [
+                    .init("id", "\(command.message)"), .init("to", "\(recipient)"), .init("upstream", upstream),
+                    .init("by", command.by), .init("reason", command.reason),
+                ]
             )
         case .upstreamBlocked(let name, let provider, let reply):
             ("upstream-blocked", [.init("upstream", name), .init("provider", provider), .init("reply", reply)])

@@ -36,6 +36,7 @@ extension QueueService {
             asked.filter = asked.filter ?? .init()
             asked.filter?.state = MessageStatus.State.cancelled.rawValue
         }
+        if verb == .resend { asked.filter = try await unconfirmed(asked.filter ?? .init(), isByID: !ids.isEmpty) }
         if verb != .redirect {
             asked.upstream = nil
         } else {
@@ -53,6 +54,26 @@ extension QueueService {
         }
         if let change = AuditedChange(asked, answer) { await services.audit(change, by: caller) }
         return answer
+    }
+
+    /// The filter of a `resend`. It must name an upstream, or it would duplicate the mail that healthy ones are delivering.
+    private func unconfirmed(_ given: ActionRequest.Filter, isByID: Bool) async throws(ServiceError)
+        -> ActionRequest.Filter
+    {
+        var filter = given
+        filter.state = MessageStatus.State.unconfirmed.rawValue
+        guard given.state == nil || given.state == filter.state else {
+            throw ServiceError("state: only unconfirmed mail can be resent; for queued mail use retry or redirect")
+        }
+        let status = await services.state.status()
+        guard status.versions.mayWrite(3) else {
+            throw ServiceError("no mail is kept until the upgrade is complete: baton cluster finalize", .conflict)
+        }
+        guard isByID || filter.upstream != nil else {
+            let names = status.upstreams.map(\.name).joined(separator: ", ")
+            throw ServiceError("upstream: expected the upstream that has not confirmed the mail, one of \(names)")
+        }
+        return filter
     }
 
     // MARK: Bulk actions
@@ -170,9 +191,11 @@ extension QueueService {
     {
         var all = QueueListAnswer(matched: 0, messages: [], silent: [])
         var seen: Set<String> = []
+        var scope = ActionRequest.Filter()
+        if filter.state == MessageStatus.State.unconfirmed.rawValue { scope.state = filter.state }
         for part in PeerMessage.parts(Set(ids).sorted()) {
-            var found = try await listAll(.init(), ids: part)
-            try Self.checkOneMessageEach(part, in: found)
+            var found = try await listAll(scope, ids: part)
+            try Self.checkOneMessageEach(part, in: found, kind: scope.state ?? "queued")
             // A filter narrows the selection further.
             if !filter.isEmpty { found = try await listAll(filter, ids: found.messages.map(\.id)) }
             all.messages += found.messages.filter { seen.insert($0.id).inserted }
@@ -182,7 +205,9 @@ extension QueueService {
         return all
     }
 
-    private static func checkOneMessageEach(_ ids: [String], in found: QueueListAnswer) throws(ServiceError) {
+    private static func checkOneMessageEach(_ ids: [String], in found: QueueListAnswer, kind: String)
+        throws(ServiceError)
+    {
         let known = found.messages.compactMap { ULID(text: $0.id) }
         let whole = Set(known)
         var unknown: String?
@@ -197,7 +222,7 @@ extension QueueService {
         // Checked last, because an ambiguous prefix ends the listing early.
         guard let unknown else { return }
         throw ServiceError(
-            "no queued message has the id \(unknown)\(PeerAnswers.note(silent: found.silent))", .notFound)
+            "no \(kind) message has the id \(unknown)\(PeerAnswers.note(silent: found.silent))", .notFound)
     }
 
     /// Runs `inFlight` commands at a time. The results are in the order of the messages.

@@ -29,7 +29,7 @@ extension Simulation {
             guard let index = message.index(of: recipient.bytes) else {
                 return fail("\(name) for a stranger: \(recipient)")
             }
-            if message.recipients[index].final != nil, !message.isDamaged,
+            if message.recipients[index].isSettled, !message.isDamaged,
                 !isStale(link.machine, transaction.content.journal)
             {
                 fail("\(name) for \(recipient), who is finished")
@@ -200,6 +200,7 @@ extension Simulation {
             totals.deliveries += 1
             onDelivery?(id, address, name)
             checkRepetition(id, index)
+            scheduleReports(on: index, key, upstream: upstreams[upstream].settings)
         }
     }
 

@@ -101,6 +101,7 @@ package struct Totals: Sendable {
     package var refused = 0
     package var deliveries = 0
     package var duplicates = 0
+    package var resent = 0
     package var bounces = 0
     package var warnings = 0
     package var expired = 0
@@ -145,6 +146,7 @@ package struct Totals: Sendable {
         refused += other.refused
         deliveries += other.deliveries
         duplicates += other.duplicates
+        resent += other.resent
         bounces += other.bounces
         warnings += other.warnings
         expired += other.expired
@@ -167,7 +169,7 @@ package struct Totals: Sendable {
             "clients: \(letters) messages handed in \(submitted) times, \(accepted) answered 250, \(refused) refused, "
                 + "\(unanswered) connections broke, \(recognised) recognised when sent again, "
                 + "\(sentTwice) delivered twice for that",
-            "outcomes: \(deliveries) deliveries (\(duplicates) of them repeated), \(bounces) bounces, "
+            "outcomes: \(deliveries) deliveries (\(duplicates) of them repeated), \(resent) resent, \(bounces) bounces, "
                 + "\(warnings) delay warnings, \(expired) expired, \(lateOutcomes) came late and were used",
             "nodes: \(starts) starts, \(takeovers) takeovers with \(reclaimed) messages, \(retired) copies retired, "
                 + "\(commands) commands answered, \(records) records written, \(upgrades) changes of the build",

@@ -5,6 +5,7 @@ import Primitives
 /// Checks each newly written frame against what the clients sent and the upstreams saw.
 extension Simulation {
     func checkWritten(_ record: Record, in journal: JournalID, _ machine: Machine) {
+        checkKeptMail(record, in: journal, machine)
         switch record {
         case .accept(let accept):
             checkAccept(accept)
@@ -41,7 +42,7 @@ extension Simulation {
             }
             let recipient = message.recipients[index]
             let name = "\(outcome.message) to \(String(decoding: recipient.address, as: UTF8.self))"
-            if recipient.final != nil, !message.isDamaged, !isStale(machine, journal) {
+            if recipient.isSettled, !message.isDamaged, !isStale(machine, journal) {
                 fail("\(name) is finished and gets another outcome")
             }
             switch result.status {

@@ -44,6 +44,8 @@ final class Machine {
     var process = 0
     var incarnation: UInt64 = 0
     /// The cluster versions that the installed build can read. It takes effect at the next start.
+    /// The tickets of the reports that the node is deciding.
+    var claims: Set<Ticket> = []
     var build = VersionGate.readable
     /// The cluster versions that the running build can read.
     var readable: ClosedRange<UInt32> { configuration.versions.readable }

@@ -42,6 +42,15 @@ struct TrackedMessage {
         var cancelAsked = false
         var bounceAsked = false
         var tries: UInt32 = 0
+        /// What each upstream that reports back has done with the recipient.
+        var fates: [String: LateReport.Fate] = [:]
+        var kept: (attempt: AttemptKey, upstream: String, since: WallTime)?
+        var resentFrom: Set<String> = []
+        /// The attempts whose block was acknowledged as the final result.
+        var bouncedAttempts: [AttemptKey] = []
+
+        /// Whether the recipient is finished, and no uncommitted `resend` frame can have changed that.
+        var isSettled: Bool { final != nil && kept.map { fates[$0.upstream] != .blocked } ?? true }
     }
 
     let id: MessageID
@@ -142,6 +151,12 @@ struct MailOracle {
         indices[journal]?[message] ?? messages[message]?.recipients.map(\.address) ?? []
     }
 
+    /// Translates a frame's recipient numbers to positions in the tracked message.
+    func positions(_ numbers: [UInt32], of message: MessageID, in journal: JournalID) -> [Int] {
+        let all = recipients(of: message, in: journal)
+        return numbers.compactMap { Int($0) < all.count ? messages[message]?.index(of: all[Int($0)]) : nil }
+    }
+
     /// Whether an upstream may have accepted this attempt without any node knowing it.
     func isUncertain(_ attempt: AttemptKey) -> Bool { orphaned.contains(attempt) || unanswered.contains(attempt) }
 
@@ -183,6 +198,18 @@ extension MailOracle {
             each(command, in: journal) { if $0.final == nil { $0.final = .cancelled } }
         case .hold(let command): each(command, in: journal) { $0.isHeld = true }
         case .release(let command): each(command, in: journal) { $0.isHeld = false }
+        case .discard(let command):
+            for index in positions(command.recipients, of: command.message, in: journal) {
+                messages[command.message]?.recipients[index].kept = nil
+            }
+        case .resend(let command, let upstream):
+            for index in positions(command.recipients, of: command.message, in: journal) {
+                guard var recipient = messages[command.message]?.recipients[index] else { continue }
+                (recipient.kept, recipient.final) = (nil, nil)
+                recipient.resentFrom.insert(upstream)
+                recipient.deliveries.removeAll { $0.upstream == upstream }
+                messages[command.message]?.recipients[index] = recipient
+            }
         default: break
         }
     }
@@ -225,6 +252,9 @@ extension MailOracle {
             }
             messages[outcome.message]?.recipients[index].isHeld = result.isHeld
             messages[outcome.message]?.recipients[index].tries = result.tries
+            if result.isKept {
+                messages[outcome.message]?.recipients[index].kept = (key, outcome.upstream, outcome.time)
+            }
             if let final { messages[outcome.message]?.recipients[index].final = final }
         }
         if let notice = outcome.notice { applyAccept(notice, frame) }
@@ -280,6 +310,10 @@ extension Record {
         case .release(let command): "release \(command.message.short) \(command.recipients) by \(command.by)"
         case .cancel(let command): "cancel \(command.message.short) \(command.recipients) by \(command.by)"
         case .redirect(let command, let upstream): "redirect \(command.message.short) to \(upstream)"
+        case .discard(let command): "discard \(command.message.short) \(command.recipients): \(command.reason)"
+        case .deferral(let command): "deferral of \(command.message.short) \(command.recipients)"
+        case .resend(let command, let upstream):
+            "resend \(command.message.short) \(command.recipients) from \(upstream)"
         case .unknown(let kind): "kind \(kind)"
         }
     }

@@ -28,7 +28,7 @@ extension Simulation {
             for index in targets(of: command) { oracle.messages[command.message]?.recipients[index].bounceAsked = true }
         case .release, .restore: oracle.messages[command.message]?.wasReleased = true
         case .retry: oracle.messages[command.message]?.retryAsked = true
-        case .hold, .redirect: break
+        case .hold, .redirect, .resend: break
         }
         feed(machine, .command(ticket, command))
     }
@@ -39,6 +39,7 @@ extension Simulation {
 
     func commandAnswered(_ ticket: Ticket, _ answer: CommandAnswer, _ machine: Machine) {
         if ticket.isNodesOwn { return }
+        if machine.claims.remove(ticket) != nil { return claimAnswered(ticket, KeptVerdict(answer)) }
         guard let command = machine.commands.removeValue(forKey: ticket) else {
             return fail("a command is answered twice")
         }
@@ -48,7 +49,9 @@ extension Simulation {
             oracle.refused.insert(command.reason)
         }
         guard let message = oracle.messages[command.message] else { return }
-        let isFinished = targets(of: command).allSatisfy { message.recipients[$0].final != nil }
+        let isFinished = targets(of: command).allSatisfy {
+            message.recipients[$0].final != nil || !message.recipients[$0].resentFrom.isEmpty
+        }
         switch (command.verb, answer) {
         case (.cancel, .done) where command.keptFor == nil:
             if !isFinished { fail("'cancel' of \(message.id) is done, and it is not finished on the disks") }

@@ -78,6 +78,7 @@ extension Simulation {
             return "I10: \(machine.name) has not met all others \(when)"
         }
         if !areProducersFinished { return "I14: a producer has not finished \(when)" }
+        if !areReportsSettled { return "I15: mail is still kept, or a report is not acknowledged, \(when)" }
         if !isFinalized { return "the version that was finalized is not active everywhere \(when)" }
         return "I10: a disk is busy \(when)"
     }
@@ -95,7 +96,7 @@ extension Simulation {
     private var isQuiet: Bool {
         machines.allSatisfy { $0.isLive && $0.disk.isIdle && $0.submissions.isEmpty && $0.inbox.isEmpty }
             && isFinalized && machines.allSatisfy { knowsAll($0) } && oracle.order.allSatisfy { !isPending($0) }
-            && chronicles.keys.allSatisfy { whyUnsettled($0) == nil } && areEventsCollected
+            && chronicles.keys.allSatisfy { whyUnsettled($0) == nil } && areEventsCollected && areReportsSettled
             && (areProducersFinished || isProducerWithoutRoom && !heldMessages.isEmpty)
     }
 

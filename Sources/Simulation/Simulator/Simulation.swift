@@ -34,6 +34,7 @@ package final class Simulation {
     var lostDisks: [ReplicaID: Int] = [:]
     var nextDisk = 0
     var oracle = MailOracle()
+    var reports = LateReports()
     var chronicles: [JournalID: Chronicle] = [:]
     /// Journals whose copies have changed in this step.
     var dirty: Set<JournalID> = []

@@ -45,6 +45,9 @@ extension NodeEvent {
         case .suppressions: "response of the store"
         case .feedback(let event):
             "feedback: \(event.message?.short ?? "a message nobody knows") to \(event.recipient) by \(event.upstream) \(event.kind)"
+        case .claim(_, let claim):
+            "report: \(claim.message.short) [\(claim.recipient)] by \(claim.event.upstream) \(claim.event.reply)"
+        case .eraseKept(let id): "erase \(id.short)"
         case .command(_, let command): "command \(command.verb) \(command.message.short)"
         case .records(let ticket, let writes, _): "\(writes.count) records (ticket \(ticket.number))"
         case .record(let ticket, let key, let value, _):
@@ -166,6 +169,8 @@ extension Note {
         case .upstreamUp(let name): "\(name) is up"
         case .upstreamRefusing(let name, let reply): "\(name) refuses everything: \(reply)"
         case .upstreamEjected(let name, let mail, let period, _): "\(name) is ejected for \(mail), for \(period)"
+        case .upstreamSilent(let name, let isSilent): "\(name) \(isSilent ? "is silent" : "reports again")"
+        case .resent(let command, _, let upstream): "\(command.message.short) is resent from \(upstream)"
         case .upstreamBlocked(let name, let provider, _): "\(provider) blocks \(name)"
         case .upstreamReturning(let name, let provider, let percent): "\(name) returns to \(provider): \(percent) %"
         case .upstreamUnblocked(let name, let provider): "\(provider) takes from \(name) again"

@@ -25,6 +25,7 @@ struct Options: Sendable {
     var hasProducers = false
     var hasKeys = false
     var hasStaleNodes = false
+    var hasLateReports = false
     var traces = false
     var goesOn = false
     var lists = false
@@ -44,7 +45,7 @@ struct Options: Sendable {
         print(
             """
             usage: ops/simulate [--seeds N] [--nodes 1|3|5|mix] [--from S] [--minutes M] [--jobs J]
-                                [--shortest S] [--go-on] [--events] [--producers] [--keys] [--stale]
+                                [--shortest S] [--go-on] [--events] [--producers] [--keys] [--stale] [--reports]
                    ops/simulate --seed S [--nodes N] [--shortest S] [--trace] [--mutant NAME]
                    ops/simulate --scaling
 
@@ -63,6 +64,7 @@ struct Options: Sendable {
               --producers   producers add messages to journals of their own, as broadcasts do
               --keys        most mail has an idempotency key, which nodes look up as in a large cluster
               --stale       nodes return with a reverted disk, with a wrong clock, or after a long absence
+              --reports     upstreams report deliveries and blocks: late, repeatedly, out of order, or not at all
               --refusals F  upstreams reject some senders with the replies in table F; other mail must not be delayed
               --incidents F one upstream fails or stalls, with wordings from table F; mail must leave by another in 15 s
               --mutant NAME disables this safety check and runs until a seed detects it ('--mutants' lists them)
@@ -101,6 +103,7 @@ struct Options: Sendable {
             case "--scaling": options.reportsScaling = true
             case "--trace": options.traces = true
             case "--events": options.collectsEvents = true
+            case "--reports": options.hasLateReports = true
             case "--stale": options.hasStaleNodes = true
             case "--keys": options.hasKeys = true
             case "--producers": options.hasProducers = true

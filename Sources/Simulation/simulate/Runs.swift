@@ -68,6 +68,7 @@ enum Runs {
         (plan.collectsEvents, plan.hasProducers) = (options.collectsEvents, options.hasProducers)
         if options.hasKeys { plan.useKeyLookups() }
         if options.hasStaleNodes { plan.useStaleNodes() }
+        if options.hasLateReports { plan.useLateReports() }
         plan.duration = max(plan.duration, options.shortest)
         let simulation = Simulation(plan)
         if options.traces { simulation.trace = { say($0) } }
@@ -138,6 +139,7 @@ enum Runs {
                     let modes = [
                         (options.hasProducers, " --producers"), (options.collectsEvents, " --events"),
                         (options.hasKeys, " --keys"), (options.hasStaleNodes, " --stale"),
+                        (options.hasLateReports, " --reports"),
                     ]
                     let kind =
                         options.refusals.isEmpty ? "--nodes \(nodes)" + modes.filter(\.0).map(\.1).joined() : table

@@ -56,7 +56,15 @@ struct StatusText {
         return ["BANS  logins are refused from \(counted(count, "address", "addresses")): baton bans"]
     }
 
-    private var queue: [String] {
+    private var kept: [String] {
+        guard let count = status.queue.kept else { return [] }
+        let size = ByteCount(bytes: status.queue.keptBytes ?? 0)
+        return ["       also keeps \(counted(count, "sent message")) (\(size)) until delivery is confirmed"]
+    }
+
+    private var queue: [String] { queued + kept }
+
+    private var queued: [String] {
         let queue = status.queue
         guard queue.messages > 0 else { return ["QUEUE  empty"] }
         var parts = [

@@ -10,7 +10,7 @@ private let filters = [
     OptionSpec("at", "PROVIDER", "with a recipient at this mailbox provider (such as google) or domain"),
     OptionSpec("message-id", "TEXT", "with this text in the Message-ID header"),
     OptionSpec("upstream", "NAME", "last attempted through this upstream"),
-    OptionSpec("state", "STATE", "due, sending, retrying, waiting, held, scheduled or cancelled"),
+    OptionSpec("state", "STATE", "due, sending, retrying, waiting, held, scheduled, cancelled, unconfirmed"),
     OptionSpec("older-than", "2h", "accepted more than this long ago"),
     OptionSpec("uncertain", nil, "only messages that may have been delivered already"),
 ]
@@ -53,6 +53,9 @@ private let actions = [
     action("restore", "restores messages cancelled in the last 24 hours"),
     action("bounce", "fails messages and sends the sender a bounce"),
     action(
+        "resend", "sends unconfirmed mail through another upstream",
+        example: "baton queue resend --unconfirmed --upstream ses --dry-run"),
+    action(
         "redirect", "reroutes messages until their next delivery result",
         example: "baton queue redirect --to-domain example.net --upstream ses --until 2d"),
 ]
@@ -63,6 +66,9 @@ private func action(_ verb: String, _ summary: String, example: String? = nil) -
     if ["hold", "release", "redirect"].contains(verb) { own += ruleOptions.prefix(verb == "release" ? 1 : 2) }
     if verb == "cancel" {
         own.append(OptionSpec("now", nil, "removes the messages permanently; they cannot be restored"))
+    }
+    if verb == "resend" {
+        own.append(OptionSpec("unconfirmed", nil, "selects the mail that --upstream has not reported on"))
     }
     if isRedirect { own.append(OptionSpec("off", nil, "with --to-domain: removes the redirect rule")) }
     // For `redirect`, `--upstream` names the target and is not a filter.
@@ -182,6 +188,9 @@ private func selection(_ verb: String, _ arguments: Arguments) throws -> ActionR
         filter.upstream = arguments.text("upstream")
     }
     filter.state = arguments.text("state")
+    if verb == "resend", arguments.plain.isEmpty, !arguments.has("unconfirmed") || filter.upstream == nil {
+        throw UsageError("expected --unconfirmed --upstream NAME, or message ids")
+    }
     filter.olderThan = arguments.text("older-than")
     if arguments.has("uncertain") { filter.uncertain = true }
     _ = try arguments.duration("older-than")

@@ -93,6 +93,9 @@ enum QueueText {
                 "  \(sample.id)  \(span(sample.ageSeconds)) old, \(short(sample.state)), \(sender(sample)) to \(to)\(more)"
             text += cut(printable(line), TextTable.width) + "\n"
         }
+        if answer.verb == "resend", answer.matched > 0 {
+            text += "If the upstream has delivered them without reporting it, they will arrive twice.\n"
+        }
         return text + silence(answer.silent)
     }
 

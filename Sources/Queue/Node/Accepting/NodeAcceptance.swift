@@ -34,7 +34,7 @@ extension Node {
             return Reply(451, 4, 3, 2, "Too few cluster nodes are reachable, try again later")
         }
         if !journals.hasRoom { return Reply(452, 4, 3, 1, "Disk space is low on other cluster nodes, try again later") }
-        if queue.count >= configuration.maximumQueuedMessages {
+        if queue.count - kept.messages >= configuration.maximumQueuedMessages {
             return Reply(452, 4, 3, 1, "Too many messages are queued, try again later")
         }
         if journals.backlog(of: current, stored: cluster.storedEnd(of: current)) > configuration.maximumBacklog.bytes {

@@ -59,8 +59,8 @@ extension Node {
             let unfinished = journals.unfinishedCount(in: id)
             // Half of the queue stays free for other mail, and half of a checkpoint for bounces.
             let room = min(
-                (configuration.maximumQueuedMessages + 1) / 2 - queue.count,
-                configuration.compaction.capacity / 2 - unfinished)
+                (configuration.maximumQueuedMessages + 1) / 2 - queuedCount,
+                configuration.compaction.capacity / 2 - journals.retainedCount(in: id))
             found.append(
                 ProducerStatus(
                     journal: id, cursor: producer.cursor, unfinished: unfinished, inFlight: window.count,

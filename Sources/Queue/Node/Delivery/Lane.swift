@@ -78,6 +78,7 @@ struct Lane: ~Copyable, Sendable {
     /// What is known about the upstream's failures and slowness (`NodeFailover`, `NodeEjection`, `NodeStalls`).
     var results = RecentResults()
     var outliers = OutlierDetector()
+    var confirmations = ConfirmationWatch()
     var responseTimes = ResponseTimes()
     var nextFailover = Instant(nanoseconds: 0)
     var lastThrottled: Instant?

@@ -72,6 +72,7 @@ extension Node {
     /// is among them at random, and less and less often.
     mutating func avoidedUpstreams(for job: JobKey, _ now: Now) -> Router.Mask {
         var avoided = queue.jobs[job].stalledAt
+        if outbound.silent != 0 { avoided |= silentUpstreams(now) }
         for lane in outbound.lanes.indices {
             if now.instant < outbound.lanes[lane].congestedUntil {
                 avoided |= Router.Mask(upstream: lane)

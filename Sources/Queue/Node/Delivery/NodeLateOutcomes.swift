@@ -158,7 +158,9 @@ extension Node {
                 let late = cluster.lateOutcomes.usable(
                     for: queue[key].id, recipient: UInt32(recipient), in: queue[key].journal,
                     ownerEpoch: journals.epoch(of: queue[key].journal)),
-                let (record, verdict) = verdict(of: late)
+                let (record, verdict) = verdict(of: late),
+                // The recipient may have been resent since this outcome.
+                !queue[key].recipients[recipient].failedUpstreams.contains(record.upstream)
             else { continue }
             if case .busy(let job) = queue[key].recipients[recipient].state, !withdrawWhole(job, of: key, now) {
                 continue

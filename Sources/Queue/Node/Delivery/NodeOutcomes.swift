@@ -155,6 +155,7 @@ extension Node {
                 record.results[record.results.count - 1].isReportedOn = true
             }
         }
+        if outbound.hasFeedback { keepDelivered(&record, of: key, now) }
         queue[key].uncommitted += 1
         let journal = queue[key].journal
         var noticeKey: MessageKey?
@@ -324,27 +325,32 @@ extension Node {
         return classify(reply, at: nil, provider, message, result.recipient).replyClass
     }
 
-    /// Removes a message from the index once all its recipients are finished and their outcomes committed.
+    /// Removes a message from the index once all its recipients are finished, none is kept, and their outcomes are committed.
     mutating func removeIfFinished(_ key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]) {
         guard queue[key].unfinished == 0, queue[key].uncommitted == 0, queue[key].jobs == 0 else { return }
-        guard let message = queue.remove(key) else { return }
+        if !queue[key].isOnlyKept { noteDone(key, now, &effects) }
+        setOnlyKept(queue[key].keptCount > 0, key)
+        guard queue[key].keptCount == 0, let message = queue.remove(key) else { return }
+        journals.countFinished(size: message.size, in: message.journal)
+        noteFinished(message.id, size: message.size, in: message.journal)
+        retireIfFinished(message.journal, now, &effects)
+    }
+
+    private mutating func noteDone(_ key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]) {
         var sent = 0
         var bounced = 0
-        for index in message.recipients.indices {
-            switch message.recipients.state(index) {
+        for index in queue[key].recipients.indices {
+            switch queue[key].recipients.state(index) {
             case .finished(.delivered): sent += 1
             case .finished(.failed), .finished(.expired): bounced += 1
             default: break
             }
         }
-        effects.append(
-            .note(.done(message: message.id, sent: sent, bounced: bounced, age: now.wall - message.accepted)))
-        if bounced > 0, message.reversePath == nil {
+        let id = queue[key].id
+        effects.append(.note(.done(message: id, sent: sent, bounced: bounced, age: now.wall - queue[key].accepted)))
+        if bounced > 0, queue[key].reversePath == nil {
             statistics.counters.bouncesDropped += 1
-            effects.append(.note(.bounceDropped(message.id, reason: "the message has the null sender")))
+            effects.append(.note(.bounceDropped(id, reason: "the message has the null sender")))
         }
-        journals.countFinished(size: message.size, in: message.journal)
-        noteFinished(message.id, size: message.size, in: message.journal)
-        retireIfFinished(message.journal, now, &effects)
     }
 }

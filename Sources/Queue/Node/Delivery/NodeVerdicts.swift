@@ -131,6 +131,7 @@ extension Node {
             let domain = source.isDirect ? queue[key].recipients[Int(handed.recipients[0])].address.domainKey : ""
             noteDenial(by: lane, denial, domain: domain)
         }
+        if evidence.delivered > 0, outbound.hasFeedback { outbound.lanes[lane].confirmations.accepted(at: now) }
         if evidence.delivered > 0 { blameEarlierFailures(of: handed.job, witness: lane, now, &effects) }
         let failsOver =
             !evidence.failed.isEmpty && failOver(evidence.failed, of: handed.job, &settlement, now, &effects)

@@ -1,4 +1,5 @@
 internal import Primitives
+internal import Routing
 
 /// The state of delivery: each upstream's lane, the connections, and their transactions.
 struct Outbound: ~Copyable, Sendable {
@@ -11,6 +12,12 @@ struct Outbound: ~Copyable, Sendable {
     var signatures = 0
     var refusedSenders = RecentRefusals()
     var stalls = StallReview()
+    /// Whether any upstream reports on the mail that it has accepted.
+    var hasFeedback = false
+    /// The upstreams that new mail avoids because their reports are overdue.
+    var silent: Router.Mask = 0
+    /// The recipients whose failure was recently reported, by upstream.
+    var reportedRecipients = RecentRefusals()
 
     func connection(_ id: ConnectionID) -> LaneConnection? {
         connections.contains(id.key) ? connections[id.key] : nil

@@ -56,7 +56,7 @@ extension Node {
             guard now.instant - since >= cluster.settings.pulseInterval * Node.nominationHeartbeats,
                 quiesce(id, pausedSince: since, now, &effects), released < QueueReview.perTurn
             else { continue }
-            released += journals[id]?.unfinished ?? 0
+            released += journals[id]?.retained ?? 0
             release(id, to: transfer.successor, now, &effects)
         }
     }

@@ -14,6 +14,7 @@ enum Pending: Sendable {
     case attempt(ConnectionID, transaction: UInt64)
     case outcome(MessageKey, OutcomeRecord, DeliveryFacts, notice: MessageKey?, Asker?)
     indirect case command(MessageKey, Command.Verb, CommandRecord, Asker?)
+    indirect case kept(MessageKey, Record, Asker?)
     case cursor(Ticket)
     case nothing
 }
@@ -85,6 +86,8 @@ struct HeldJournal: Sendable {
     var ends = Deque<UInt64>()
     var pending = Deque<Pending>()
     var unfinished = 0
+    /// The messages that are finished, but kept.
+    var kept = 0
     var usage = JournalUsage()
     var events = EventCollection()
     var producer = Producer()
@@ -108,6 +111,9 @@ struct HeldJournal: Sendable {
     var reclaimedFrom: String?
 
     init(_ id: JournalID) { self.id = id }
+
+    /// The number of messages in the index, which a checkpoint must list.
+    var retained: Int { unfinished + kept }
 
     var isOwned: Bool { if case .owner = role { true } else { false } }
 

@@ -219,7 +219,7 @@ struct JournalTable: Sendable {
         held[key].usage.add(size: size)
         held[key].messages.append(message)
         // Drop the keys of finished messages once they are the majority.
-        if held[key].messages.count > 2 * held[key].unfinished + 1024 {
+        if held[key].messages.count > 2 * held[key].retained + 1024 {
             held[key].messages.removeAll { !queue.contains($0) }
         }
     }
@@ -232,6 +232,14 @@ struct JournalTable: Sendable {
 
     func unfinishedCount(in id: JournalID) -> Int { held[key(id)].unfinished }
 
+    func retainedCount(in id: JournalID) -> Int { held[key(id)].retained }
+
+    mutating func countKept(_ change: Int, in id: JournalID) {
+        let key = key(id)
+        held[key].kept += change
+        held[key].unfinished -= change
+    }
+
     func hasMarkedMail(_ id: JournalID) -> Bool { held[key(id)].events.hasMarkedMail }
 
     func usage(of id: JournalID) -> JournalUsage? { index(id).map { held[keys[$0]].usage } }
@@ -240,7 +248,7 @@ struct JournalTable: Sendable {
     func isFinished(_ id: JournalID) -> Bool {
         guard let index = index(id) else { return false }
         let key = keys[index]
-        guard held[key].isSealed, held[key].unfinished == 0, held[key].openStreams == 0 else { return false }
+        guard held[key].isSealed, held[key].retained == 0, held[key].openStreams == 0 else { return false }
         // While the index is being rebuilt, its counts are incomplete.
         return held[key].pending.isEmpty && held[key].scan == nil && held[key].producer.cursor.value.isEmpty
     }

@@ -136,7 +136,7 @@ extension Node {
         case .outcome(_, let record, _, _, let asker):
             sendLateOutcomes(record, in: id, epoch, now, &effects)
             if let asker { effects.append(.commandAnswer(asker.ticket, .undecided)) }
-        case .command(_, _, _, let asker):
+        case .command(_, _, _, let asker), .kept(_, _, let asker):
             if let asker { effects.append(.commandAnswer(asker.ticket, .undecided)) }
         case .cursor(let ticket): effects.append(.recorded(ticket, refused: "The journal has changed its owner"))
         case .opened, .tookOver, .piece, .attempt, .nothing: break

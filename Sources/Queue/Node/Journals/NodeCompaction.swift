@@ -150,12 +150,12 @@ extension Node {
         // The index must be complete, and no message may be half written: the checkpoint could not list it.
         guard held.isOwned, held.scan == nil, held.openStreams == 0 || has(.checkpointInStream) else { return false }
         // Keep messages salvaged from a damaged journal until it is set aside: after a restart they must supersede its copies.
-        return storage.damage.journals.isEmpty && held.unfinished <= configuration.compaction.capacity
+        return storage.damage.journals.isEmpty && held.retained <= configuration.compaction.capacity
     }
 
     private mutating func appendCheckpoint(to id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
         guard let usage = journals.usage(of: id), let uncollected = uncollectedMessages(in: id) else { return }
-        var retained = Set(unfinished(in: id).map { queue[$0].id })
+        var retained = Set(indexed(in: id).map { queue[$0].id })
         let unfinished = retained.count
         retained.formUnion(uncollected.map(\.id))
         if !usage.isUrgent, journals[id]?.isSealed == false {
@@ -176,9 +176,9 @@ extension Node {
     mutating func fold(checkpoint frame: ScannedFrame, retained: [MessageID], of id: JournalID) {
         if journals[id]?.usage.hasGaps == true, !has(.checkpointIgnored) {
             let retained = Set(retained)
-            for key in unfinished(in: id) where !retained.contains(queue[key].id) { forget(key) }
+            for key in indexed(in: id) where !retained.contains(queue[key].id) { forget(key) }
         }
-        let listsFinished = retained.count > journals[id]?.unfinished ?? 0
+        let listsFinished = retained.count > journals[id]?.retained ?? 0
         journals[id]?.usage.noteCheckpoint(frame.offset..<frame.end, listsFinished: listsFinished)
     }
 

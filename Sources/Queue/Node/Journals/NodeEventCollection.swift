@@ -56,7 +56,7 @@ extension Node {
         guard awaitsCollection(id), let events = journals[id]?.events else { return [] }
         // Wait for a fixed offset, because the collector never catches up with the moving end of a busy journal.
         let barrier = events.barrier ?? journals.end(of: id)
-        let fits = journals.unfinishedCount(in: id) + events.finished.count <= configuration.compaction.capacity
+        let fits = journals.retainedCount(in: id) + events.finished.count <= configuration.compaction.capacity
         let isReady = events.collected >= barrier && fits
         journals[id]?.events.barrier = isReady ? nil : barrier
         return isReady ? (0..<events.finished.count).map { (events.finished[$0].id, events.finished[$0].size) } : nil

@@ -59,6 +59,10 @@ extension Node {
             journals[id]?.lastWriter = open.origin.node
             journals[id]?.accepter = inbound.repeats.accepts.number(of: open.origin)
         case .redirect(let command, let upstream): fold(command, .redirect, in: id, upstream: upstream)
+        case .discard(let command), .deferral(let command), .resend(let command, _):
+            guard let key = queue.key(of: command.message), queue[key].journal == id else { return }
+            applyToKept(frame.record, command, key)
+            forgetIfFinished(key)
         case .retire: journals[id]?.hasRetire = true
         case .checkpoint(let retained): fold(checkpoint: frame, retained: retained, of: id)
         case .cursor(let cursor): journals.setCursor(cursor, of: id)
@@ -102,6 +106,7 @@ extension Node {
             case .delivered:
                 recallDelivery(to: queue[key].recipients.read(position) { $0.address }.bytes, at: outcome.time)
                 queue[key].finish(position, .delivered)
+                if result.isKept { keep(position, of: key, since: outcome.time) }
             case .failed: queue[key].finish(position, .failed)
             case .expired: queue[key].finish(position, .expired)
             case .deferred, .notSent, .unanswered:
@@ -126,7 +131,7 @@ extension Node {
         if outcome.notice != nil, outcome.results.contains(where: { $0.status == .deferred || $0.status == .notSent }) {
             queue[key].hasWarned = true
         }
-        if queue[key].unfinished == 0 { forget(key) }
+        forgetIfFinished(key)
     }
 
     /// Converts a retry time to this process's clock. The writer's wall clock may differ from this one, so the wait is limited to
@@ -159,14 +164,21 @@ extension Node {
             default: queue[key].release(recipient, command.time, present)
             }
         }
-        if queue[key].unfinished == 0 { forget(key) }
+        forgetIfFinished(key)
     }
 
-    private func known(_ recipients: [UInt32], of key: MessageKey) -> [Int] {
+    func known(_ recipients: [UInt32], of key: MessageKey) -> [Int] {
         recipients.map { Int($0) }.filter { $0 < queue[key].recipients.count }
     }
 
+    private mutating func forgetIfFinished(_ key: MessageKey) {
+        guard queue[key].unfinished == 0 else { return }
+        if queue[key].keptCount > 0 { setOnlyKept(true, key) } else { forget(key) }
+    }
+
     mutating func forget(_ key: MessageKey) {
+        if queue[key].keptCount > 0 { for position in queue[key].recipients.indices { stopKeeping(position, of: key) } }
+        setOnlyKept(false, key)
         unpark(key, present)
         let journal = queue[key].journal
         journals.countFinished(size: queue[key].size, in: journal)

@@ -74,10 +74,13 @@ extension Node {
 
     // MARK: Messages of one journal
 
-    func unfinished(in id: JournalID) -> [MessageKey] { journals[id]?.messages.filter { queue.contains($0) } ?? [] }
+    func unfinished(in id: JournalID) -> [MessageKey] { indexed(in: id).filter { !queue[$0].isOnlyKept } }
+
+    /// The unfinished and the kept messages.
+    func indexed(in id: JournalID) -> [MessageKey] { journals[id]?.messages.filter { queue.contains($0) } ?? [] }
 
     mutating func forgetMessages(of id: JournalID) {
-        for key in unfinished(in: id) { forget(key) }
+        for key in indexed(in: id) { forget(key) }
         journals[id]?.messages = []
     }
 }

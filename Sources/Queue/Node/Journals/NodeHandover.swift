@@ -108,7 +108,7 @@ extension Node {
                 isActive(held.id) && held.pending.isEmpty && held.openStreams == 0 && !busy.contains(id)
                 && (id != journals.current || draining.haveSessionsEnded || state == .stalled)
             guard isQuiet else { continue }
-            draining.released += held.unfinished
+            draining.released += held.retained
             run(.release(id), now, &effects)
         }
         guard state == .draining, draining.haveSessionsEnded, journals.values.allSatisfy({ !$0.isOwned }) else {

@@ -146,6 +146,7 @@ extension Node {
             outcomeCommitted(key, record, facts, notice: notice, ticket, now, &effects)
         case .command(let key, let verb, let record, let ticket):
             commandCommitted(key, verb, record, ticket, now, &effects)
+        case .kept(let key, let record, let asker): keptCommitted(key, record, asker, now, &effects)
         case .cursor(let ticket):
             journals[id]?.producer.uncommitted -= 1
             effects.append(.recorded(ticket, refused: nil))
@@ -170,7 +171,7 @@ extension Node {
         let limit = egress.transfers[id] == nil ? configuration.journalLimit.bytes : 0
         // Rotate at half of what a checkpoint can list. The other half is left for open streams, bounces and delay warnings.
         let mostUnfinished = configuration.compaction.capacity / 2
-        let (end, unfinished) = (journals.end(of: id), journals.unfinishedCount(in: id))
+        let (end, unfinished) = (journals.end(of: id), journals.retainedCount(in: id))
         if journals.upcoming == nil, end >= limit / 4 * 3 || unfinished >= mostUnfinished / 4 * 3 {
             openJournal(now, &effects)
         }

@@ -6,7 +6,7 @@ internal import SMTP
 typealias MessageKey = SlabKey
 typealias JobKey = SlabKey
 
-/// One unfinished message: the index entry that every replica holds in memory.
+/// One unfinished or kept message: the index entry that every replica holds in memory.
 struct Message: ~Copyable, Sendable {
     // The properties are ordered to avoid padding: a queue can have a million messages.
     let id: MessageID
@@ -263,6 +263,9 @@ extension Message {
         var list: String?
         /// The latest parked entry of each recipient domain. It may have been released since.
         var parkedEntries: [UInt64: ParkedKey] = [:]
+        var keptCount: Int32 = 0
+        var isOnlyKept = false
+        var wasResent = false
     }
 
     private mutating func except() -> Exception {
@@ -294,6 +297,23 @@ extension Message {
     var pendingCommand: PendingCommand? {
         get { exception?.pendingCommand }
         set { if newValue != nil || exception != nil { except().pendingCommand = newValue } }
+    }
+
+    /// The number of delivered recipients that are kept (`KeptMail`).
+    var keptCount: Int32 {
+        get { exception?.keptCount ?? 0 }
+        set { except().keptCount = newValue }
+    }
+
+    /// Whether the message is finished, and remains in the index only for its kept recipients.
+    var isOnlyKept: Bool {
+        get { exception?.isOnlyKept ?? false }
+        set { except().isOnlyKept = newValue }
+    }
+
+    var wasResent: Bool {
+        get { exception?.wasResent ?? false }
+        set { except().wasResent = newValue }
     }
 
     var hasRemovals: Bool { exception?.removals.isEmpty == false }

@@ -6,7 +6,7 @@ internal import SMTP
 /// Operator commands on messages and upstreams (`queue.md`, 'Commands').
 extension Node {
     /// The most bytes of an operator's name, and of a reason, that frames and bounces keep.
-    private static let commandTextLimit = 1024
+    static let commandTextLimit = 1024
 
     mutating func command(_ ticket: Ticket, _ command: Command, _ now: Now, _ effects: inout [NodeEffect]) {
         guard let key = queue.key(of: command.message), queue[key].isCommitted else {
@@ -15,7 +15,8 @@ extension Node {
             effects.append(.commandAnswer(ticket, isUnsure ? .tryAgain : .notFound))
             return
         }
-        // All recipients are finished, and the last outcome is waiting for its commit.
+        guard command.verb != .resend else { return resend(key, ticket, command, now, &effects) }
+        // All recipients are finished. The message is kept, or its last outcome is waiting for its commit.
         guard queue[key].unfinished > 0 else {
             effects.append(.commandAnswer(ticket, queue[key].isSent ? .sent : .nothingToDo))
             return
@@ -43,6 +44,7 @@ extension Node {
         case .retry: effects.append(.commandAnswer(ticket, retry(targets, of: key, now, &effects)))
         case .release: release(key, pending, now, &effects)
         case .restore: restore(key, pending, now, &effects)
+        case .resend: break
         case .redirect where router.upstream(named: command.upstream) == nil:
             effects.append(.commandAnswer(ticket, .nothingToDo))
         case .hold, .cancel, .bounce, .redirect:
@@ -192,7 +194,7 @@ extension Node {
             var settlement = Settlement(
                 message: key, job: nil, verdicts: left.map { (UInt32($0), .givenUp(reason)) }, asker: asker)
             finish(&settlement, now, &effects)
-        case .retry, .release, .restore: break
+        case .retry, .release, .restore, .resend: break
         }
     }
 
@@ -226,7 +228,7 @@ extension Node {
                 queue[key].hold(recipient, removingAt: removal)
             case .cancel: queue[key].finish(recipient, .cancelled)
             case .redirect: queue[key].recipients[recipient].redirect = command.upstream
-            case .release, .restore, .retry, .bounce: queue[key].release(recipient, record.time, now)
+            case .release, .restore, .retry, .bounce, .resend: queue[key].release(recipient, record.time, now)
             }
         }
         queue[key].uncommitted += 1

@@ -117,6 +117,8 @@ extension Node {
         /// The address has no ASCII form.
         let needsSMTPUTF8: Bool
         let greylisting: Greylisting?
+        /// The upstreams from which the recipient was resent.
+        let failed: Router.Mask
     }
 
     /// Routes one recipient, and increments its count of tries.
@@ -125,14 +127,20 @@ extension Node {
     ) -> JobGrouping {
         let recipient = queue[key].recipients[position]
         let address = recipient.address
-        let (sender, marks) = (queue[key].reversePath, queue[key].marks)
         queue[key].recipients[position].tries += 1
         return JobGrouping(
-            route: redirection(of: recipient, now) ?? router.route(sender: sender, recipient: address, marks: marks),
+            route: route(of: recipient, key, now),
             provider: router.providers.provider(of: address.domainKey),
             counted: releasedBy ?? (waits.destinations.isEmpty ? nil : waits.destinations.limited(address)),
             isInternationalized: address.isInternationalized,
-            needsSMTPUTF8: address.withASCIIDomain.isInternationalized, greylisting: recipient.greylisting)
+            needsSMTPUTF8: address.withASCIIDomain.isInternationalized, greylisting: recipient.greylisting,
+            failed: queue[key].wasResent && recipient.redirect.isEmpty ? mask(of: recipient.failedUpstreams) : 0)
+    }
+
+    mutating func route(of recipient: Recipient, _ key: MessageKey, _ now: Now) -> Int {
+        let (sender, marks) = (queue[key].reversePath, queue[key].marks)
+        return redirection(of: recipient, now)
+            ?? router.route(sender: sender, recipient: recipient.address, marks: marks)
     }
 
     private mutating func claimJob(
@@ -144,8 +152,7 @@ extension Node {
         let destination = queue[key].recipients.read(first) { $0.address }.destinationKey
         let job = Job(
             message: key, recipients: recipients, route: way.route, generation: waits.review.generation,
-            provider: way.provider,
-            isRetry: isRetry,
+            provider: way.provider, tried: way.failed, isRetry: isRetry,
             begun: begun, queued: now.instant, fairKey: queue[key].fairKey(to: destination),
             priority: router.priority(route: way.route) ?? queue[key].priority ?? 0, countedBy: way.counted,
             greylisting: way.greylisting)
@@ -192,6 +199,7 @@ extension Node {
     private mutating func enqueue(_ key: JobKey, _ lane: Int, _ now: Now, _ effects: inout [NodeEffect]) {
         queue.jobs[key].place = .ready(upstream: lane)
         outbound.stalls.lastActivity = now.instant
+        if outbound.silent.has(upstream: lane) { outbound.lanes[lane].confirmations.probed(at: now.instant) }
         outbound.lanes[lane].count(1, of: queue.jobs[key].provider)
         enterLane(key, lane)
         if queue.jobs[key].greylisting != nil { outbound.lanes[lane].lastGreylisted = key }

@@ -38,13 +38,36 @@ struct Recipient: Sendable {
 }
 
 extension Recipient {
-    /// State that only deferred or redirected recipients need.
+    /// State that only deferred, redirected or kept recipients need.
     private struct Exception: Sendable {
         var lastReply = ""
         var accessRefused: Instant?
         var greylisting: Greylisting?
         var redirect = ""
         var released = WallTime(milliseconds: 0)
+        var keptSince: WallTime?
+        var isDeferredByUpstream = false
+        var failedUpstreams: [String] = []
+    }
+
+    /// For a delivered recipient that is kept, when its upstream accepted it.
+    var keptSince: WallTime? {
+        get { exception?.keptSince }
+        set { if newValue != keptSince { change { $0.keptSince = newValue } } }
+    }
+
+    var isDeferredByUpstream: Bool {
+        get { exception?.isDeferredByUpstream ?? false }
+        set { if newValue != isDeferredByUpstream { change { $0.isDeferredByUpstream = newValue } } }
+    }
+
+    /// Whether the recipient is kept, and its upstream has reported nothing about it.
+    var isUnconfirmed: Bool { keptSince != nil && !isDeferredByUpstream }
+
+    /// The upstreams that accepted the recipient and did not deliver it. They do not get it again.
+    var failedUpstreams: [String] {
+        get { exception?.failedUpstreams ?? [] }
+        set { change { $0.failedUpstreams = newValue } }
     }
 
     /// The last rejection, or the reason why the recipient was postponed.

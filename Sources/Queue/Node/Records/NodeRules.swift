@@ -65,7 +65,7 @@ extension Node {
     mutating func applyRules(
         to key: MessageKey, stored: StoredSuppressions = StoredSuppressions(), _ now: Now, _ effects: inout [NodeEffect]
     ) {
-        let looksForSuppressions = configuration.suppressions.check == .routing && maySuppress(stored)
+        let looksForSuppressions = checksSuppressionsAtTry(key) && maySuppress(stored)
         let isRestricted = configuration.recipients.isRestricted
         guard !shared.rules.isEmpty || looksForSuppressions || !stored.isEmpty || isRestricted else { return }
         var held: [(reason: String, recipients: [Int])] = []
@@ -120,7 +120,7 @@ extension Node {
         let sender = shared.rules.suspension(
             user: queue[key].userName, client: queue[key].clientName, at: place, at: now.wall)
         if let sender, holds(sender) { return sender }
-        guard recipient.tries == 0 else { return nil }
+        guard recipient.tries == 0 || queue[key].wasResent else { return nil }
         let rule = shared.rules.suspension(
             user: queue[key].userName, sender: queue[key].reversePath, at: now.wall)
         return holds(rule) ? rule : nil

@@ -86,9 +86,14 @@ extension Node {
             .filter { shared.suppressions.index.mayContain($0) }
     }
 
+    /// A resend may come hours after the check at submission, so it is checked again.
+    mutating func checksSuppressionsAtTry(_ key: MessageKey) -> Bool {
+        configuration.suppressions.check == .routing || queue[key].wasResent && configuration.suppressions.check != .off
+    }
+
     /// Starts the suppression lookup that a try needs, and returns true if there is one. The try restarts when the result arrives.
     mutating func awaitsLookup(_ key: MessageKey, forcing forced: [Int], _ effects: inout [NodeEffect]) -> Bool {
-        let checksList = configuration.suppressions.check == .routing
+        let checksList = checksSuppressionsAtTry(key)
         guard checksList || queue[key].list != nil, shared.suppressions.index.mayHaveEntries else {
             return false
         }

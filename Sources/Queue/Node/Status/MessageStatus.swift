@@ -5,6 +5,8 @@ internal import SMTP
 package struct MessageStatus: Sendable {
     package enum State: String, Sendable, CaseIterable {
         case due, sending, retrying, waitingForUpstream = "waiting for upstream", held, scheduled, cancelled
+        /// Delivered and kept, without a report so far. Only a search for this state shows it.
+        case unconfirmed
     }
 
     package struct RecipientStatus: Sendable {
@@ -40,7 +42,7 @@ package struct MessageStatus: Sendable {
 
 extension Node {
     package func message(_ id: MessageID, at now: Now) -> MessageStatus? {
-        queue.key(of: id).map { describe(queue[$0], at: now) }
+        queue.key(of: id).flatMap { queue[$0].isOnlyKept ? nil : describe(queue[$0], at: now) }
     }
 
     func describe(_ message: borrowing Message, at now: Now) -> MessageStatus {

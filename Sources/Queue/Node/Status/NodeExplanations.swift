@@ -67,7 +67,7 @@ extension Node {
         let mail = OutlierDetector.Scope(
             sender: subject.sender?.senderKey(user: subject.facts.user) ?? 0,
             destination: RecentRefusals.Place(subject.recipient, provider).number)
-        var ejected: Router.Mask = 0
+        var ejected = outbound.silent
         for lane in outbound.lanes.indices
         where outbound.lanes[lane].outliers.share(of: mail, at: now.instant) == 0
             || now.instant < outbound.lanes[lane].congestedUntil
@@ -150,6 +150,7 @@ extension Node {
             let isGeneral = outbound.lanes[index].results.lastHold != nil || router.health[index].isRefusing
             if id == nil || !isGeneral { forgetFailures(of: index) }
             guard id == nil else { continue }
+            resetConfirmations(of: index, now, &effects)
             router.health[index].probeNow(at: now.instant)
             probe(index, now, &effects)
         }

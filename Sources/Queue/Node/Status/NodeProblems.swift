@@ -3,10 +3,11 @@ internal import Routing
 
 /// Collects this node's problems for `status`.
 extension Node {
-    func problems(hasHeldMail: Bool, at now: Now) -> [Problem] {
+    func problems(_ counts: QueueStatus, at now: Now) -> [Problem] {
         var problems: [Problem] = []
         for lane in outbound.lanes.indices {
-            problems += upstreamProblems(lane, hasHeldMail: hasHeldMail, at: now)
+            problems += upstreamProblems(lane, hasHeldMail: counts.held > 0, at: now)
+            if let problem = silenceProblem(lane, counts, at: now) { problems.append(problem) }
         }
         if configuration.upstreams.isEmpty {
             problems.append(
@@ -27,11 +28,11 @@ extension Node {
                     effect: "no mail is accepted (452) until space is freed; queued mail is still delivered",
                     baton: "accepts mail again as soon as there is enough space", you: "free some space: df -h"))
         }
-        if queue.count >= configuration.maximumQueuedMessages {
+        if queuedCount >= configuration.maximumQueuedMessages {
             problems.append(
                 Problem(
                     .queueFull, severity: .degraded,
-                    summary: "the queue is full with \(queue.count) messages",
+                    summary: "the queue is full with \(queuedCount) messages",
                     effect: "no mail is accepted (452)", baton: "accepts mail again as messages leave the queue",
                     you: "find out why they are queued: baton queue summary --by upstream"))
         }

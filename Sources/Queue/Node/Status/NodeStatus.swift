@@ -148,6 +148,9 @@ package struct NodeCounters: Sendable {
     package var takeovers: UInt64 = 0
     package var uncertain: UInt64 = 0
     package var bouncesDropped: UInt64 = 0
+    /// Kept recipients that were queued again, and those that were discarded for lack of room.
+    package var resent: UInt64 = 0
+    package var keptDropped: UInt64 = 0
     /// Recipients refused or failed because they are on the suppression list.
     package var suppressed: UInt64 = 0
     package var acceptTime = Histogram()
@@ -179,7 +182,7 @@ extension Node {
             bans: banCount(at: now),
             replicas: replicasOfNext(now)?.count ?? 0,
             diskFree: storage.disk.free, diskTotal: storage.disk.total,
-            problems: problems(hasHeldMail: queue.held > 0, at: now),
+            problems: problems(queue, at: now),
             counters: allCounters)
     }
 

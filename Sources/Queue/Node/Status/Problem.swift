@@ -54,6 +54,7 @@ package struct Problem: Hashable, Sendable {
         case upstreamRefusing = "upstream-refusing"
         case upstreamFailing = "upstream-failing"
         case upstreamBlocked = "upstream-blocked"
+        case upstreamSilent = "upstream-silent"
         case bounceStorm = "bounce-storm"
         case upstreamCertificate = "upstream-certificate"
         case upstreamBudgetSpent = "upstream-budget-spent"

@@ -24,6 +24,11 @@ package struct QueueStatus: Codable, Hashable, Sendable {
     /// The cancelled messages that can be restored, which `messages` excludes. Nil from a node of an older version.
     package var cancelled: Int? = 0
     package var uncertain = 0
+    /// The delivered messages that are kept until an upstream confirms them, and their size. Nil if there are none.
+    package var kept: Int?
+    package var keptBytes: UInt64?
+    /// For each upstream, the kept messages that it accepted while it was silent.
+    package var overdue: [String: Int]?
     /// The longest time that any message has been overdue.
     package var oldestDueSeconds: Double?
     package var oldest: Oldest?
@@ -40,8 +45,14 @@ package struct QueueStatus: Codable, Hashable, Sendable {
         scheduled += other.scheduled
         cancelled = (cancelled ?? 0) + (other.cancelled ?? 0)
         uncertain += other.uncertain
+        if let count = other.kept { addKept(count, bytes: other.keptBytes ?? 0, overdue: other.overdue ?? [:]) }
         oldestDueSeconds = [oldestDueSeconds, other.oldestDueSeconds].compactMap { $0 }.max()
         if other.oldest?.ageSeconds ?? -1 > oldest?.ageSeconds ?? -1 { oldest = other.oldest }
+    }
+
+    fileprivate mutating func addKept(_ count: Int, bytes: UInt64, overdue more: [String: Int]) {
+        (kept, keptBytes) = ((kept ?? 0) + count, (keptBytes ?? 0) + bytes)
+        if !more.isEmpty { overdue = more.merging(overdue ?? [:], uniquingKeysWith: +) }
     }
 
     /// Subtracts messages that another node counts too. Their states are unknown, so they are subtracted from `due` first, which is
@@ -82,6 +93,10 @@ extension Node {
         var cancelled = status.cancelled ?? 0
         var oldest: (id: MessageID, key: MessageKey)?
         queue.forEach(in: count.next..<end) { key, message in
+            if message.keptCount > 0, listed.contains(message.journal) {
+                let overdue = Dictionary(uniqueKeysWithValues: overdueUpstreams(of: message).map { ($0, 1) })
+                status.addKept(1, bytes: message.size, overdue: overdue)
+            }
             guard message.unfinished > 0, message.isCommitted, listed.contains(message.journal) else { return }
             guard !message.isCancelled else {
                 cancelled += 1
@@ -98,7 +113,7 @@ extension Node {
             case .waitingForUpstream: status.waitingForUpstream += 1
             case .held: status.held += 1
             case .scheduled: status.scheduled += 1
-            case .cancelled: break
+            case .cancelled, .unconfirmed: break
             }
             if let at = message.nextDue, at <= now.instant {
                 status.oldestDueSeconds = max(status.oldestDueSeconds ?? 0, (now.instant - at).inSeconds)

@@ -87,7 +87,8 @@ extension Node {
             let listed = listedJournals(at: now)
             let places = next..<min(queue.places, next + min(most, queue.places))
             queue.forEach(in: places) { key, message in
-                if message.unfinished > 0, listed.contains(message.journal), matches(message, walk, at: now) {
+                let candidates = walk.filter.state == .unconfirmed ? message.keptCount : message.unfinished
+                if candidates > 0, listed.contains(message.journal), matches(message, walk, at: now) {
                     walk.add(message.id, key)
                 }
             }
@@ -101,8 +102,14 @@ extension Node {
                 continue
             }
             var status = describe(queue[key], at: now)
-            status.selected = status.recipients.indices.filter {
-                !queue[key].recipients.state($0).isFinished && matches($0, of: queue[key], walk, at: now)
+            let isKept = walk.filter.state == .unconfirmed
+            let selected = status.recipients.indices.filter {
+                queue[key].recipients.state($0).isFinished == isKept && matches($0, of: queue[key], walk, at: now)
+            }
+            status.selected = selected
+            if isKept {
+                status.state = .unconfirmed
+                for position in selected { status.recipients[position].state = status.state.rawValue }
             }
             walk.messages.append(status)
             budget -= max(1, status.recipients.count)
@@ -134,7 +141,8 @@ extension Node {
     }
 
     private func matches(_ position: Int, of message: borrowing Message, _ walk: QueueWalk, at now: Now) -> Bool {
-        let state = state(of: position, in: message, at: now)
+        let isUnconfirmed = walk.filter.state == .unconfirmed && message.recipients[position].isUnconfirmed
+        let state = isUnconfirmed ? .unconfirmed : state(of: position, in: message, at: now)
         if let wanted = walk.filter.state, state != wanted { return false }
         // Cancelled mail appears only on request.
         if state == .cancelled, walk.filter.state == nil, walk.filter.ids.isEmpty { return false }

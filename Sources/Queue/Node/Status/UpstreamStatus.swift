@@ -75,6 +75,10 @@ package struct UpstreamStatus: Codable, Hashable, Sendable {
     package var trust = 100
     /// True if no feedback confirms delivery after the upstream's 250.
     package var blind = true
+    /// The time within which nine of ten deliveries are confirmed; nil unless the upstream normally confirms them.
+    package var confirmationSeconds: Double?
+    /// How long the upstream has reported nothing; nil unless its reports are overdue.
+    package var silentSeconds: Double?
     package var lowestAt: Lowest?
     /// The whole cluster's use of the upstream's limits.
     package var limits: [LimitUse] = []
@@ -134,6 +138,11 @@ extension Node {
         if let lowest = router.reputation.lowest(upstream: lane, at: now.instant), lowest.trust < 100 {
             status.lowestAt = .init(provider: router.providers.name(lowest.provider), trust: lowest.trust)
         }
+        let confirmations = outbound.lanes[lane].confirmations.state
+        status.confirmationSeconds = confirmations.usual?.inSeconds
+        if confirmations.isSilent {
+            status.silentSeconds = confirmations.silence.map { (now.wall - $0.start).inSeconds }
+        }
         status.limits = router.limits.used(upstream: lane, at: now.instant)
         if outbound.lanes[lane].upstream.price != nil {
             let spent = router.cost.spent(upstream: lane)
@@ -151,6 +160,7 @@ extension Node {
         if trouble(of: lane, at: now) != nil || stormProblem(lane, hasHeldMail: false, at: now) != nil {
             return .partial
         }
+        if outbound.lanes[lane].confirmations.state.isSilent { return .partial }
         if health.isRamping { return .ramping }
         let isBlocked = router.reputation.notable(at: now.instant).contains {
             $0.upstream == lane && $0.trust.state != .open
@@ -209,6 +219,8 @@ extension UpstreamStatus {
         all.tls = upstreams.compactMap(\.tls).first
         all.trust = upstreams.map(\.trust).min() ?? all.trust
         all.blind = upstreams.allSatisfy(\.blind)
+        all.confirmationSeconds = upstreams.compactMap(\.confirmationSeconds).max()
+        all.silentSeconds = upstreams.compactMap(\.silentSeconds).max()
         all.lowestAt = upstreams.compactMap(\.lowestAt).min { ($0.trust, $0.provider) < ($1.trust, $1.provider) }
         // Each node reports the whole cluster's use, and the highest figure is the most recent.
         for index in all.limits.indices {

@@ -27,6 +27,8 @@ struct Pair: Sendable {
     var totalAt: Instant
     /// The fraction of refusals among this node's last 16 or so results, as a moving average.
     var refusalRate = 0.0
+    /// The refusals that were reported to this node since it last saw a delivery confirmed.
+    var reportedInRow = 0
     var lastReply = ""
     var peers: [PeerTally] = []
     /// The value of `recent.refused` when this node last published it.
@@ -66,6 +68,7 @@ struct Pair: Sendable {
         case .accepted, .confirmed: refusalRate -= refusalRate * worth / 16
         case .refused, .refusedLater: refusalRate += (1 - refusalRate) / 16
         }
+        if kind == .refusedLater { reportedInRow += 1 } else if kind == .confirmed { reportedInRow = 0 }
         guard block.phase == .blocked else { return }
         block.summary.results += 1
         if kind == .refused || kind == .refusedLater { block.summary.refused += 1 }
@@ -110,6 +113,7 @@ struct Pair: Sendable {
         own = Tally()
         recent = Tally()
         refusalRate = 0
+        reportedInRow = 0
         publishedRefusals = 0
         ownAt = now
         recentAt = now

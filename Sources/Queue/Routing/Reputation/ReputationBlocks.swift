@@ -144,7 +144,18 @@ extension Reputation {
         let good = latest.good(acceptedWorth: acceptedWorth[pair.upstream])
         // Refusals must lead by one standard deviation, because half of a few results can be refusals by chance.
         return latest.refused > good + (latest.refused + good).squareRoot()
-            || pair.refusalRate > Reputation.refusalRateToBlock
+            || pair.refusalRate > Reputation.refusalRateToBlock || hasImprobableRun(pair, at: now)
+    }
+
+    /// Whether the reported refusals in a row would have a chance below one in a million at the long-term rate. Reports come
+    /// late and the upstream keeps the mail that it defers, so waiting for the averages would delay much more mail.
+    private func hasImprobableRun(_ pair: Pair, at now: Instant) -> Bool {
+        guard pair.provider != .other, confirms(pair.upstream, at: now),
+            Double(pair.reportedInRow) >= Reputation.refusalsToBlock
+        else { return false }
+        let earlier = max(0, pair.total.refused - pair.recentOfAll(at: now).refused)
+        let rate = (earlier + 1) / (earlier + pair.total[.confirmed] + 2)
+        return Decay.power(rate, Double(pair.reportedInRow)) < 1e-6
     }
 
     private func isStepDone(_ slot: Int, at now: Instant) -> Bool {

@@ -76,7 +76,7 @@ package final class NodeHost: @unchecked Sendable {
 
     private var nextTicket: UInt64 = 1
     private var submissions: [UInt64: UnsafeContinuation<SubmissionAnswer, Never>] = [:]
-    private var commands: [UInt64: UnsafeContinuation<CommandAnswer, Never>] = [:]
+    private var commands: [UInt64: (CommandAnswer) -> Void] = [:]
     var recordings: [UInt64: UnsafeContinuation<RecordOutcome, Never>] = [:]
     private var streams: [StreamID: StreamFlow] = [:]
     /// Known peers, ordered so that the last entry for a node name is that node's current disk.
@@ -191,7 +191,7 @@ package final class NodeHost: @unchecked Sendable {
         case .interrupt(let connection, let transaction): deliveries?.interrupt(connection, transaction)
         case .close(let connection): deliveries?.close(connection)
         case .commandAnswer(let ticket, let answer):
-            commands.removeValue(forKey: ticket.number)?.resume(returning: answer)
+            commands.removeValue(forKey: ticket.number)?(answer)
         case .recorded(let ticket, let refused):
             let outcome = refused.map { RecordOutcome.refused($0) } ?? .done
             recordings.removeValue(forKey: ticket.number)?.resume(returning: outcome)
@@ -336,12 +336,23 @@ extension NodeHost {
         borrow { $0.permitsFinalDot(transaction: transaction, at: Now(instant: instant, wall: Clock.wall())) }
     }
 
-    func command(_ command: Command) async -> CommandAnswer {
-        guard !isStopped else { return .tryAgain }
-        let ticket = takeTicket()
+    func command(_ command: Command) async -> CommandAnswer { await answers(to: [{ .command($0, command) }])[0] }
+
+    /// Feeds the node commands in one turn, so that their frames share a sync.
+    func answers(to events: [(Ticket) -> NodeEvent]) async -> [CommandAnswer] {
+        var answers = events.map { _ in CommandAnswer.tryAgain }
+        guard !isStopped, !events.isEmpty else { return answers }
+        var left = events.count
         return await withUnsafeContinuation { continuation in
-            commands[ticket.number] = continuation
-            feed(.command(ticket, command))
+            for (index, event) in events.enumerated() {
+                let ticket = takeTicket()
+                commands[ticket.number] = { answer in
+                    answers[index] = answer
+                    left -= 1
+                    if left == 0 { continuation.resume(returning: answers) }
+                }
+                feed(event(ticket))
+            }
         }
     }
 

@@ -27,6 +27,7 @@ extension Configuration {
         result.softBounce = delivery.softBounce
         result.replyRules = delivery.replyRules
         result.routing = routing
+        result.keep = feedback.keep
         result.suppressions = suppressions
         result.recipients = recipients
         result.domainKeys = domainKeys

@@ -32,6 +32,24 @@ extension RelayHandle {
         }
     }
 
+    /// Discards the kept messages that name an erased address, in the journals that this node owns. Returns true once no journal
+    /// here has one that was kept by `time`.
+    package func discardErasedMail(_ erasures: Erasures, keptBy time: WallTime) async -> Bool {
+        var (isDone, next) = (true, Optional(0))
+        while let start = next {
+            let page = await read { node, _ in node.keptEnvelopes(from: start) }
+            let erased = page.found.filter { envelope in
+                envelope.addresses.contains {
+                    Erasures.isMarked(erasures.redacted(address: $0.bytes, at: envelope.message.ulid.time))
+                }
+            }
+            await onLoop { [host] in host.feed(erased.map { .eraseKept($0.message) }) }
+            if erased.contains(where: { $0.keptSince <= time }) { isDone = false }
+            next = page.next
+        }
+        return isDone
+    }
+
     /// The commit offset that this node knows for each journal, by journal id.
     package func committedOffsets(ownedOnly: Bool = false) async -> [String: UInt64] {
         await read { node, _ in

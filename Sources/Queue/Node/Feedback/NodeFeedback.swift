@@ -20,6 +20,8 @@ package struct FeedbackEvent: Hashable, Sendable {
     package var user = ""
     /// The upstream itself calls the bounce hard.
     package var isHardBounce = false
+    /// When the upstream accepted the message.
+    package var sentAt: WallTime?
 
     package init(
         _ kind: FeedbackKind, of message: MessageID?, upstream: String, recipient: Address, code: Int? = nil,
@@ -34,24 +36,46 @@ package struct FeedbackEvent: Hashable, Sendable {
         self.text = text
         self.remoteHost = remoteHost
     }
+
+    var reply: String {
+        [code.map { "\($0)" }, enhanced?.description, String(decoding: text, as: UTF8.self)].compactMap { $0 }
+            .joined(separator: " ")
+    }
 }
 
 extension Node {
-    /// Updates reputation and suppressions from a report. The message itself is finished, and is never sent again.
+    /// Whether the upstream's address is blocked or its account is stopped, so that another upstream may succeed.
+    mutating func isFaultOfUpstream(_ event: FeedbackEvent) -> Bool {
+        let against = classify(event).against
+        // The recipient's own server can deny access too, as to a closed mailing list.
+        let text = event.reply.lowercased()
+        return against == .upstream || against == .account
+            || against == .access && (text.contains("account") || text.contains("sending"))
+    }
+
+    private mutating func classify(_ event: FeedbackEvent) -> Classification {
+        let provider = router.providers.provider(of: event.recipient.domainKey)
+        return router.classifier.classify(
+            code: event.code, enhanced: event.enhanced?.description ?? "",
+            text: String(decoding: event.text, as: UTF8.self), provider: router.providers.name(provider), stage: nil)
+    }
+
+    /// Updates reputation and suppressions from a report. `NodeResending.swift` applies it to the message.
     mutating func feedbackReceived(_ event: FeedbackEvent, _ now: Now, _ effects: inout [NodeEffect]) {
         guard let upstream = router.upstreams.firstIndex(where: { $0.name == event.upstream }) else { return }
         let domain = event.recipient.domainKey
         if let host = event.remoteHost { router.providers.learn(domain: domain, mxHost: host) }
         let provider = router.providers.provider(of: domain)
+        if event.kind != .complained, let sent = event.sentAt ?? event.message?.ulid.time {
+            outbound.lanes[upstream].confirmations.reported(
+                sent: sent, isConfirmation: event.kind == .delivered, at: now)
+        }
         switch event.kind {
         case .delivered:
             router.reputation.record(
                 .good, upstream: upstream, provider: provider, reply: "", fromFeedback: true, at: now.instant)
         case .deferred, .bounced:
-            let text = String(decoding: event.text, as: UTF8.self)
-            let found = router.classifier.classify(
-                code: event.code, enhanced: event.enhanced?.description ?? "", text: text,
-                provider: router.providers.name(provider), stage: nil)
+            let found = classify(event)
             let isConfirmed = event.isHardBounce && found.allowsHardBounce
             if event.kind == .bounced, found.replyClass == .badRecipient || isConfirmed {
                 let reply = Reply(event.code ?? 550, event.enhanced, text: event.text)
@@ -63,10 +87,13 @@ extension Node {
                     now, &effects)
             }
             // Throttling counts against the upstream too: although the upstream retries by itself, the mail is delayed.
-            guard found.against == .upstream || found.against.isThrottling else { return }
-            let codes = [event.code.map { "\($0)" }, event.enhanced?.description].compactMap { $0 }
+            guard found.against.isThrottling || isFaultOfUpstream(event) else { return }
+            // One recipient, who can forge mailed reports or choose its server's replies, must not cause a block.
+            let recipient = event.recipient.senderKey(user: "")
+            guard !outbound.reportedRecipients.contains(recipient, at: .upstream(upstream), now.instant) else { return }
+            outbound.reportedRecipients.add(recipient, at: .upstream(upstream), now.instant)
             router.reputation.record(
-                .refused, upstream: upstream, provider: provider, reply: (codes + [text]).joined(separator: " "),
+                .refused, upstream: upstream, provider: provider, reply: event.reply,
                 fromFeedback: true, at: now.instant)
         case .complained:
             // A complaint concerns the message and its sender, so it does not affect the upstream's reputation.

@@ -1,0 +1,243 @@
+internal import Journal
+package import Primitives
+internal import Routing
+package import SMTP
+
+/// The accounting of recipients that an upstream has accepted and not confirmed yet (`queue.md`, 'Kept mail').
+struct KeptMail: Sendable {
+    struct Entry: Sendable {
+        let key: MessageKey
+        let recipient: Int
+        /// The recipient's `keptSince`. Once that differs, the entry is stale.
+        let accepted: WallTime
+        /// When the current period of `KeepSettings.duration` began.
+        var renewed: WallTime
+    }
+
+    struct Line: Sendable {
+        /// Oldest first. Stale entries are removed lazily.
+        var entries = Deque<Entry>()
+        var live = 0
+    }
+
+    var lines: [JournalID: Line] = [:]
+    /// The size of the messages with kept recipients, and the number of all their recipients.
+    var bytes: UInt64 = 0
+    var recipients = 0
+    /// The messages that are in the index only because they are kept.
+    var messages = 0
+    /// Nil while nothing is kept and no upstream reports back.
+    var nextReview: Instant?
+}
+
+/// The addresses of a kept message, for erasure.
+package struct KeptEnvelope: Sendable {
+    package let message: MessageID
+    package let keptSince: WallTime
+    package let addresses: [Address]
+}
+
+/// Keeps delivered messages in the index and in their journals, and discards them in time.
+extension Node {
+    private static let keptReview = Duration.milliseconds(500)
+    private static let discardsPerTurn = 1000
+
+    /// The number of messages that wait for delivery.
+    var queuedCount: Int { queue.count - kept.messages }
+
+    /// Keeps the recipients that the outcome's upstream has accepted, if it reports back and another upstream could take them.
+    mutating func keepDelivered(_ outcome: inout OutcomeRecord, of key: MessageKey, _ now: Now) {
+        // A bounce is not kept, because erasure could not find the addresses that it quotes.
+        guard configuration.keep.duration != nil, mayWrite(3), queue[key].reversePath != nil,
+            let lane = outbound.lanes.index(of: outcome.upstream), outbound.lanes[lane].upstream.isConfirmed
+        else { return }
+        for index in outcome.results.indices where outcome.results[index].status == .delivered {
+            let position = Int(outcome.results[index].recipient)
+            queue[key].recipients[position].upstream = outcome.upstream
+            guard hasOtherUpstream(for: position, of: key, now) else { continue }
+            outcome.results[index].isKept = true
+            keep(position, of: key, since: outcome.time)
+        }
+    }
+
+    // MARK: The index, on every replica
+
+    mutating func keep(_ position: Int, of key: MessageKey, since time: WallTime) {
+        guard queue[key].recipients[position].keptSince == nil else { return }
+        queue[key].recipients[position].keptSince = time
+        queue[key].recipients[position].isDeferredByUpstream = false
+        queue[key].keptCount += 1
+        if queue[key].keptCount == 1 {
+            kept.bytes += queue[key].size
+            kept.recipients += queue[key].recipients.count
+        }
+        var line = kept.lines.removeValue(forKey: queue[key].journal) ?? KeptMail.Line()
+        line.entries.append(KeptMail.Entry(key: key, recipient: position, accepted: time, renewed: time))
+        line.live += 1
+        if line.entries.count > 2 * line.live + 1024 { line.entries.removeAll { !queue.has($0) } }
+        kept.lines[queue[key].journal] = line
+        kept.nextReview = kept.nextReview ?? present.instant
+    }
+
+    mutating func stopKeeping(_ position: Int, of key: MessageKey) {
+        guard queue[key].recipients[position].keptSince != nil else { return }
+        queue[key].recipients[position].keptSince = nil
+        queue[key].keptCount -= 1
+        if queue[key].keptCount == 0 {
+            kept.bytes -= queue[key].size
+            kept.recipients -= queue[key].recipients.count
+        }
+        let journal = queue[key].journal
+        kept.lines[journal]?.live -= 1
+        if kept.lines[journal]?.live == 0 { kept.lines[journal] = nil }
+    }
+
+    /// Moves a message from the counts of queued mail to those of kept mail, or back.
+    mutating func setOnlyKept(_ isOnlyKept: Bool, _ key: MessageKey) {
+        guard queue[key].isOnlyKept != isOnlyKept else { return }
+        queue[key].isOnlyKept = isOnlyKept
+        kept.messages += isOnlyKept ? 1 : -1
+        journals.countKept(isOnlyKept ? 1 : -1, in: queue[key].journal)
+        let segment = queue[key].segment.take()
+        queue.segments.release(segment)
+    }
+
+    /// Applies a `discard`, `deferral` or `resend` frame to the index.
+    mutating func applyToKept(_ record: Record, _ command: CommandRecord, _ key: MessageKey) {
+        for position in known(command.recipients, of: key) where queue[key].recipients[position].keptSince != nil {
+            switch record {
+            case .deferral: queue[key].recipients[position].isDeferredByUpstream = true
+            case .resend(_, let upstream):
+                stopKeeping(position, of: key)
+                setOnlyKept(false, key)
+                queue[key].unfinished += 1
+                queue[key].wasResent = true
+                queue[key].recipients[position].state = .waiting(until: present.instant)
+                queue[key].recipients[position].failedUpstreams.append(upstream)
+                queue[key].recipients[position].lastReply = command.reason.truncated(toBytes: 256)
+            default: stopKeeping(position, of: key)
+            }
+        }
+    }
+
+    // MARK: Discarding, on the owner
+
+    /// Appends a frame about kept recipients, and applies it at once.
+    mutating func appendToKept(
+        _ frame: (CommandRecord) -> Record, _ positions: [Int], of key: MessageKey, by: String = Node.ownName,
+        reason: String, _ asker: Asker? = nil, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        let command = CommandRecord(
+            message: queue[key].id, recipients: positions.prefix(RecipientPolicy.maximumRecipients).map { UInt32($0) },
+            time: now.wall, by: by.truncated(toBytes: Node.commandTextLimit),
+            reason: reason.truncated(toBytes: Node.commandTextLimit))
+        let record = frame(command)
+        applyToKept(record, command, key)
+        queue[key].uncommitted += 1
+        append(record, to: queue[key].journal, then: .kept(key, record, asker), now, &effects)
+    }
+
+    func mayChangeKeptMail(in journal: JournalID) -> Bool {
+        state == .serving && isActive(journal) && !journals.isScanned(journal)
+    }
+
+    mutating func reviewKeptMail(_ now: Now, _ effects: inout [NodeEffect]) {
+        guard outbound.hasFeedback || kept.nextReview != nil, now.instant >= kept.nextReview ?? now.instant else {
+            return
+        }
+        watchConfirmations(now, &effects)
+        var budget = Node.discardsPerTurn
+        for journal in kept.lines.keys.sorted() where mayChangeKeptMail(in: journal) {
+            discardOldest(in: journal, &budget, now, &effects)
+        }
+        let isIdle = !outbound.hasFeedback && kept.lines.isEmpty
+        kept.nextReview = isIdle ? nil : now.instant + (budget == 0 ? .milliseconds(5) : Node.keptReview)
+    }
+
+    private mutating func discardOldest(
+        in journal: JournalID, _ budget: inout Int, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        let isDiskShort = isShortOfSpace(for: journal)
+        while budget > 0, var entry = kept.lines[journal]?.entries.first {
+            let isPressed = isDiskShort || exceedsKeptBudget(journal)
+            guard !queue.has(entry) || isPressed || isKeptLongEnough(since: entry.renewed, now) else { return }
+            budget -= 1
+            _ = kept.lines[journal]?.entries.popFirst()
+            guard queue.has(entry) else { continue }
+            if !isPressed, wasRecentlySilent(queue[entry.key].recipients[entry.recipient].upstream, now) {
+                entry.renewed = now.wall
+                kept.lines[journal]?.entries.append(entry)
+                continue
+            }
+            if isPressed { statistics.counters.keptDropped += 1 }
+            appendToKept(
+                Record.discard, [entry.recipient], of: entry.key, reason: isPressed ? "no room" : "time limit", nil,
+                now,
+                &effects)
+        }
+    }
+
+    private func isKeptLongEnough(since time: WallTime, _ now: Now) -> Bool {
+        guard let duration = configuration.keep.duration else { return true }
+        // A time far in the future came from a wrong clock.
+        return (now.wall - time >= duration || time - now.wall >= .days(1)) && clock.mayEnforce(duration, now)
+    }
+
+    private func wasRecentlySilent(_ upstream: String, _ now: Now) -> Bool {
+        guard configuration.keep.duration != nil, let lane = outbound.lanes.index(of: upstream),
+            let silence = outbound.lanes[lane].confirmations.state.silence
+        else { return false }
+        return silence.end.map { !isKeptLongEnough(since: $0, now) } ?? true
+    }
+
+    /// Kept mail goes shortly before this disk would make the node refuse new mail, and when another replica's does.
+    private func isShortOfSpace(for journal: JournalID) -> Bool {
+        let disk = storage.disk
+        return disk.isLow
+            || configuration.isBelowMark(free: ByteCount(bytes: disk.free.bytes / 10 * 9), total: disk.total)
+            || cluster.journals[journal]?.replicas.contains {
+                peers.alive.contains($0) && text("disk", of: $0) == "low"
+            }
+                == true
+    }
+
+    private func exceedsKeptBudget(_ journal: JournalID) -> Bool {
+        // A producer cannot move on to another journal, so kept mail must leave it room in the checkpoint.
+        kept.bytes > configuration.keep.size.bytes || kept.recipients > configuration.keep.recipients
+            || journals.hasProducer(journal) && kept.lines[journal]?.live ?? 0 > configuration.compaction.capacity / 4
+    }
+
+    // MARK: Erasure
+
+    /// The kept messages in one part of the index, of all journals. Returns the start of the next part, or nil after the last.
+    package func keptEnvelopes(from start: Int) -> (found: [KeptEnvelope], next: Int?) {
+        guard !kept.lines.isEmpty, start < queue.places else { return ([], nil) }
+        let end = min(queue.places, start + QueueReview.perTurn)
+        var found: [KeptEnvelope] = []
+        queue.forEach(in: start..<end) { _, message in
+            guard message.keptCount > 0, let since = message.recipients.lazy.compactMap(\.keptSince).min() else {
+                return
+            }
+            let options = message.options
+            let others =
+                [message.reversePath] + message.recipients.indices.map { options.recipient($0).originalAddress }
+            let addresses = message.recipients.map(\.address) + others.compactMap { $0 }
+            found.append(KeptEnvelope(message: message.id, keptSince: since, addresses: addresses))
+        }
+        return (found, end)
+    }
+
+    mutating func eraseKept(_ id: MessageID, _ now: Now, _ effects: inout [NodeEffect]) {
+        guard let key = queue.key(of: id), queue[key].keptCount > 0, mayChangeKeptMail(in: queue[key].journal) else {
+            return
+        }
+        let positions = queue[key].recipients.indices.filter { queue[key].recipients[$0].keptSince != nil }
+        appendToKept(Record.discard, positions, of: key, reason: "erased", nil, now, &effects)
+    }
+}
+
+extension MessageQueue {
+    fileprivate func has(_ entry: KeptMail.Entry) -> Bool {
+        contains(entry.key) && self[entry.key].recipients.read(entry.recipient) { $0.keptSince } == entry.accepted
+    }
+}

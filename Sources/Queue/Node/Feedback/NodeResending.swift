@@ -1,0 +1,155 @@
+internal import Cluster
+internal import Journal
+package import Primitives
+internal import Routing
+internal import SMTP
+
+/// A report that was matched to one recipient of a message. It goes to the journal's owner before it is recorded.
+package struct DeliveryClaim: Sendable {
+    package var event: FeedbackEvent
+    package var message: MessageID
+    package var recipient: Int
+    package var journal: JournalID?
+    /// False for a mailed report whose tag does not identify the recipient: any other recipient could have forged it.
+    package var mayResend: Bool
+
+    package init(_ event: FeedbackEvent, message: MessageID, recipient: Int, journal: JournalID?, mayResend: Bool) {
+        (self.event, self.message, self.recipient) = (event, message, recipient)
+        (self.journal, self.mayResend) = (journal, mayResend)
+    }
+}
+
+/// The response to a `DeliveryClaim`.
+package enum KeptVerdict: Hashable, Sendable, Codable {
+    /// This node keeps no such recipient.
+    case notKept
+    /// The report is the recipient's result.
+    case stands
+    /// The recipient was queued again for another upstream, now or earlier, so the report is not its result.
+    case resent
+    case askOwner(String)
+    case tryAgain
+
+    /// `NodeEvent.claim` is answered like a `resend` command.
+    package init(_ answer: CommandAnswer) {
+        switch answer {
+        case .done: self = .resent
+        case .notFound: self = .notKept
+        case .tryAgain, .undecided: self = .tryAgain
+        case .sent, .unanswered, .nothingToDo, .scheduled, .quarantined: self = .stands
+        }
+    }
+}
+
+/// Sends kept mail through another upstream, after a report or by command (`queue.md`, 'Kept mail').
+extension Node {
+    /// The live peer that has to decide the claim; nil if this node can respond.
+    package func owner(deciding claim: DeliveryClaim) -> String? {
+        guard let journal = journal(deciding: claim), !journals.isOwned(journal),
+            let owner = cluster.journals[journal]?.promise?.owner, peers.alive.contains(owner)
+        else { return nil }
+        return owner.node
+    }
+
+    /// Nil if the claim cannot concern kept mail here.
+    private func journal(deciding claim: DeliveryClaim) -> JournalID? {
+        guard mayWrite(3) else { return nil }
+        if let key = queue.key(of: claim.message) { return queue[key].journal }
+        // This replica may only be lagging, and a bounce that is recorded by mistake loses the mail.
+        guard claim.event.kind == .bounced, configuration.keep.duration != nil, outbound.lanes.count > 1 else {
+            return nil
+        }
+        return claim.journal.flatMap { journals.contains($0) ? $0 : nil }
+    }
+
+    mutating func decide(_ claim: DeliveryClaim, _ ticket: Ticket, _ now: Now, _ effects: inout [NodeEffect]) {
+        func respond(_ answer: CommandAnswer) { effects.append(.commandAnswer(ticket, answer)) }
+        guard let journal = journal(deciding: claim) else {
+            let isUnsure = claim.journal.map(journals.isScanned) ?? journals.all.contains(where: journals.isScanned)
+            return respond(isUnsure ? .tryAgain : .notFound)
+        }
+        guard mayChangeKeptMail(in: journal) else { return respond(.tryAgain) }
+        let (position, event) = (claim.recipient, claim.event)
+        guard let key = queue.key(of: claim.message), queue[key].recipients.indices.contains(position) else {
+            return respond(.notFound)
+        }
+        let recipient = queue[key].recipients[position]
+        guard recipient.keptSince != nil, recipient.upstream == event.upstream else {
+            // The report may have overtaken its outcome, or repeat one whose frame is not committed yet.
+            var isUndecided = queue[key].uncommitted > 0
+            if recipient.openAttempt != 0, recipient.upstream == event.upstream { isUndecided = true }
+            let isSuperseded = recipient.failedUpstreams.contains(event.upstream) && event.kind != .complained
+            return respond(isUndecided ? .tryAgain : isSuperseded ? .done : .notFound)
+        }
+        let stands = Asker(ticket: ticket, answer: .sent)
+        switch event.kind {
+        case .deferred where recipient.isDeferredByUpstream: respond(.sent)
+        case .deferred: appendToKept(Record.deferral, [position], of: key, reason: "deferred", stands, now, &effects)
+        case .bounced where claim.mayResend && isFaultOfUpstream(event) && mayResend(position, of: key, now):
+            appendToKept(
+                { .resend($0, upstream: event.upstream) }, [position], of: key, reason: event.reply,
+                Asker(ticket: ticket, answer: .done), now, &effects)
+        case .bounced, .delivered, .complained:
+            appendToKept(Record.discard, [position], of: key, reason: event.kind.rawValue, stands, now, &effects)
+        }
+    }
+
+    /// `baton queue resend`.
+    mutating func resend(
+        _ key: MessageKey, _ ticket: Ticket, _ command: Command, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        guard mayChangeKeptMail(in: queue[key].journal) else {
+            return effects.append(.commandAnswer(ticket, .tryAgain))
+        }
+        var byUpstream: [String: [Int]] = [:]
+        for position in queue[key].recipients.indices
+        where queue[key].recipients[position].isUnconfirmed && command.recipients?.contains(position) != false
+            && mayResend(position, of: key, now)
+        {
+            byUpstream[queue[key].recipients[position].upstream, default: []].append(position)
+        }
+        guard let last = byUpstream.keys.max() else { return effects.append(.commandAnswer(ticket, .nothingToDo)) }
+        for (upstream, positions) in byUpstream.sorted(by: { $0.key < $1.key }) {
+            appendToKept(
+                { .resend($0, upstream: upstream) }, positions, of: key, by: command.by,
+                reason: command.reason.isEmpty ? "delivery was not confirmed" : command.reason,
+                upstream == last ? Asker(ticket: ticket, answer: .done) : nil, now, &effects)
+        }
+    }
+
+    mutating func keptCommitted(
+        _ key: MessageKey, _ record: Record, _ asker: Asker?, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        queue[key].uncommitted -= 1
+        if let asker { effects.append(.commandAnswer(asker.ticket, asker.answer)) }
+        if case .resend(let command, let upstream) = record {
+            statistics.counters.resent += UInt64(command.recipients.count)
+            for position in command.recipients {
+                effects.append(
+                    .note(.resent(command, to: queue[key].recipients[Int(position)].address, upstream: upstream)))
+            }
+            queue.scheduleAfterJob(key, at: now.instant)
+        }
+        removeIfFinished(key, now, &effects)
+    }
+
+    // MARK: Routes
+
+    private mutating func mayResend(_ position: Int, of key: MessageKey, _ now: Now) -> Bool {
+        let route = route(of: queue[key].recipients[position], key, now)
+        return hasOtherUpstream(for: position, of: key, now)
+            && !waits.lifetimes.isOver(queue[key], route: router.lifetime(route: route), begun: now.wall, clock, now)
+    }
+
+    /// Whether the recipient's route has an upstream that has not accepted it before.
+    mutating func hasOtherUpstream(for position: Int, of key: MessageKey, _ now: Now) -> Bool {
+        let recipient = queue[key].recipients[position]
+        let route = route(of: recipient, key, now)
+        return router.mask(route: route, isNullSender: false) & ~mask(
+            of: recipient.failedUpstreams + [recipient.upstream]) != 0
+    }
+
+    func mask(of upstreams: [String]) -> Router.Mask {
+        upstreams.compactMap { outbound.lanes.index(of: $0) }.reduce(0) { $0 | Router.Mask(upstream: $1) }
+    }
+}

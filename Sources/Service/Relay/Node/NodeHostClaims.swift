@@ -1,0 +1,30 @@
+internal import EventLoop
+internal import Node
+internal import Primitives
+
+extension NodeHost {
+    private static let claimRetries = 20
+
+    /// Has the node apply reports to its kept mail. Returns once their frames are committed. Call it on the loop.
+    func settle(_ claims: [DeliveryClaim]) async -> [KeptVerdict] {
+        var verdicts = claims.map { _ in KeptVerdict.tryAgain }
+        for round in 0...NodeHost.claimRetries where verdicts.contains(.tryAgain) && !isStopped {
+            // Most obstacles, such as an uncommitted frame or a takeover, last only milliseconds.
+            if round > 0, await (try? loop.sleep(until: Clock.instant() + .milliseconds(50))) == nil { break }
+            var local: [Int] = []
+            for index in claims.indices where verdicts[index] == .tryAgain {
+                if let owner = borrow({ $0.owner(deciding: claims[index]) }) {
+                    verdicts[index] = .askOwner(owner)
+                } else {
+                    local.append(index)
+                }
+            }
+            for start in stride(from: 0, to: local.count, by: 200) {
+                let batch = local[start...].prefix(200)
+                let answers = await answers(to: batch.map { index in { .claim($0, claims[index]) } })
+                for (index, answer) in zip(batch, answers) { verdicts[index] = KeptVerdict(answer) }
+            }
+        }
+        return verdicts
+    }
+}

@@ -1,0 +1,171 @@
+import Journal
+import Node
+import Primitives
+import Routing
+import SMTP
+
+/// What an upstream reports about one recipient that it has accepted.
+struct LateReport {
+    enum Fate: CaseIterable { case delivered, blocked, deferred, spam, missing }
+
+    let attempt: AttemptKey
+    let address: [UInt8]
+    let upstream: String
+    var fate: Fate
+}
+
+struct LateReports {
+    /// The reports that are not acknowledged yet, and those of them that a node is deciding.
+    var unacknowledged = 0
+    var asked: [Ticket: LateReport] = [:]
+}
+
+extension Plan {
+    /// Upstreams report their results: late, repeatedly, out of order, or not at all.
+    package mutating func useLateReports() {
+        for index in configuration.upstreams.indices {
+            configuration.upstreams[index].feedback = UpstreamFeedback(.plain)
+        }
+        configuration.keep.duration = isDense ? .seconds(20) : .minutes(10)
+    }
+}
+
+/// Invariant 15: a blocked recipient is resent while it is kept, once for each upstream, and no other recipient is.
+extension Simulation {
+    private var reportDelay: Duration { (plan.configuration.keep.duration ?? .zero) / 10 }
+
+    var areReportsSettled: Bool {
+        reports.unacknowledged == 0
+            && oracle.messages.values.allSatisfy { message in
+                !message.recipients.contains { $0.kept != nil } || isExempt(message)
+            }
+    }
+
+    /// A single node that salvages a damaged journal moves only queued mail.
+    private func isExempt(_ message: TrackedMessage) -> Bool {
+        message.isDamaged
+            || message.journals.contains { chronicles[$0]?.isDamaged == true || chronicles[$0]?.isSetAside == true }
+    }
+
+    func scheduleReports(on index: Int, _ attempt: AttemptKey, upstream: Upstream) {
+        guard upstream.feedback != nil, let recipient = oracle.messages[attempt.message]?.recipients[index] else {
+            return
+        }
+        let fate = recipient.fates[upstream.name] ?? random.pick(LateReport.Fate.allCases + [.delivered, .blocked])
+        oracle.messages[attempt.message]?.recipients[index].fates[upstream.name] = fate
+        guard fate != .missing else { return }
+        for fate in [fate] + [fate, .deferred].filter({ _ in random.chance(0.3) }) {
+            reports.unacknowledged += 1
+            let report = LateReport(attempt: attempt, address: recipient.address, upstream: upstream.name, fate: fate)
+            let latest = random.pick([.microseconds(100), reportDelay, reportDelay, reportDelay * 15])
+            scheduler.after(random.duration(.zero...latest)) { [unowned self] in post(report) }
+        }
+    }
+
+    /// Gives the report to a replica of its journal, and repeats that until a node acknowledges it.
+    private func post(_ report: LateReport) {
+        let (id, journal) = (report.attempt.message, report.attempt.journal)
+        guard let message = oracle.messages[id], !isExempt(message), let chronicle = chronicles[journal],
+            !chronicle.isRetired,
+            let position = oracle.recipients(of: id, in: journal).firstIndex(of: report.address)
+        else { return reports.unacknowledged -= 1 }
+        let ticket = ticket()
+        reports.asked[ticket] = report
+        scheduler.after(reportDelay) { [unowned self] in
+            if reports.asked.removeValue(forKey: ticket) != nil { post(report) }
+        }
+        let holders = live.filter {
+            $0.node?.committedJournals.contains { $0.journal == journal && $0.committed > 0 } == true
+        }
+        guard !holders.isEmpty else { return }
+        let claim = DeliveryClaim(report.event, message: id, recipient: position, journal: journal, mayResend: true)
+        let first = random.pick(holders)
+        let owner = first.node?.owner(deciding: claim) ?? first.name
+        guard let machine = holders.first(where: { $0.name == owner }) else { return }
+        machine.claims.insert(ticket)
+        feed(machine, .claim(ticket, claim))
+    }
+
+    func claimAnswered(_ ticket: Ticket, _ verdict: KeptVerdict) {
+        guard verdict != .tryAgain, let report = reports.asked.removeValue(forKey: ticket) else { return }
+        reports.unacknowledged -= 1
+        guard let message = oracle.messages[report.attempt.message], !isExempt(message),
+            let index = message.index(of: report.address)
+        else { return }
+        let (recipient, name) = (message.recipients[index], "\(message.id) to \(text(report.address))")
+        if verdict == .resent {
+            if !recipient.resentFrom.contains(report.upstream) {
+                fail("I15: \(name) counts as resent without a committed frame")
+            }
+        } else if report.fate == .blocked {
+            oracle.messages[message.id]?.recipients[index].bouncedAttempts.append(report.attempt)
+            if recipient.kept?.attempt == report.attempt, !oracle.isUncertain(report.attempt) {
+                fail("I15: \(name) is blocked and kept, but not resent")
+            }
+        }
+    }
+
+    /// Checks a newly written frame.
+    func checkKeptMail(_ record: Record, in journal: JournalID, _ machine: Machine) {
+        guard plan.configuration.upstreams.contains(where: \.isConfirmed), let id = record.message,
+            let message = oracle.messages[id], !isExempt(message), !isStale(machine, journal)
+        else { return }
+        switch record {
+        case .outcome(let outcome):
+            let attempt = AttemptKey(journal: journal, message: id, number: outcome.attempt)
+            for index in oracle.positions(outcome.results.filter(\.isKept).map(\.recipient), of: id, in: journal)
+            where message.recipients[index].bouncedAttempts.contains(attempt) && !oracle.isUncertain(attempt) {
+                fail("I15: a block of \(id) overtook its outcome, and was not acted on")
+            }
+        case .attempt(let attempt):
+            for index in oracle.positions(attempt.recipients, of: id, in: journal)
+            where message.recipients[index].resentFrom.contains(attempt.upstream) {
+                fail("I15: \(id) returns to \(attempt.upstream)")
+            }
+        case .resend(let command, let upstream):
+            totals.resent += 1
+            for index in oracle.positions(command.recipients, of: id, in: journal) {
+                if message.recipients[index].fates[upstream] != .blocked {
+                    fail("I15: \(id) is resent without a block")
+                }
+                if message.recipients[index].resentFrom.contains(upstream) { fail("I15: \(id) is resent twice") }
+            }
+        case .discard(let command):
+            for index in oracle.positions(command.recipients, of: id, in: journal) {
+                checkDiscard(command, message.recipients[index], of: message, machine)
+            }
+        default: break
+        }
+    }
+
+    private func checkDiscard(
+        _ command: CommandRecord, _ recipient: TrackedMessage.Recipient, of message: TrackedMessage, _ machine: Machine
+    ) {
+        guard let kept = recipient.kept, let accepted = message.accepted, !hasStepped else { return }
+        let settings = machine.configuration
+        if command.reason == "time limit", command.time - kept.since < settings.keep.duration ?? .zero {
+            fail("I15: \(message.id) is discarded before its time")
+        }
+        if command.reason == FeedbackKind.bounced.rawValue, recipient.fates[kept.upstream] == .blocked,
+            command.time - accepted < settings.lifetime, settings.upstreams == plan.configuration.upstreams
+        {
+            fail("I15: \(message.id) is blocked, and is discarded instead of resent")
+        }
+    }
+}
+
+extension LateReport {
+    fileprivate var event: FeedbackEvent {
+        let block = "Client host [192.0.2.1] blocked using zen.spamhaus.org"
+        let (kind, code, text): (FeedbackKind, Int, String) =
+            switch fate {
+            case .delivered, .missing: (.delivered, 250, "Ok")
+            case .blocked: (.bounced, 554, block)
+            case .deferred: (.deferred, 451, block)
+            case .spam: (.bounced, 550, "Message rejected as spam")
+            }
+        return FeedbackEvent(
+            kind, of: attempt.message, upstream: upstream, recipient: Address(parsed: address), code: code,
+            text: Array(text.utf8))
+    }
+}

@@ -22,6 +22,8 @@ struct StaleNodeTests {
             ("a revert brings back an empty copy that no claim can end", 284, 3),
             ("an acknowledgement from before a revert commits a frame", 559, 5),
             ("a reverted node restarts before it has stored its witness's mark", 2300, 3),
+            ("a slow witness reports a revert that a later repair has covered", 3199, 5),
+            ("a revert revives a retired journal with two replicas", 3531, 5),
         ] as [(String, UInt64, Int)])
     func regressions(_: String, seed: UInt64, nodes: Int) {
         var plan = Plan(seed: seed, nodes: nodes)

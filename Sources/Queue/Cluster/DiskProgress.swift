@@ -84,10 +84,10 @@ package struct ProgressReport: Hashable, Sendable {
 
     /// The journals in which the sender voted after it had lost this mark, and before it knew of that revert.
     func journalsVotedIn(after mark: ProgressMark) -> [JournalID] {
-        // Two lost marks belong to the same revert if no run lies between them.
+        // Two lost marks belong to the same revert if no run lies between them. The repair of a later revert covers this one.
         let snapshot = runs.last { $0 < mark }
         return uncheckedVotes.filter { vote in
-            vote.incarnation > mark.incarnation && runs.last { $0 < vote.lost } != snapshot
+            vote.incarnation > mark.incarnation && vote.lost < mark && runs.last { $0 < vote.lost } != snapshot
         }.map(\.journal)
     }
 

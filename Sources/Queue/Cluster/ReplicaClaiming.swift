@@ -128,7 +128,12 @@ extension Replica {
             // Every committed frame is in any majority of whole copies, until the journal is buried.
             let (empty, half) = (replicas.compactMap { claim.grants[$0] }.filter { $0.end == 0 }, replicas.count / 2)
             if empty.count(where: \.isWhole) > half { return markObsolete(rescuing: false, &turn) }
-            if isReverted, empty.count > half { return markObsolete(rescuing: true, &turn) }
+            // Half of an even set overlaps every majority too, unless the journal has moved on to other replicas.
+            let isLastCopy = claim.grants.merging(claim.witnessed) { grant, _ in grant }
+                .allSatisfy { $0.key == me || $0.value.end == 0 }
+            if isReverted, empty.count > half || isLastCopy && empty.count * 2 == replicas.count {
+                return markObsolete(rescuing: true, &turn)
+            }
         }
         if let better = claim.betterWitness(me, turn.settings) { return ask([better], &turn) }
         let best = claim.best(me, turn.settings)

@@ -46,7 +46,7 @@ extension NodeEvent {
         case .feedback(let event):
             "feedback: \(event.message?.short ?? "a message nobody knows") to \(event.recipient) by \(event.upstream) \(event.kind)"
         case .claim(_, let claim):
-            "report: \(claim.message.short) [\(claim.recipient)] by \(claim.event.upstream) \(claim.event.reply)"
+            "report: \(claim.message.short) [\(claim.recipient)] by \(claim.event.upstream) \(claim.event.kind)"
         case .eraseKept(let id): "erase \(id.short)"
         case .command(_, let command): "command \(command.verb) \(command.message.short)"
         case .records(let ticket, let writes, _): "\(writes.count) records (ticket \(ticket.number))"

@@ -76,6 +76,10 @@ enum UpstreamText {
         }
         if let failure = upstream.failure { lines += folded("failure      \(printable(failure))", TextTable.width) }
         if let trouble = upstream.trouble { lines += troubleLines(trouble) }
+        if let usual = upstream.confirmationSeconds {
+            let silence = upstream.silentSeconds.map { "; silent for \(span($0))" } ?? ""
+            lines.append("confirms     usually within \(span(usual))\(silence)")
+        }
         if let reply = upstream.bounceStorm {
             lines += folded(printable("bounce storm rejected mail is held; it says \(reply)"), TextTable.width)
         }

@@ -30,6 +30,8 @@ struct EventWords {
         case "upstream-ejected":
             "\(value("upstream")) is ejected for \(value("mail")), for \(value("period")): \(value("reply"))"
         case "upstream-up": "\(value("upstream")) accepts mail again"
+        case "upstream-silent": "\(value("upstream")) accepts mail, but its reports are overdue"
+        case "upstream-reporting": "\(value("upstream")) is no longer silent"
         case "upstream-blocked": "\(value("provider")) is blocking \(value("upstream")): \(value("reply"))"
         case "upstream-returning":
             "\(value("upstream")) is back to \(value("percent")) % of its share at \(value("provider"))"

@@ -60,7 +60,7 @@ package final class EventRing: Sendable {
 extension Note {
     fileprivate var isEvent: Bool {
         switch self {
-        case .accepted, .result, .done, .suppressed: false
+        case .accepted, .result, .done, .suppressed, .resent: false
         default: true
         }
     }

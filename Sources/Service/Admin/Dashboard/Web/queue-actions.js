@@ -20,6 +20,7 @@ export const QUEUE_VERBS = {
   cancel: "The sender is not notified. You can restore a cancelled message for 24 hours.",
   restore: "Cancelled messages return to the queue.",
   bounce: "The sender gets a bounce. This cannot be undone.",
+  resend: "They go through another upstream. If the first has delivered them without reporting it, they arrive twice.",
 };
 
 /** @type {Record<string, string | undefined>} */

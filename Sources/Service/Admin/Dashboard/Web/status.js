@@ -28,7 +28,7 @@ import { markRegionsStale, refreshRegions } from "./live.js";
 
 /**
  * @typedef {{name: string, severity: string, summary: string, says?: string, effect: string, baton: string,
- *   you: string, action?: {label: string, path: string, body: object}}} Problem
+ *   you: string, subject?: string, action?: {label: string, path: string, body: object}}} Problem
  * @typedef {{messages: number, bytes: number, due: number, sending: number, retrying: number,
  *   waitingForUpstream: number, held: number, scheduled?: number, cancelled?: number, uncertain: number,
  *   oldest?: {id: string, ageSeconds: number, to: string, lastReply: string}}} QueueStatus

@@ -7,14 +7,17 @@ import {
 import { formatDecimal, formatDuration, formatPercent, formatShortCount, formatSize } from "../format.js";
 import { loadTimeline, periodTabs, recentPeriod, timelineSections } from "../history.js";
 import { live } from "../live.js";
+import { queueActionPrompt } from "../queue-actions.js";
 import { latestStatus } from "../status.js";
 import { table } from "../table.js";
 
 /** @param {import("../status.js").Problem} problem */
-function problemCard({ name, severity, summary, says, effect, baton, you, action }) {
+function problemCard({ name, severity, summary, says, effect, baton, you, action, subject }) {
   return element("div", { class: `problem ${severity === "degraded" ? "bad" : "warn"}` },
     element("h3", {}, `${name}: ${summary}`),
     properties({ "Server reply": says, "Effect": effect, "What Baton does": baton, "What to do": you }),
+    name === "upstream-silent" ? actionButton("operate", "Resend unconfirmed mail",
+      () => queueActionPrompt("resend", () => ({ filter: { upstream: subject, olderThan: "15s" } })), `of ${subject}`) : null,
     action ? actionButton("operate", action.label,
       () => ({ title: `${action.label}?`, submit: posting(action.path, action.body) }), `(${summary})`) : null);
 }

@@ -30,7 +30,7 @@ const FIELDS = [
   { name: "upstream", label: "Upstream" },
   {
     name: "state", label: "State",
-    options: ["", "due", "sending", "retrying", "waiting", "held", "scheduled", "cancelled"],
+    options: ["", "due", "sending", "retrying", "waiting", "held", "scheduled", "cancelled", "unconfirmed"],
   },
   { name: "olderThan", label: "Older than", placeholder: "2h" },
   { name: "uncertain", label: "Only uncertain", type: "checkbox" },
@@ -79,7 +79,8 @@ class MessageList {
     this.selectAll = element("input", { id: "select-all", type: "checkbox" });
     this.selectAll.onclick = () => this.select(this.listed, this.selectAll.checked);
     this.scope.onchange = () => this.updateToolbar();
-    this.buttons = Object.keys(QUEUE_VERBS).map(verb => actionButton("operate", capitalized(verb), () => {
+    const verbs = Object.keys(QUEUE_VERBS).filter(verb => (verb === "resend") === (filter.state === "unconfirmed"));
+    this.buttons = verbs.map(verb => actionButton("operate", capitalized(verb), () => {
       const isByFilter = this.scope.value === "matching";
       return queueActionPrompt(verb, () => isByFilter ? this.matching() : { ids: [...this.selected] });
     }));

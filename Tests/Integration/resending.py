@@ -1,0 +1,211 @@
+#!/usr/bin/env python3
+"""Tests/Integration/resending.py: mail that a provider accepts and does not deliver is kept, and sent by another."""
+
+import json
+import os
+import sys
+import time
+from pathlib import Path
+
+sys.dont_write_bytecode = True
+import postfix
+from hosted_provider import FORMS, Provider
+from stage import Skipped, Stage, check, free_port, main, until
+from support import Upstream, command, equal, submit, write_file
+
+BLOCK = "550 5.7.1 Messages from [192.0.2.1] weren't sent, since part of their network is on our block list (S3140)"
+ROUTES = [{"upstreams": ["first"], "fallback": ["second"]}]
+
+
+def start(stage, count=1, form="plain", **feedback):
+    """Nodes that prefer the first of two providers."""
+    providers = Provider(stage, "first", form), Provider(stage, "second")
+    nodes = stage.cluster([], count).nodes if count > 1 else [stage.node([])]
+    for node in nodes:
+        node.configuration |= {"upstreams": [provider.settings() for provider in providers], "routes": ROUTES,
+                               "feedback": {"listen": f"127.0.0.1:{free_port()}", **feedback}}
+        node.write()
+        node.launch()
+    for node in nodes:
+        node.await_ready()
+    run(nodes[0], "wait", "--for", "can-lose-one" if count > 1 else "ready")
+    return nodes, *providers
+
+
+def run(node, *words):
+    done = command(node, *words)
+    check(done.returncode == 0, f"{' '.join(words)}: {done.stdout}{done.stderr}")
+    return done.stdout
+
+
+def send(node, *recipients, body="words"):
+    submit(node, f"From: app@example.com\r\nSubject: {os.urandom(8).hex()}\r\n\r\n{body}\r\n", to=recipients)
+
+
+def await_kept(node, count):
+    def is_settled():
+        queue = (node.status() or {}).get("queue")
+        return queue and (queue["messages"], queue.get("kept", 0)) == (0, count)
+
+    until(is_settled, f"nothing is queued and {count} messages are kept")
+
+
+def formats():
+    """a block in each provider's event format resends the message once"""
+    for form in FORMS:
+        with Stage() as stage:
+            (node,), first, second = start(stage, form=form)
+            send(node, "ann@hotmail.com", "bob@hotmail.com")
+            for _ in range(2):
+                first.report(node, "ann@hotmail.com", "bounced", BLOCK)
+            await_kept(node, 1)
+            equal(second.recipients(), ["ann@hotmail.com"], f"resent after a report of {form}")
+
+
+def takeover():
+    """a large kept message outlives its node; each upstream gets it once, and only the last result counts"""
+    with Stage() as stage:
+        (a, b, c), first, second = start(stage, 3)
+        for name in ("ann", "bob"):
+            send(a, f"{name}@hotmail.com", body=("x" * 70 + "\r\n") * 20_000)
+        await_kept(a, 2)
+        a.kill()
+        for node in (b, c, b):
+            first.report(node, "ann@hotmail.com", "bounced", BLOCK)
+            first.report(node, "bob@hotmail.com", "bounced", "554 5.7.0 Your account has been suspended")
+        second.report(c, "ann@hotmail.com", "delivered")
+        second.report(b, "bob@hotmail.com", "bounced", BLOCK)
+        await_kept(b, 0)
+        first.report(c, "ann@hotmail.com", "bounced", BLOCK)
+        check(sorted(mail.content for mail in first.mail) == sorted(mail.content for mail in second.mail),
+              "the providers got different mail")
+        for name, state in (("ann", "delivered"), ("bob", "bounced")):
+            words = ("find", "--to", f"{name}@hotmail.com", "--state", state)
+            until(lambda words=words: command(b, *words).returncode == 0, f"{name} is {state}")
+
+
+def final_results():
+    """nothing is resent after a deferral, an unknown user, a complaint, an unsubscribe, an own block or a spam verdict"""
+    reports = [
+        ("deferred", BLOCK.replace("550 5", "451 4")), ("complained", "abuse report"),
+        *(("bounced", reply) for reply in (
+            "550 5.1.1 User unknown", "Unsubscribed Address", "550 5.7.1 The recipient has blocked this sender",
+            "550 5.7.1 Message rejected as spam", "554 5.7.1 Relay access denied"))]
+    with Stage() as stage:
+        (node,), first, second = start(stage)
+        for number, (kind, reply) in enumerate(reports):
+            send(node, f"user{number}@example.net")
+            first.report(node, f"user{number}@example.net", kind, reply)
+        node.kill()
+        node.start()
+        await_kept(node, 1)
+        done = command(node, "queue", "resend", "--unconfirmed", "--upstream", "first", "--yes")
+        check("no message matches" in done.stdout, f"deferred mail is resent by command: {done.stdout}{done.stderr}")
+        equal(second.recipients(), [], "resent")
+
+
+def rules():
+    """a resend obeys new suppressions and holds, and one recipient's reports block no upstream"""
+    with Stage() as stage:
+        (node,), first, second = start(stage)
+        for _ in range(12):
+            first.accepted.clear()
+            send(node, "eve@hotmail.com")
+            first.report(node, "eve@hotmail.com", "bounced", BLOCK)
+        check("upstream-blocked" not in node.problems(), "one recipient has blocked the upstream")
+        for recipient in ("ann@example.net", "bob@example.org"):
+            send(node, recipient)
+        await_kept(node, 2)
+        run(node, "suppressions", "add", "ann@example.net")
+        run(node, "queue", "hold", "--to-domain", "example.org", "--yes")
+        for recipient in ("ann@example.net", "bob@example.org"):
+            first.report(node, recipient, "bounced", BLOCK)
+        first.find(b"ann@example.net", bounce=True)
+        until(lambda: node.status()["queue"]["held"] == 1, "the other recipient is held")
+        equal(second.recipients(), ["eve@hotmail.com"] * 12, "resent")
+
+
+def limits():
+    """kept mail stays within its budget, is erased from every disk, and can be switched off"""
+    with Stage() as stage:
+        nodes, first, second = start(stage, 3, keepRecipients=3)
+        for number in range(5):
+            send(nodes[0], f"user{number}@example.net", body=f"private words {number}")
+            nodes[0].await_empty()
+        await_kept(nodes[0], 3)
+        check(b"baton_kept_dropped_total 2" in nodes[0].get("/metrics")[1], "the dropped mail is not counted")
+        run(nodes[1], "erase", "user4@example.net", "--yes", "--wait")
+        for path in Path(stage.directory).glob("?/journals/*"):
+            check(b"private words 4" not in path.read_bytes(), f"{path} has the erased message")
+        for number in (0, 3, 4):
+            first.report(nodes[2], f"user{number}@example.net", "bounced", BLOCK)
+        await_kept(nodes[0], 1)
+        equal(second.recipients(), ["user3@example.net"], "resent")
+        for node in nodes:
+            node.configuration["feedback"]["keepFor"] = "off"
+            node.write()
+            run(node, "reload")
+        send(nodes[0], "last@example.net")
+        await_kept(nodes[0], 0)
+
+
+def silence():
+    """new mail leaves a silent upstream, also after a restart, and only the operator resends the rest"""
+    with Stage() as stage:
+        (node,), first, second = start(stage)
+        for number in range(12):
+            send(node, f"early{number}@example.net")
+            first.report(node, f"early{number}@example.net", "delivered")
+        until(lambda: node.status()["upstreams"][0].get("confirmationSeconds"), "the usual time is learned")
+        # Mail that directly follows a report does not count towards a silence.
+        time.sleep(2.1)
+        lost = [f"lost{number}@example.net" for number in range(6)]
+        for recipient in lost:
+            send(node, recipient)
+        equal(until(lambda: node.problems().get("upstream-silent"), "silence is noticed", 60)["messages"], 6, "overdue")
+        node.stop()
+        node.configuration["feedback"]["keepFor"] = "1s"
+        node.write()
+        node.start()
+        send(node, "new@example.net")
+        await_kept(node, 6)
+        equal(second.recipients(), ["new@example.net"], "mail of the other upstream")
+        resend = ("queue", "resend", "--unconfirmed", "--upstream", "first")
+        preview = json.loads(run(node, *resend, "--to", lost[0], "--dry-run", "--json"))
+        equal(preview["matched"], 1, "matches of the filter")
+        run(node, "queue", "resend", preview["samples"][0]["id"])
+        check("5 done" in run(node, *resend, "--yes"), "the others are not resent")
+        await_kept(node, 0)
+        equal(second.recipients(), [*lost, "new@example.net"], "mail of the other upstream")
+        run(node, "upstreams", "reset", "first")
+        until(lambda: "upstream-silent" not in node.problems(), "the problem ends")
+
+
+def by_mail():
+    """with two Postfix upstreams, mail that the first bounces as blocked arrives by the second, without a bounce"""
+    if not postfix.is_possible():
+        raise Skipped("needs root and Postfix")
+    with Stage() as stage:
+        blocking, mailboxes = Upstream(stage, lambda _, step, __: BLOCK if step == "RCPT" else None), Upstream(stage)
+        secret = write_file(stage, "feedback.secret", "a secret of thirty bytes or so")
+        node = stage.node([], routes=ROUTES, feedback={"domain": "b.example.net", "secretFile": secret})
+        for name, host in (("first", blocking), ("second", mailboxes)):
+            transport = "transport_maps = inline:{{b.example.net=smtp:[127.0.0.1]:" + str(node.port) + "}}"
+            server = postfix.Postfix(stage, relay_to=host.port, settings=transport)
+            node.configuration["upstreams"].append({
+                "name": name, "address": [f"127.0.0.1:{server.port}"], "tls": "off",
+                "envelopeSender": f"{name}+{{id}}@b.example.net"})
+        node.write()
+        node.start()
+        run(node, "wait", "--for", "ready")
+        recipients = sorted(f"user{number}@hotmail.com" for number in range(30))
+        for recipient in recipients:
+            send(node, recipient)
+        until(lambda: len(mailboxes.mail) >= 30, "all mail arrives", 60)
+        node.await_empty()
+        equal(sorted(to for mail in mailboxes.mail for to in mail.recipients), recipients, "delivered")
+        check("to=app@example.com" not in node.log(), "the sender got a bounce")
+        return f"{node.log().count(' resent ')} of 30 resent"
+
+
+main(formats, takeover, final_results, rules, limits, silence, by_mail)

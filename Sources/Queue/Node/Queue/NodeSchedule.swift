@@ -211,15 +211,17 @@ extension Node {
         of key: JobKey, _ choice: Router.Choice, _ now: Now, _ effects: inout [NodeEffect]
     ) {
         let job = queue.jobs[key]
+        // The job of a resend starts with its former upstreams in `tried`.
+        let isUntried = job.tried == 0 || queue[job.message].wasResent && job.failures == nil
         switch choice {
         case .upstream, .probe: break
         case .noneUsable where job.tried == 0:
             stall(key, now, &effects)
-        case .exhausted where job.tried == 0 && !job.mayDowngrade && queue[job.message].gainsByDowngrade(job):
+        case .exhausted where isUntried && !job.mayDowngrade && queue[job.message].gainsByDowngrade(job):
             queue.jobs[key].mayDowngrade = true
             queue.jobs[key].lacking = 0
             place(key, now, &effects)
-        case .exhausted where job.tried == 0 && job.lacking != 0:
+        case .exhausted where isUntried && job.lacking != 0:
             refuseForLack(key, now, &effects)
         case .exhausted where job.tried == 0:
             // The configuration has no upstream for it, but that may change before the message expires.

@@ -121,7 +121,7 @@ let service = layer(
         "Events",
         part(
             "EventStore",
-            "Primitives Crashes Routing MailEvents MailHistory Platform EventLoop HTTP SQLiteDatabase Store")),
+            "Primitives Crashes MailEvents MailHistory Platform EventLoop HTTP SQLiteDatabase Store")),
     part("Logging", "Primitives SMTP Cluster Node Platform EventLoop Configuration"),
 
     // Accepting mail. These targets reach the node only through `NodeGateway`: they must not depend on Relay or Admin.
@@ -153,10 +153,10 @@ let service = layer(
     part(
         "NodeServices",
         """
-        Primitives Crashes Platform EventLoop HTTP SQLiteDatabase SMTP Feedback MailAPI Cluster Node Store MailHistory
+        Primitives Crashes Platform EventLoop HTTP SQLiteDatabase SMTP MailAPI Cluster Node Store MailHistory
         Logging Submission SMTPServer SendingAPI Relay
         """),
-    part("QueueControl", "Primitives HTTP SQLiteDatabase Feedback Cluster Node Submission Relay NodeServices"),
+    part("QueueControl", "Primitives HTTP SQLiteDatabase MailHistory Cluster Node Submission Relay NodeServices"),
     feature(
         "History",
         part(
@@ -197,7 +197,7 @@ let service = layer(
     part(
         "Admin",
         """
-        CEmbeddedFiles Primitives Crashes Platform EventLoop HTTP SMTP Feedback Cluster Routing Node MailHistory
+        CEmbeddedFiles Primitives Crashes Platform EventLoop HTTP SMTP Cluster Routing Node MailHistory
         Configuration Submission SendingAPI Relay NodeServices QueueControl History Campaigns Events Accounts Backup
         ClusterStatus AdminTypes
         """, exclude: ["Dashboard/Web"]))
@@ -263,7 +263,7 @@ let testTargets: [Target] = [
         "AdminTests",
         """
         Crashes Cluster Feedback Relay Node EventLoop Primitives NodeServices QueueControl Events ClusterStatus
-        AdminTypes Admin
+        AdminTypes Admin MailHistory
         """),
     tests(
         "BatonTests",

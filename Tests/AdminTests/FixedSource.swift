@@ -1,6 +1,5 @@
 import Cluster
 import Crashes
-import Feedback
 import Primitives
 import SMTP
 import Synchronization
@@ -9,7 +8,8 @@ import Synchronization
 @testable import AdminTypes
 @testable import ClusterStatus
 @testable import Logging
-@testable import Node
+@testable import MailHistory
+import Node
 @testable import NodeServices
 @testable import Relay
 @testable import Routing
@@ -71,7 +71,7 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
 
     func eventServices() async -> EventServices? { nil }
 
-    func feedback(on id: MessageID) async -> [FeedbackRecord] { [] }
+    func notes(on id: MessageID) async -> [MailNote.Addressed] { [] }
 
     func time() async -> WallTime { state.withLock { $0.status.time } }
     func systemTime() async -> WallTime { await time() }

@@ -86,11 +86,14 @@ struct SentIndexTests {
         #expect(!heard.knows(record(event: "e1")))
     }
 
-    @Test("a record is read as it was written, and rubbish is refused")
+    @Test("a record of a released version is read, and rubbish is refused")
     func coding() throws {
-        let written = record(event: "e1")
-        let bytes = written.encode()
-        #expect(try FeedbackRecord(decoding: bytes) == written)
+        var writer = ByteWriter()
+        let fields = [(1, "sixteen bytes id"), (2, "bounced"), (3, "a@b.example"), (4, "ses"), (99, "unknown")]
+        for (tag, text) in fields { writer.writeField(UInt64(tag), text.utf8) }
+        let bytes = writer.bytes
+        let written = try FeedbackRecord(decoding: bytes)
+        #expect(written.kind == .bounced && written.upstream == "ses")
         for count in 1..<bytes.count {
             guard let cut = try? FeedbackRecord(decoding: Array(bytes.prefix(count))) else { continue }
             #expect(cut.message == written.message)

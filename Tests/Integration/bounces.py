@@ -3,6 +3,7 @@
 
 import smtplib
 
+from erasure import await_finalized
 from support import Stage, Upstream, check, equal, main, submit, until, write_file
 
 DAEMON = "From: MAILER-DAEMON@example.net\nSubject: failure notice\n\n"
@@ -94,6 +95,8 @@ def once():
     """The sender is notified once, on any node, while the sending node is down and after its restart"""
     with Stage() as stage:
         upstream, a, b, c = start(stage, 3)
+        for node in a, b, c:
+            await_finalized(node)
         tags = [deliver(upstream, a, "ann"), deliver(upstream, a, "bob", "cat")]
 
         def bounce_everywhere():
@@ -106,7 +109,8 @@ def once():
         bounce_everywhere()
         upstream.find(b"> <forwarded-b@", bounce=True)
         a.stop()
-        equal(reply_to(b, tags[0], DAEMON + "Again\n"), 451, "the reply while the sending node is down")
+        for tag in tags:
+            bounce(b, tag, DAEMON + "Again\n")
         a.start()
         bounce_everywhere()
 

@@ -116,7 +116,7 @@ def messages():
         report = service.json("broadcast", "report", identifier)
         equal([report["total"][key] for key in ("accepted", "delivered", "bounced")], [3, 2, 1], "the report")
         equal(
-            (report["total"]["rates"]["open"], report["links"][0]["url"]), (0.5, "https://example.com/?a"), "engagement"
+            (report["total"]["rates"]["open"], report["links"][0]["url"]), (1, "https://example.com/?a"), "engagement"
         )
         # The sender is that of the last broadcast, and the hard bounce has suppressed its address.
         second = service.json("broadcast", "send", "--list", "news", "--template", "issue", "--yes", "--wait")

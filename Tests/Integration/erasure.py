@@ -106,7 +106,7 @@ def every_file():
         )
         c.stop()
         add_released_request(c)
-        check(any("feedback-" in line for line in occurrences(a, "annabelle")), "no feedback file has the address")
+        until(lambda: "confirmed" in command(a, "find", "--to", ANN).stdout, "the history has the report", PATIENCE)
         equal({line.split(": ")[1] for line in occurrences(c, *SECRETS)}, set(SECRETS), "on c before")
         before = totals(a)
 

@@ -263,11 +263,10 @@ def unreadable_feedback():
     """a feedback file that cannot be read is logged"""
     with Stage() as stage:
         node = stage.node([Upstream(stage).port]).start()
-        submit(node, MESSAGE)
-        await_rows(node, 1)
+        node.stop()
         path = Path(node.data, "history/feedback-000000000000001")
         path.mkdir()
-        output(node, "trace", query(node, "find")["mail"][0]["id"])
+        node.start()
         until(lambda: "history-failed" in node.log() and path.name in node.log(), "the failure is logged")
 
 

@@ -19,7 +19,7 @@ struct CopyTests {
     }
 
     /// Copies every segment, one row per page, and stops after so many pages.
-    private func copy(from source: Bench, to target: Bench, pages: Int = .max) throws {
+    func copy(from source: Bench, to target: Bench, pages: Int = .max) throws {
         let day = RowKey.day(of: source.start)
         let ids = try source.history.segments(of: day).keys.sorted().compactMap { ULID(text: $0) }
         let totals = try source.history.totals(of: ids, day: day)

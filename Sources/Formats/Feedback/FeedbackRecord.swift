@@ -1,7 +1,7 @@
 package import Primitives
 package import SMTP
 
-/// A delivery outcome that was reported after the upstream's `250`, in the form in which it is stored and shown.
+/// A delivery outcome that was reported after the upstream's `250` and matched to its message.
 package struct FeedbackRecord: Hashable, Sendable {
     package var message: MessageID
     package var kind: FeedbackKind
@@ -19,8 +19,10 @@ package struct FeedbackRecord: Hashable, Sendable {
     package var eventID: String
     /// How the report arrived: `event` for HTTP, `report` for mail.
     package var source: String
-    /// As in `ReportedEvent`. It is not stored.
+    /// As in `ReportedEvent`.
     package var isHardBounce = false
+    /// The recipient was resent through another upstream, so the report counts only against this one.
+    package var isSuperseded = false
 
     /// Recorded as the recipient of an unattributed failure.
     package static let unknownRecipient = Array("unknown-recipient".utf8)
@@ -43,35 +45,10 @@ package struct FeedbackRecord: Hashable, Sendable {
         isHardBounce = event.isHardBounce
     }
 
-    // MARK: Encoding
+    // MARK: The feedback files of released versions
 
     private enum Tag: UInt64 {
         case message = 1, kind, recipient, upstream, at, heard, code, enhanced, text, remoteHost, eventID, source
-    }
-
-    /// Encodes the record as tagged fields, so that a reader can skip the fields of a newer version.
-    package func encode() -> [UInt8] {
-        var writer = ByteWriter(reserving: 128 + text.count)
-        func number(_ value: UInt64) -> [UInt8] {
-            var inner = ByteWriter(reserving: 8)
-            inner.write(value)
-            return inner.bytes
-        }
-        var id = ByteWriter(reserving: 16)
-        id.write(message.ulid)
-        writer.writeField(Tag.message.rawValue, id.bytes)
-        writer.writeField(Tag.kind.rawValue, kind.rawValue.utf8)
-        writer.writeField(Tag.recipient.rawValue, recipient)
-        writer.writeField(Tag.upstream.rawValue, upstream.utf8)
-        writer.writeField(Tag.at.rawValue, number(UInt64(bitPattern: at.milliseconds)))
-        writer.writeField(Tag.heard.rawValue, number(UInt64(bitPattern: heard.milliseconds)))
-        if let code { writer.writeField(Tag.code.rawValue, number(UInt64(clamping: code))) }
-        if let enhanced { writer.writeField(Tag.enhanced.rawValue, enhanced.description.utf8) }
-        writer.writeField(Tag.text.rawValue, text)
-        writer.writeField(Tag.remoteHost.rawValue, remoteHost.utf8)
-        writer.writeField(Tag.eventID.rawValue, eventID.utf8)
-        writer.writeField(Tag.source.rawValue, source.utf8)
-        return writer.bytes
     }
 
     package init(decoding bytes: [UInt8]) throws(MalformedBytes) {

@@ -18,7 +18,8 @@ package struct SentIndex: Sendable {
 
     package struct Sent: Hashable, Sendable {
         package var message: MessageID
-        package var journal: JournalID
+        /// Nil if the delivery was found in the message history.
+        package var journal: JournalID?
         package var recipient: Int
         package var at: WallTime
         /// Whether this node sent the message. Other nodes' deliveries are known from the copies of their journals.
@@ -27,7 +28,7 @@ package struct SentIndex: Sendable {
         package var user: String
 
         package init(
-            message: MessageID, journal: JournalID, recipient: Int, at: WallTime, isOwn: Bool, user: String = ""
+            message: MessageID, journal: JournalID?, recipient: Int, at: WallTime, isOwn: Bool, user: String = ""
         ) {
             self.message = message
             self.journal = journal
@@ -78,7 +79,7 @@ package struct SentIndex: Sendable {
         }
         entries.append(
             Entry(
-                message: sent.message.ulid, journal: sent.journal.ulid, milliseconds: sent.at.milliseconds,
+                message: sent.message.ulid, journal: sent.journal?.ulid ?? .zero, milliseconds: sent.at.milliseconds,
                 recipient: UInt32(clamping: sent.recipient), isOwn: sent.isOwn, user: user,
                 names: (hashes[0], hashes[1], hashes[2], hashes[3])))
     }
@@ -92,7 +93,8 @@ package struct SentIndex: Sendable {
         let at = WallTime(milliseconds: entry.milliseconds)
         guard now - at <= SentIndex.lifetime else { return nil }
         return Sent(
-            message: MessageID(entry.message), journal: JournalID(entry.journal), recipient: Int(entry.recipient),
+            message: MessageID(entry.message), journal: entry.journal == .zero ? nil : JournalID(entry.journal),
+            recipient: Int(entry.recipient),
             at: at, isOwn: entry.isOwn, user: users[Int(entry.user)])
     }
 
@@ -128,7 +130,7 @@ package struct SentIndex: Sendable {
     }
 }
 
-/// The events that were already recorded. Beyond the limit, the oldest are dropped.
+/// The events that this process has recorded, which the history may not have yet. Beyond the limit, the oldest are dropped.
 package struct HeardEvents: Sendable {
     /// Events are remembered for as long as an envelope tag is valid, because a duplicate report can arrive until then.
     package static let lifetime = EnvelopeTags.lifetime
@@ -140,7 +142,7 @@ package struct HeardEvents: Sendable {
 
     package init(limit: Int = HeardEvents.limit) { self.limit = limit }
 
-    /// Whether an event with the same id, or with the same message, recipient and kind, was already recorded.
+    /// Whether an event with the same id, or with the same message, recipient, upstream and kind, was already recorded.
     package func knows(_ record: FeedbackRecord) -> Bool {
         HeardEvents.hashes(record).contains { heard.contains($0) }
     }
@@ -158,19 +160,11 @@ package struct HeardEvents: Sendable {
         for hash in HeardEvents.hashes(record) { heard.remove(hash) }
     }
 
-    /// Adds events that were recorded before the process started.
-    package mutating func merge(_ earlier: HeardEvents) {
-        var all = earlier
-        for position in 0..<order.count where all.heard.insert(order[position].hash).inserted {
-            all.order.append(order[position])
-        }
-        self = all
-    }
-
     private static func hashes(_ record: FeedbackRecord) -> [Int] {
         var outcome = Hasher()
         outcome.combine(record.message)
         outcome.combine(record.kind)
+        outcome.combine(record.upstream)
         for byte in record.recipient { outcome.combine(lower(byte)) }
         guard !record.eventID.isEmpty else { return [outcome.finalize()] }
         var name = Hasher()

@@ -28,10 +28,15 @@ package struct EventBatch: Sendable {
         for number in [UInt64(clamping: event.time.milliseconds), event.serial, UInt64(clamping: event.code)] {
             writer.writeVariable(number)
         }
-        write([
+        var texts = [
             event.kind.rawValue, event.cause.rawValue, event.recipient, event.upstream, event.enhanced, event.reply,
             event.detail, event.userAgent, event.client, event.machine,
-        ])
+        ]
+        if let report = event.report {
+            texts += [report.kind, "\(report.time.milliseconds)", report.source, report.host, report.node]
+            texts.append(report.isSuperseded ? "1" : "")
+        }
+        write(texts)
         events.append(event)
     }
 
@@ -67,6 +72,12 @@ package struct EventBatch: Sendable {
             (event.cause, event.code) = (MailEvent.Cause(rawValue: texts[1]) ?? .none, Int(clamping: code))
             (event.upstream, event.enhanced, event.reply, event.detail) = (texts[3], texts[4], texts[5], texts[6])
             (event.userAgent, event.client, event.machine) = (texts[7], texts[8], texts[9])
+            if texts.count >= 16, let time = Int64(texts[11]) {
+                var report = MailEvent.Report(kind: texts[10], at: WallTime(milliseconds: time))
+                (report.source, report.host, report.node) = (texts[12], texts[13], texts[14])
+                report.isSuperseded = !texts[15].isEmpty
+                event.report = report
+            }
             events.append(event)
         }
         return events

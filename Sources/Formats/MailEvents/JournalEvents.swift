@@ -55,18 +55,6 @@ package struct AcceptedMessage: Sendable {
         recipients.map { MailEvent(.accepted, of: facts, to: $0, at: facts.id.ulid.time) }
     }
 
-    /// The events of a cancellation or its undoing. Only tagged mail has them, because only reports by tag need them;
-    /// other reports take cancellations from the history.
-    package func events(of command: CommandRecord, isCancellation: Bool) -> [MailEvent] {
-        guard !facts.tags.isEmpty else { return [] }
-        let indices = command.recipients.isEmpty ? Array(recipients.indices) : command.recipients.map(Int.init)
-        return indices.filter(recipients.indices.contains).map {
-            MailEvent(
-                isCancellation ? .cancelled : .restored, of: facts, to: recipients[$0], at: command.time,
-                serial: UInt64(clamping: command.time.milliseconds))
-        }
-    }
-
     /// - Parameters:
     ///   - isReported: Whether the outcome's upstream reports deliveries itself.
     ///   - cause: Classifies a failure.
@@ -76,7 +64,7 @@ package struct AcceptedMessage: Sendable {
         outcome.results.compactMap { result in
             let kind: MailEvent.Kind? =
                 switch result.status {
-                case .delivered: isReported ? .relayed : .delivered
+                case .delivered: isReported ? nil : .delivered
                 case .failed: result.isSuppressed ? .suppressed : .bounced
                 case .expired: .bounced
                 case .deferred, .unanswered: .deferred

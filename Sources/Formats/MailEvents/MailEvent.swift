@@ -66,12 +66,12 @@ package struct MailEvent: Hashable, Sendable {
     /// The raw values are stored, and are part of the interface.
     package enum Kind: String, Sendable, CaseIterable, Codable {
         case accepted, delivered, deferred, bounced, suppressed, complained, opened, clicked, unsubscribed, resubscribed
-        /// An upstream that reports deliveries has accepted the message.
+        /// Carries a `report` that applications must not see. Released versions reject kinds that they do not know.
         case relayed
-        /// A queue command cancelled the recipient, or undid such a cancellation.
+        /// Only released versions write these.
         case cancelled, restored
 
-        /// Whether webhooks and feeds show this kind. The other kinds are only counted in reports.
+        /// Whether webhooks and feeds show this kind.
         package var isPublished: Bool { self != .relayed && self != .cancelled && self != .restored }
 
         package static let published = allCases.filter(\.isPublished)
@@ -83,6 +83,16 @@ package struct MailEvent: Hashable, Sendable {
         /// The address does not exist.
         case hard
         case soft, expired, suppression, complaint, unsubscribe
+    }
+
+    /// The details of an upstream's report that only the history needs.
+    package struct Report: Hashable, Sendable {
+        package var kind: String
+        package var time: WallTime
+        package var source = "", host = "", node = ""
+        package var isSuperseded = false
+
+        package init(kind: String, at time: WallTime) { (self.kind, self.time) = (kind, time) }
     }
 
     package var kind: Kind
@@ -105,6 +115,7 @@ package struct MailEvent: Hashable, Sendable {
     package var client = ""
     /// The kind of automated visitor: `apple`, `proxy` or `scanner`. Empty for a person.
     package var machine = ""
+    @Rare package var report: Report? = nil
 
     package init(_ kind: Kind, of message: MessageFacts, to recipient: String, at time: WallTime, serial: UInt64 = 0) {
         (self.kind, self.message, self.recipient, self.time, self.serial) = (kind, message, recipient, time, serial)

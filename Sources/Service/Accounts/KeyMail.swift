@@ -100,6 +100,8 @@ extension SentMessage {
                 reply: [row.code.map { "\($0)" }, row.reply].compactMap { $0 }.joined(separator: " "))
             // Default to the row's time. `addFeedback` sets the complaint's exact time if the trace still exists.
             if row.complained { recipient.complained = recipient.changed }
+            recipient.confirmed = row.confirmed.flatMap { WallTime(rfc3339: $0) }
+            (recipient.opens, recipient.clicks) = (row.opens, row.clicks)
             return recipient
         }
         self.init(id: id, messageID: first.messageId, sender: first.sender, recipients: recipients)
@@ -131,7 +133,8 @@ extension SentMessage {
         let indices = Dictionary(recipients.enumerated().map { ($1.address.lowercased(), $0) }, uniquingKeysWith: min)
         for event in trace.events {
             guard let address = event.recipient?.lowercased(), let index = indices[address] else { continue }
-            if event.mark == "failed" { recipients[index].bouncedLater = WallTime(rfc3339: event.time) }
+            // Without a history, only the trace shows a late bounce.
+            if event.mark == "failed", recipients[index].changed == nil { recipients[index].state = .bounced }
             if event.mark == "complained" { recipients[index].complained = WallTime(rfc3339: event.time) }
         }
     }

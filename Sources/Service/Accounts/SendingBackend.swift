@@ -29,9 +29,11 @@ package struct SendingBackend: SendingCluster {
     package func deliveryStatus(of id: MessageID, user: String) async throws -> DeliveryStatus? {
         guard let message = try await services.sentMessage(id, user: user) else { return nil }
         let recipients = message.recipients.map { recipient in
-            DeliveryStatus.Recipient(
+            var one = DeliveryStatus.Recipient(
                 address: recipient.address, state: recipient.state == .scheduled ? "waiting" : recipient.state.rawValue,
                 changed: recipient.changed?.rfc3339, reply: recipient.reply)
+            (one.confirmed, one.opens, one.clicks) = (recipient.confirmed?.rfc3339, recipient.opens, recipient.clicks)
+            return one
         }
         var status = DeliveryStatus(
             id: id.description, accepted: id.ulid.time.rfc3339, messageId: message.messageID, recipients: recipients)

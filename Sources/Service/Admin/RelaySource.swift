@@ -2,7 +2,7 @@ internal import AdminTypes
 package import Cluster
 internal import Crashes
 internal import EventLoop
-package import Feedback
+package import MailHistory
 package import Node
 internal import NodeServices
 internal import Platform
@@ -71,7 +71,8 @@ extension RelayHandle: NodeQueue, NodeOperations, RecordService, PeerTransport {
         await read { $0.trust(of: upstream, at: provider, $1) }
     }
 
-    package func feedback(on id: MessageID) async -> [FeedbackRecord] { await feedback.outcomes(of: id) }
+    /// Empty if the history cannot be read, which `status` shows.
+    package func notes(on id: MessageID) async -> [MailNote.Addressed] { (try? await mail?.notes(on: id).get()) ?? [] }
 
     func sending(of domain: String) async -> SendingAnswer.Node? {
         SendingAnswer.Node(presentConfiguration, keys: await keys(for: domain))

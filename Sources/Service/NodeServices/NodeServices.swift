@@ -1,6 +1,6 @@
 package import Cluster
 package import Crashes
-package import Feedback
+package import MailHistory
 package import Node
 package import Primitives
 package import Relay
@@ -62,7 +62,7 @@ package protocol NodeQueue: Sendable {
     /// A message's events, also after it has finished.
     func trace(_ id: MessageID) async -> Trace?
     /// What upstreams reported about a message after they had accepted it.
-    func feedback(on id: MessageID) async -> [FeedbackRecord]
+    func notes(on id: MessageID) async -> [MailNote.Addressed]
     /// The recent SMTP dialogues with upstreams about a message.
     func dialogues(of id: MessageID) async -> [Dialogue]
     /// Messages whose last attempt has no outcome in this node's copies of these journals.

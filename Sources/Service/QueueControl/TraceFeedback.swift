@@ -1,55 +1,69 @@
-internal import Feedback
+internal import MailHistory
 internal import Primitives
 
 extension TraceAnswer {
-    /// An empty trace for a message of which this node has only feedback; nil without feedback.
-    init?(of id: MessageID, outcomes: [FeedbackRecord]) {
-        guard !outcomes.isEmpty else { return nil }
+    /// An empty trace, for a message of which only notes remain.
+    init(of id: MessageID) {
         self.init(
             id: id.description, accepted: id.ulid.time.rfc3339, sender: "", recipients: [], bytes: 0, messageId: "",
             delivered: 0, finished: true, takeovers: 0, uncertain: false, message: nil, events: [], knownBy: [],
             silent: [])
     }
 
-    mutating func add(_ outcomes: [FeedbackRecord], heardBy node: String) {
-        for outcome in outcomes {
-            var said = feedback ?? Feedback()
-            let (words, mark): (String, String?)
-            switch outcome.kind {
-            case .delivered:
-                (words, mark) = ("delivery confirmed", "confirmed")
-                said.delivered += 1
-            case .deferred:
-                (words, mark) = ("deferred after 250", nil)
-                said.deferred += 1
-            case .bounced:
-                (words, mark) = ("bounced after 250", "failed")
-                said.bounced += 1
-            case .complained:
-                (words, mark) = ("complained", "complained")
-                said.complained += 1
+    /// Adds the visits, and the reports that the trace does not have yet.
+    mutating func add(_ notes: [MailNote.Addressed], showsWholeLinks: Bool = false) {
+        let spellings = Dictionary(recipients.map { ($0.lowercased(), $0) }) { first, _ in first }
+        let known = Dictionary(grouping: events) { $0.recipient?.lowercased() }
+        for (subject, note) in notes where ![.tag, .tracked, .resent].contains(note.kind) {
+            let address = spellings[subject.address] ?? subject.address
+            var event = Event(time: note.time.rfc3339, node: note.node, text: address, mark: nil, recipient: address)
+            if let (words, mark, counter) = note.kind.report {
+                let isKnown = known[subject.address]?.contains {
+                    $0.text.contains(bytes: ": \(words), ") && $0.text.contains(bytes: " \(note.upstream)")
+                }
+                guard isKnown != true else { continue }
+                event.text += ": \(words), \(note.attribution)"
+                if !note.isSuperseded {
+                    (event.mark, feedback) = (mark, feedback ?? Feedback())
+                    feedback?[keyPath: counter] += 1
+                }
+            } else {
+                let detail = showsWholeLinks ? note.text : note.publicText
+                event.text += ": \(note.kind)\(detail.isEmpty ? "" : " " + detail)"
+                if !note.source.isEmpty {
+                    event.text += " (likely \(note.source == "scanner" ? "a scanner" : "a privacy proxy"))"
+                }
             }
-            feedback = said
-            events.append(
-                Event(
-                    time: outcome.at.rfc3339, node: node,
-                    text: "\(String(decoding: outcome.recipient, as: UTF8.self)): \(words), "
-                        + "according to "
-                        + "\(outcome.source == "report" ? "a report for" : "an event from") "
-                        + "\(outcome.upstream)"
-                        + outcome.words, mark: mark, recipient: String(decoding: outcome.recipient, as: UTF8.self)))
+            events.append(event)
         }
         events = events.enumerated().sorted { ($0.element.time, $0.offset) < ($1.element.time, $1.offset) }
             .map(\.element)
     }
+
+    mutating func subtractLateBounces() {
+        let bounced = Set(events.filter { $0.mark == "failed" }.compactMap { $0.recipient?.lowercased() })
+        delivered = max(0, delivered - recipients.count { bounced.contains($0.lowercased()) })
+    }
 }
 
-extension FeedbackRecord {
-    /// The reply as a suffix for a trace event, such as `: 550 5.1.1 no such user (mx.example.com)`.
-    fileprivate var words: String {
-        let codes = [code.map { "\($0)" }, enhanced?.description].compactMap { $0 }
-        let line = (codes + [String(decoding: text, as: UTF8.self)]).filter { !$0.isEmpty }.joined(separator: " ")
-        let host = remoteHost.isEmpty ? "" : " (\(remoteHost))"
-        return line.isEmpty ? host : ": " + line.replacing(bytes: "\n", with: " ") + host
+extension MailNote.Kind {
+    fileprivate var report: (words: String, mark: String?, counter: WritableKeyPath<TraceAnswer.Feedback, Int>)? {
+        switch self {
+        case .delivered: ("delivery confirmed", "confirmed", \.delivered)
+        case .deferred: ("deferred after 250", nil, \.deferred)
+        case .bounced: ("bounced after 250", "failed", \.bounced)
+        case .complained: ("complained", "complained", \.complained)
+        default: nil
+        }
+    }
+}
+
+extension MailNote {
+    /// Such as `according to an event from ses: 550 5.1.1 no such user (mx.example.com)`.
+    fileprivate var attribution: String {
+        var words = "according to \(source == "report" ? "a report for" : "an event from") \(upstream)"
+        if !reply.isEmpty { words += ": " + reply.replacing(bytes: "\n", with: " ") }
+        if !host.isEmpty { words += " (\(host))" }
+        return isSuperseded ? words + "; superseded by the resend" : words
     }
 }

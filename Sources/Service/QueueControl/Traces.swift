@@ -1,15 +1,20 @@
 internal import HTTP
+internal import MailHistory
 internal import NodeServices
 package import Primitives
 internal import Relay
 
 extension QueueService {
     /// A message's events from each node's disk, merged. `trace` is nil if no node knows the message.
-    package func trace(_ id: MessageID) async -> (trace: TraceAnswer?, silent: [String]) {
+    package func trace(_ id: MessageID, showsWholeLinks: Bool = false) async -> (trace: TraceAnswer?, silent: [String])
+    {
         var traces: [TraceAnswer] = []
-        let (me, outcomes) = await (services.state.facts().name, services.queue.feedback(on: id))
-        if var own = await services.queue.trace(id).map(TraceAnswer.init) ?? TraceAnswer(of: id, outcomes: outcomes) {
-            own.add(outcomes, heardBy: me)
+        let (me, notes) = await (services.state.facts().name, services.queue.notes(on: id))
+        let reports = notes.filter(\.note.kind.isReport)
+        if var own = await services.queue.trace(id).map(TraceAnswer.init)
+            ?? (reports.isEmpty ? nil : TraceAnswer(of: id))
+        {
+            own.add(reports.filter { $0.note.node == me })
             own.knownBy = [me]
             traces.append(own)
         }
@@ -17,7 +22,11 @@ extension QueueService {
         let request = HTTPRequest(method: "GET", path: "/api/v1/trace/\(id)")
         var peers = await services.askPeers(request, timeout: PeerTimeout.listing)
         traces += peers.decoded(as: TraceAnswer.self).map(\.answer)
-        return (TraceAnswer.merged(traces), peers.silent)
+        var all = TraceAnswer.merged(traces)
+        // The node that recorded a report may be gone.
+        all?.add(notes, showsWholeLinks: showsWholeLinks)
+        all?.subtractLateBounces()
+        return (all, peers.silent)
     }
 
     /// The SMTP dialogues about a message, verbatim, from the nodes that had them.
@@ -51,18 +60,20 @@ extension TraceAnswer {
     /// Copies of a journal hold the same frames, so equal events are merged. A copy that lags has fewer events.
     static func merged(_ traces: [TraceAnswer]) -> TraceAnswer? {
         // A trace without recipients consists of feedback only, so it cannot be the base.
-        guard
-            var all = traces.max(by: {
-                ($0.recipients.isEmpty ? 0 : 1, $0.events.count) < ($1.recipients.isEmpty ? 0 : 1, $1.events.count)
-            })
-        else { return nil }
+        func rank(_ trace: TraceAnswer) -> (Int, Int) {
+            (trace.recipients.isEmpty ? 0 : 1, trace.events.count { $0.recipient == nil })
+        }
+        guard var all = traces.max(by: { rank($0) < rank($1) }) else { return nil }
         // Only one node records each feedback event, so the counts add up.
         let feedback = traces.compactMap(\.feedback)
         all.feedback = feedback.isEmpty ? nil : feedback.reduce(into: TraceAnswer.Feedback()) { $0.add($1) }
         var seen = Set(all.events)
         for trace in traces {
-            all.delivered = max(all.delivered, trace.delivered)
-            all.finished = all.finished || trace.finished
+            // A copy with nothing to add may merely have missed a resend.
+            if trace.events.contains(where: { $0.recipient == nil && !seen.contains($0) }) {
+                all.delivered = max(all.delivered, trace.delivered)
+                all.finished = all.finished || trace.finished
+            }
             all.takeovers = max(all.takeovers, trace.takeovers)
             all.uncertain = all.uncertain || trace.uncertain
             all.events += trace.events.filter { seen.insert($0).inserted }

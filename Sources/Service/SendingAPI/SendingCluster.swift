@@ -29,6 +29,8 @@ package struct DeliveryStatus: Encodable, Sendable {
         var state: String
         var changed: String?
         var reply: String?
+        package var confirmed: String?
+        package var opens, clicks: Int?
 
         package init(address: String, state: String, changed: String? = nil, reply: String) {
             self.address = address

@@ -116,13 +116,14 @@ package struct SentMessage: Sendable {
 
     package struct Recipient: Sendable {
         package var address: String
-        /// `delivered` means that an upstream accepted the message.
+        /// `delivered` means that an upstream accepted the message, and has reported no bounce.
         package var state: State
         package var changed: WallTime?
         package var reply: String
-        /// When an upstream reported a bounce after it had accepted the message.
-        package var bouncedLater: WallTime?
         package var complained: WallTime?
+        /// When the upstream delivered the message, according to its report.
+        package var confirmed: WallTime?
+        package var opens, clicks: Int?
 
         package init(address: String, state: State, changed: WallTime?, reply: String) {
             self.address = address
@@ -130,8 +131,6 @@ package struct SentMessage: Sendable {
             self.changed = changed
             self.reply = reply
         }
-
-        var outcome: State { bouncedLater == nil ? state : .bounced }
     }
 
     package var id: ULID
@@ -177,7 +176,6 @@ package struct SentMessage: Sendable {
             case .cancelled: .cancelled
             }
         if let kind { events.append(.init(kind: kind, time: recipient.changed ?? accepted, reply: recipient.reply)) }
-        if let time = recipient.bouncedLater { events.append(.init(kind: .bounced, time: time, reply: "")) }
         if let time = recipient.complained { events.append(.init(kind: .complained, time: time, reply: "")) }
         return events
     }

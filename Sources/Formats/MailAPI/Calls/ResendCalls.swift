@@ -75,7 +75,7 @@ enum ResendCalls {
             (.scheduled, "scheduled"), (.waiting, "queued"), (.held, "queued"), (.delivered, "delivered"),
             (.suppressed, "suppressed"),
         ]
-        return events.first { event in message.recipients.contains { $0.outcome == event.state } }?.name ?? "queued"
+        return events.first { event in message.recipients.contains { $0.state == event.state } }?.name ?? "queued"
     }
 
     // MARK: Suppressions

@@ -48,7 +48,7 @@ enum SendGridCalls {
     /// SendGrid has one message per recipient, so this describes the first recipient.
     private static func describe(_ message: SentMessage, key: String) -> MailAPIAnswer {
         let recipient = message.recipients.first
-        let outcome = recipient?.outcome ?? .waiting
+        let outcome = recipient?.state ?? .waiting
         let processed: JSON = ["event_name": "processed", "processed": message.accepted.rfc3339]
         let events = [processed] + (recipient.map(message.events) ?? []).map { describe($0) }
         let labels = message.labelPairs

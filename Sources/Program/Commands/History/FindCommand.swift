@@ -12,6 +12,7 @@ let findCommands = [
             OptionSpec("message-id", "ID", "by the Message-ID header"),
             OptionSpec("queue-id", "ID", "by the queue id in the upstream's 250 reply"),
             OptionSpec("user", "NAME", "submitted by this user"),
+            OptionSpec("tag", "TAG", "with this tag"),
             OptionSpec("upstream", "NAME", "last attempted through this upstream"),
             OptionSpec(
                 "state", "STATE", "waiting, delivered, deferred, held, bounced, expired, suppressed or cancelled"),
@@ -45,7 +46,7 @@ private func find(_ arguments: Arguments) async throws -> Int32 {
         ["to", "from", "subject", "user", "upstream", "state", "reply", "late", "since", "until", "limit"].map {
             ($0, $0)
         }
-            + [("message-id", "messageId"), ("queue-id", "queueId")])
+            + [("message-id", "messageId"), ("queue-id", "queueId"), ("tag", "tag")])
     if arguments.has("complained") { path += (path.isEmpty ? "?" : "&") + "complained=1" }
     return try client.show("/api/v1/mail" + path, arguments) { (answer: FindAnswer) in
         guard arguments.has("csv") else { return Output.write(FindText.text(answer)) }
@@ -74,6 +75,7 @@ enum FindText {
                 text += " by \(upstream)"
             }
             let marks = [
+                (mail.confirmed != nil, "confirmed"), (mail.resentFrom != nil, "resent"),
                 (mail.complained, "spam"), (mail.opens ?? 0 > 0, "opened"), (mail.clicks ?? 0 > 0, "clicked"),
                 (mail.unsubscribed == true, "unsubscribed"),
             ]
@@ -96,7 +98,9 @@ enum FindText {
             "reply": { text($0.reply) }, "queueId": { text($0.queueId) }, "tries": { text($0.tries) },
             "bytes": { text($0.bytes) }, "messageId": { $0.messageId }, "subject": { text($0.subject) },
             "complained": { text($0.complained) }, "opens": { text($0.opens) }, "clicks": { text($0.clicks) },
-            "unsubscribed": { text($0.unsubscribed) },
+            "unsubscribed": { text($0.unsubscribed) }, "confirmed": { text($0.confirmed) },
+            "resentFrom": { text($0.resentFrom?.joined(separator: ",")) },
+            "tags": { text($0.tags?.joined(separator: ",")) },
         ]
         let rows = answer.mail.map { mail in columns.map { CSV.field($0.value(mail)) } }
         return ([columns.map(\.key)] + rows).map { $0.joined(separator: ",") + "\r\n" }.joined()

@@ -1,4 +1,3 @@
-internal import EventStore
 internal import History
 
 /// Formats `baton report --rates`.
@@ -38,7 +37,8 @@ enum RatesText {
             for link in links.prefix(limit) { top.add([grouped(link.clicked), grouped(link.clicks), link.url]) }
             lines += [""] + top.lines
         }
-        return lines.joined(separator: "\n") + "\n" + ReportText.notes(answer)
+        return lines.joined(separator: "\n") + "\n" + ReportText.confirmations(answer, limit: limit)
+            + ReportText.notes(answer)
     }
 
     static func csv(_ answer: ReportAnswer) -> String {

@@ -37,13 +37,32 @@ enum ReportText {
         var text = ([title(answer), ""] + table.uncutLines).joined(separator: "\n") + "\n"
         if answer.rows.count > limit { text += "and \(grouped(answer.rows.count - limit)) more: raise --limit\n" }
         if answer.total.engagement != nil { text += "for opens, clicks and unsubscribes: add --rates\n" }
+        text += confirmations(answer, limit: limit)
         if !answer.causes.isEmpty { text += "\nWHY\n" }
         for cause in answer.causes.prefix(5) {
-            let counts = "\(grouped(cause.bounced)) bounced, \(grouped(cause.deferred)) deferred"
+            let counts =
+                "\(grouped(cause.bounced)) bounced, \(grouped(cause.deferred)) deferred"
+                + (cause.resent.map { ", \(grouped($0)) resent" } ?? "")
             text += folded("\(cause.cause): \(counts)", TextTable.width).joined(separator: "\n") + "\n"
             if !cause.example.isEmpty { text += "  " + cut(printable(cause.example), TextTable.width - 2) + "\n" }
         }
         return text + notes(answer)
+    }
+
+    /// What upstreams reported after their `250`; empty if none reports back.
+    static func confirmations(_ answer: ReportAnswer, limit: Int) -> String {
+        let rows = namedRows(answer, limit: limit).filter { $0.row.confirmation != nil || $0.row.resent != nil }
+        guard !rows.isEmpty, answer.by != "cause" else { return "" }
+        var table = TextTable(
+            [("AFTER THE 250", .left)] + ["CONFIRMED", "SHARE", "P50", "P95", "RESENT"].map { ($0, .right) })
+        for (name, row) in rows {
+            let found = row.confirmation
+            table.add([
+                name, grouped(found?.confirmed ?? 0), percentage(found?.share), span(found?.p50Seconds),
+                span(found?.p95Seconds), grouped(row.resent ?? 0),
+            ])
+        }
+        return "\n" + table.text
     }
 
     static func title(_ answer: ReportAnswer) -> String {
@@ -83,17 +102,21 @@ enum ReportText {
         return "\(grouped(then)) (\(change > 0 ? "+" : "")\(change) %)"
     }
 
-    /// `cancelled` comes last, so that the columns of earlier releases keep their positions.
+    /// New columns come last, so that those of earlier releases keep their positions.
     static func csv(_ answer: ReportAnswer) -> String {
         var lines = [
-            "\(answer.by),accepted,delivered,deferred,bounced,complained,suppressed,waiting,p50Seconds,p95Seconds,cancelled"
+            "\(answer.by),accepted,delivered,deferred,bounced,complained,suppressed,waiting,p50Seconds,p95Seconds,cancelled,"
+                + "resent,confirmed,confirmedShare,confirmationP50Seconds,confirmationP95Seconds"
         ]
         for row in answer.rows {
             let counts = [
                 row.accepted, row.delivered, row.deferred, row.bounced, row.complained, row.suppressed, row.waiting,
             ]
             let seconds = [row.p50Seconds, row.p95Seconds].map { $0.map { "\($0)" } ?? "" }
-            let fields: [String] = [CSV.field(row.key)] + counts.map(String.init) + seconds + ["\(row.cancelled)"]
+            var fields: [String] = [CSV.field(row.key)] + counts.map(String.init) + seconds + ["\(row.cancelled)"]
+            let found = row.confirmation
+            fields += [row.resent ?? 0, found?.confirmed ?? 0].map(String.init)
+            fields += [found?.share, found?.p50Seconds, found?.p95Seconds].map { $0.map { "\($0)" } ?? "" }
             lines.append(fields.joined(separator: ","))
         }
         return lines.map { $0 + "\r\n" }.joined()

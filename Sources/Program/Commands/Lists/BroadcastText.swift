@@ -1,5 +1,4 @@
 internal import Campaigns
-internal import EventStore
 internal import Primitives
 
 /// Broadcasts as the commands print them.

@@ -14,10 +14,7 @@ extension AdminAPI {
             let rows = try await services.history?.find(named: (request.value("rows") ?? list).split(bytes: ","))
             return FindAnswer(mail: rows ?? [])
         }
-        var answer = try await history(request).mail(mailQuery(request), parameters: request.query)
-        if isPeer { return answer }
-        await history(request).addVisits(to: &answer)
-        return answer
+        return try await history(request).mail(mailQuery(request), parameters: request.query)
     }
 
     private func mailQuery(_ request: HTTPRequest) async throws(ServiceError) -> MailQuery {
@@ -41,6 +38,7 @@ extension AdminAPI {
                 query.queueID = value
             case "user": query.user = value
             case "upstream": query.upstream = value
+            case "tag": query.tag = value
             case "reply": query.reply = value
             case "complained": query.isComplaint = value != "0" && value != "false"
             case "state":
@@ -67,8 +65,8 @@ extension AdminAPI {
 
     func report(_ request: HTTPRequest) async throws(ServiceError) -> ReportAnswer {
         var query = try await reportQuery(request)
-        query.showsWholeLinks = mayOperate(request)
         if isPeer { return try await history(request).totals(query) }
+        query.links = mayOperate(request) ? .whole : .origins
         return try await history(request).report(query, compares: request.value("compare") != nil)
     }
 
@@ -90,6 +88,7 @@ extension AdminAPI {
             case "user": query.user = value
             case "tag": query.tag = value
             case "fill": query.fillsGaps = value != "0" && value != "false"
+            case "links" where isPeer: query.links = ReportQuery.Links(rawValue: value)
             case "nodes": query.nodes = value.split(separator: ",").map(String.init)
             case "counters":
                 for pair in value.split(separator: ",") {
@@ -107,7 +106,7 @@ extension AdminAPI {
         }
         guard query.since < query.until else { throw ServiceError("since: must be earlier than until") }
         // Totals are stored by the hour.
-        let unit: Int64 = query.by == .minute ? 60_000 : 3_600_000
+        let unit = query.by.resolution
         query.since = WallTime(milliseconds: query.since.milliseconds / unit * unit)
         let length = query.until.milliseconds - query.since.milliseconds
         guard query.by != .minute || length < Duration.hours(24).milliseconds + unit else {

@@ -34,7 +34,7 @@ extension AdminAPI {
 
     func trace(_ prefix: String, _ request: HTTPRequest) async throws(ServiceError) -> TraceAnswer {
         let (id, message) = try await identify(prefix, request)
-        let (trace, silent) = await queue(request).trace(MessageID(id))
+        let (trace, silent) = await queue(request).trace(MessageID(id), showsWholeLinks: mayOperate(request))
         guard var all = trace else {
             throw ServiceError(
                 "message \(prefix) was not found in the queue or in the history"
@@ -42,8 +42,6 @@ extension AdminAPI {
         }
         all.message = message
         all.silent = silent
-        if isPeer { return all }
-        await addVisits(to: &all, showsWholeLinks: mayOperate(request))
         return all
     }
 
@@ -64,23 +62,6 @@ extension AdminAPI {
             throw ServiceError("\(prefix) is not a message id")
         }
         return (id, message)
-    }
-
-    private func addVisits(to trace: inout TraceAnswer, showsWholeLinks: Bool) async {
-        for (address, visits) in zip(
-            trace.recipients, await HistoryService(services).visits(of: trace.recipients.map { (trace.id, $0) }))
-        {
-            trace.events += visits.map { visit in
-                let note =
-                    visit.machine.isEmpty
-                    ? "" : " (likely \(visit.machine == "scanner" ? "a scanner" : "a privacy proxy"))"
-                let detail = showsWholeLinks ? visit.detail : visit.publicDetail
-                let text = "\(address): \(visit.kind)\(detail.isEmpty ? "" : " " + detail)\(note)"
-                return TraceAnswer.Event(time: visit.time.rfc3339, node: "", text: text, mark: nil, recipient: address)
-            }
-        }
-        trace.events = trace.events.enumerated().sorted { ($0.element.time, $0.offset) < ($1.element.time, $1.offset) }
-            .map(\.element)
     }
 }
 

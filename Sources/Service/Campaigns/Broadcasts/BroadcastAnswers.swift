@@ -1,4 +1,3 @@
-package import EventStore
 package import History
 
 /// The body of `POST /api/v1/broadcasts` and `broadcasts/test`.
@@ -71,7 +70,7 @@ package struct BroadcastReport: Codable, Sendable {
     package var broadcast: BroadcastAnswer
     package var total: ReportAnswer.Row
     /// The most clicked first.
-    package var links: [EventReport.Link]
+    package var links: [ReportAnswer.Link]
     /// When the figures were counted. Those of a broadcast whose events have expired no longer change.
     package var counted: String
 }

@@ -3,7 +3,7 @@ internal import MailHistory
 internal import NodeServices
 internal import Primitives
 
-/// Counts the outcomes of a broadcast's messages from the event log, and saves the figures so that they outlast the events.
+/// Counts the outcomes of a broadcast's messages from the history, and saves the figures so that they outlast its rows.
 struct BroadcastReports {
     let services: NodeServices
     let store: BroadcastStore
@@ -12,19 +12,23 @@ struct BroadcastReports {
         // Message ids have the time of whichever node owned the journal, so the range allows for wrong clocks.
         let end = broadcast.isFinished ? broadcast.updated : broadcast.now
         var query = ReportQuery(since: broadcast.start + .hours(-1), until: end + .hours(1))
-        (query.by, query.user, query.tag) = (.node, broadcast.definition.list.key, broadcast.tag)
-        let events = try await services.eventReport(query)
-        var total = ReportAnswer.Row("", events.total.sums, isShared: false)
-        total.complete(with: events.total.engagement)
-        if let saved = try await store.savedReport(of: broadcast.id), saved.total.accepted > total.accepted {
-            return saved
+        (query.by, query.user, query.tag) = (.month, broadcast.definition.list.key, broadcast.tag)
+        query.links = .whole
+        let saved = try await store.savedReport(of: broadcast.id)
+        if let saved, services.history == nil { return saved }
+        let answer = try await HistoryService(services).totals(query)
+        if let saved, saved.total.accepted > answer.total.accepted {
+            // A few missing rows were erased, which must not freeze the report.
+            let isExpired = answer.remembered ?? "" > broadcast.start.rfc3339
+            if isExpired || !answer.silent.isEmpty || answer.total.accepted * 2 < saved.total.accepted { return saved }
         }
-        return .init(total: total, links: events.links, counted: broadcast.now.rfc3339)
+        return .init(total: answer.total, links: answer.links ?? [], counted: broadcast.now.rfc3339)
     }
 
     /// Saves each report again once it is older than a quarter of its broadcast's age. Whichever node notices first does so.
     func saveDue() async throws(ServiceError) {
-        let (now, retention) = (await services.state.time(), services.relay.presentConfiguration.events.retention)
+        guard let retention = services.relay.presentConfiguration.history.retention else { return }
+        let now = await services.state.time()
         try await store.forEach(at: now) { broadcast throws(ServiceError) in
             let age = now - broadcast.start
             guard age < retention, broadcast.progress.cursor.queued > 0 else {

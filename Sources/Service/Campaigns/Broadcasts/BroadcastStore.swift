@@ -1,5 +1,4 @@
 internal import Contacts
-internal import EventStore
 internal import History
 package import NodeServices
 package import Primitives
@@ -12,7 +11,7 @@ internal import Templates
 package struct BroadcastStore: Sendable {
     struct SavedReport: Codable, Sendable {
         var total: ReportAnswer.Row
-        var links: [EventReport.Link]
+        var links: [ReportAnswer.Link]
         var counted: String
     }
 

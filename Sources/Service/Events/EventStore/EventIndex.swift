@@ -3,39 +3,24 @@ internal import Glibc
 internal import MailEvents
 package import MailHistory
 internal import Platform
-package import Primitives
-internal import Routing
+internal import Primitives
 package import SQLiteDatabase
 internal import Store
 
-/// This node's index of the event log. It records the batch with each message's details, and the events of each recipient of
-/// tagged or tracked mail. It follows the store's log, can be rebuilt from it, and holds no recipient addresses.
+/// This node's index of the event log. It records the batch with each message's details, and the batches whose notes the
+/// history has yet to get. It follows the store's log, can be rebuilt from it, and holds no recipient addresses.
 ///
 /// Applying an event twice changes nothing, and the order of events does not matter.
 // Sendable: `database` is confined to `thread`.
 package final class EventIndex: @unchecked Sendable {
-    /// The bits of `recipients.flags`.
-    enum Flag: Int64 {
-        case accepted, delivered, deferred, bounced, suppressed, complained, opened, clicked, unsubscribed
-        case openedByPerson, clickedByPerson, tracksOpens, tracksClicks, hasList
-
-        var bit: Int64 { 1 << rawValue }
-    }
-
+    /// Released versions have other tables, so after an upgrade or a downgrade the log is read again.
     private static let schema = """
         PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA secure_delete = ON;
-        CREATE TABLE IF NOT EXISTS cursor (key INTEGER PRIMARY KEY, session INTEGER NOT NULL, position INTEGER NOT NULL);
+        CREATE TABLE IF NOT EXISTS progress (key INTEGER PRIMARY KEY, session INTEGER NOT NULL, position INTEGER NOT NULL);
         CREATE TABLE IF NOT EXISTS messages (message BLOB PRIMARY KEY, batch TEXT NOT NULL) WITHOUT ROWID;
-        CREATE TABLE IF NOT EXISTS recipients (
-            message BLOB NOT NULL, recipient INTEGER NOT NULL, flags INTEGER NOT NULL, upstream TEXT, time INTEGER,
-            user TEXT, sender TEXT, domain TEXT, provider TEXT, tags TEXT, PRIMARY KEY (message, recipient)) WITHOUT ROWID;
-        CREATE TABLE IF NOT EXISTS visits (
-            message BLOB NOT NULL, recipient INTEGER NOT NULL, serial INTEGER NOT NULL, kind TEXT NOT NULL,
-            time INTEGER NOT NULL, detail TEXT NOT NULL, machine TEXT NOT NULL,
-            PRIMARY KEY (message, recipient, serial)) WITHOUT ROWID;
-        CREATE TABLE IF NOT EXISTS commands (
-            message BLOB NOT NULL, recipient INTEGER NOT NULL, time INTEGER NOT NULL, is_cancellation INTEGER NOT NULL,
-            PRIMARY KEY (message, recipient)) WITHOUT ROWID;
+        CREATE TABLE IF NOT EXISTS unforwarded (batch TEXT NOT NULL UNIQUE);
+        DROP TABLE IF EXISTS cursor;
+        DROP TABLE IF EXISTS recipients; DROP TABLE IF EXISTS visits; DROP TABLE IF EXISTS commands;
         """
 
     package let health = DatabaseHealth()
@@ -77,7 +62,7 @@ package final class EventIndex: @unchecked Sendable {
         return .success(())
     }
 
-    func rebuild() async throws(DatabaseError) { try await thread.run { [self] in delete() }.get() }
+    package func rebuild() async throws(DatabaseError) { try await thread.run { [self] in delete() }.get() }
 
     // MARK: Following the log
 
@@ -96,14 +81,10 @@ package final class EventIndex: @unchecked Sendable {
                 guard try database.cursor() == cursor else { return false }
                 try database.transaction { () throws(DatabaseError) in
                     for entry in page.entries where entry.collection == EventLog.batches {
-                        for event in try entry.events() {
-                            try quarantine.read(event.message.id, stage: "events") { () throws(DatabaseError) in
-                                try EventIndex.apply(event, in: entry.key, to: database)
-                            }
-                        }
+                        try EventIndex.apply(entry.events(), in: entry.key, to: database, quarantine)
                     }
                     try database.run(
-                        "REPLACE INTO cursor VALUES (1, ?, ?)",
+                        "REPLACE INTO progress VALUES (1, ?, ?)",
                         [.integer(page.end.session), .integer(page.end.position)])
                 }
                 return true
@@ -112,82 +93,41 @@ package final class EventIndex: @unchecked Sendable {
         }
     }
 
-    private static func apply(_ event: MailEvent, in batch: String, to database: Database) throws(DatabaseError) {
-        let facts = event.message
-        let isReported = !facts.flags.isEmpty || !facts.tags.isEmpty || !facts.list.isEmpty
-        guard isReported || event.kind == .accepted, !facts.flags.contains(.test) else { return }
-        let message = Database.Value.blob(facts.id.ulid.bytes)
-        if event.kind == .accepted {
-            try database.run("INSERT OR IGNORE INTO messages VALUES (?, ?)", [message, .text(batch)])
+    private static func apply(
+        _ events: [MailEvent], in batch: String, to database: Database, _ quarantine: QuarantinedItems
+    ) throws(DatabaseError) {
+        for event in events where event.kind == .accepted && !event.message.flags.contains(.test) {
+            try quarantine.read(event.message.id, stage: "events") { () throws(DatabaseError) in
+                try database.run(
+                    "INSERT OR IGNORE INTO messages VALUES (?, ?)", [.blob(event.message.id.ulid.bytes), .text(batch)])
+            }
         }
-        guard isReported else { return }
-        let row = [message, .integer(key(of: event.recipient, in: facts.id))]
-        try database.run(
-            """
-            INSERT INTO recipients (message, recipient, flags, upstream) VALUES (?, ?, ?, ?) ON CONFLICT DO UPDATE
-            SET flags = flags | excluded.flags, upstream = coalesce(excluded.upstream, upstream)
-            """, row + [.integer(flags(of: event).reduce(0) { $0 | $1.bit }), .optional(event.upstream)])
-        switch event.kind {
-        case .accepted:
-            let domain = event.recipient.split(atLast: "@")?.after.lowercased() ?? ""
-            let tags = JSON.list(Set(facts.tags).sorted().map(JSON.text))
-            let texts = [
-                facts.user, facts.sender.isEmpty ? "<>" : facts.sender.lowercased(), domain,
-                Providers.builtIn.name(Providers.builtIn.known(domain)), String(decoding: tags.bytes, as: UTF8.self),
-            ]
-            try database.run(
-                """
-                UPDATE recipients SET time = ?, user = ?, sender = ?, domain = ?, provider = ?, tags = ?
-                WHERE message = ? AND recipient = ?
-                """, [.integer(event.time.milliseconds)] + texts.map(Database.Value.text) + row)
-        case .opened, .clicked, .unsubscribed, .resubscribed:
-            // Erasure does not look at this index, so it keeps no query that may contain an address.
-            let keepsQuery = !event.detail.contains(bytes: "@") && !event.detail.contains(bytes: "%40")
-            let link = event.detail.prefix { $0 != "#" && (keepsQuery || $0 != "?") }
-            let detail = event.kind == .clicked ? String(link) : event.detail
-            try database.run(
-                "INSERT OR IGNORE INTO visits VALUES (?, ?, ?, ?, ?, ?, ?)",
-                row + [
-                    .integer(Int64(bitPattern: event.serial)), .text(event.kind.rawValue),
-                    .integer(event.time.milliseconds),
-                    .text(detail), .text(event.machine),
-                ])
-        case .cancelled, .restored:
-            // The latest command decides.
-            try database.run(
-                """
-                INSERT INTO commands VALUES (?1, ?2, ?3, ?4) ON CONFLICT DO UPDATE SET time = ?3, is_cancellation = ?4
-                WHERE (time, is_cancellation) < (?3, ?4)
-                """, row + [.integer(event.time.milliseconds), .integer(event.kind == .cancelled ? 1 : 0)])
-        default: break
+        guard events.contains(where: \.hasNotes) else { return }
+        try database.run("INSERT OR IGNORE INTO unforwarded VALUES (?)", [.text(batch)])
+    }
+
+    /// The batches whose notes the history lacks. The newest come first, so that they need not wait after a rebuild.
+    func unforwarded(limit: Int) async throws(DatabaseError) -> [String] {
+        guard try await catchUp() else { return [] }
+        return try await use { database throws(DatabaseError) -> [String] in
+            var keys: [String] = []
+            try database.run("SELECT batch FROM unforwarded ORDER BY rowid DESC LIMIT \(limit)") {
+                keys.append($0.text(0))
+            }
+            return keys
         }
     }
 
-    private static func flags(of event: MailEvent) -> [Flag] {
-        switch event.kind {
-        case .accepted:
-            let facts = event.message
-            return [.accepted] + (facts.flags.contains(.tracksOpens) ? [.tracksOpens] : [])
-                + (facts.flags.contains(.tracksClicks) ? [.tracksClicks] : []) + (facts.list.isEmpty ? [] : [.hasList])
-        case .delivered, .relayed: return [.delivered]
-        case .deferred: return [.deferred]
-        case .bounced: return [.bounced]
-        case .suppressed: return [.suppressed]
-        case .complained: return [.complained]
-        case .opened: return event.isByPerson ? [.opened, .openedByPerson] : [.opened]
-        case .clicked: return event.isByPerson ? [.clicked, .clickedByPerson] : [.clicked]
-        case .unsubscribed: return [.unsubscribed]
-        case .resubscribed, .cancelled, .restored: return []
+    func markForwarded(_ keys: [String]) async throws(DatabaseError) {
+        try await use { database throws(DatabaseError) in
+            try database.transaction { () throws(DatabaseError) in
+                for key in keys { try database.run("DELETE FROM unforwarded WHERE batch = ?", [.text(key)]) }
+            }
         }
-    }
-
-    /// A hash that identifies a recipient within a message.
-    static func key(of recipient: String, in message: MessageID) -> Int64 {
-        Int64(MailEvent.serial(of: "\(message) \(recipient.lowercased())") >> 24)
     }
 
     /// The keys of the batches that contain the acceptance events of these messages.
-    package func batches(of messages: Set<MessageID>) async throws(DatabaseError) -> [MessageID: String] {
+    func batches(of messages: Set<MessageID>) async throws(DatabaseError) -> [MessageID: String] {
         guard try await catchUp() else { return [:] }
         return try await use { database throws(DatabaseError) -> [MessageID: String] in
             var keys: [MessageID: String] = [:]
@@ -206,14 +146,10 @@ package final class EventIndex: @unchecked Sendable {
         // Allow an hour's margin, because a message's first batch is stored a little after its acceptance.
         let end = Database.Value.blob((time + .hours(-1)).firstID)
         return try await use { database throws(DatabaseError) -> Bool in
-            var count = 0
-            for table in ["messages", "recipients", "visits", "commands"] {
-                try database.run(
-                    "DELETE FROM \(table) WHERE message IN (SELECT message FROM \(table) WHERE message < ? LIMIT 5000)",
-                    [end])
-                count += database.changes
-            }
-            return count > 0
+            try database.run(
+                "DELETE FROM messages WHERE message IN (SELECT message FROM messages WHERE message < ? LIMIT 5000)",
+                [end])
+            return database.changes > 0
         }
     }
 }
@@ -226,7 +162,7 @@ extension WallTime {
 extension Database {
     fileprivate func cursor() throws(DatabaseError) -> StoreExport.Cursor {
         var cursor = StoreExport.Cursor(session: 0, position: 0)
-        try run("SELECT session, position FROM cursor") {
+        try run("SELECT session, position FROM progress") {
             cursor = .init(session: $0.integer(0), position: $0.integer(1))
         }
         return cursor

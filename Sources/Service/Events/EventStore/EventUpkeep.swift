@@ -55,13 +55,11 @@ extension EventLog {
             if !rewritten.isEmpty { try await store.merge(rewritten) }
         }
         try await store.truncateLog()
-        // Even if another node has rewritten the batches, the index still reflects their old versions.
-        try await index.rebuild()
     }
 }
 
 extension MailEvent {
-    /// Whether the recipient was erased. Such an event is counted in reports but not delivered.
+    /// Whether the recipient was erased. Such an event is not delivered.
     var isErased: Bool { Erasures.isMarked(recipient.utf8) }
 
     func redacted(_ erasures: Erasures) -> MailEvent {

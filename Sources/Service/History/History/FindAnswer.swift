@@ -27,6 +27,11 @@ package struct FindAnswer: Codable, Hashable, Sendable {
         package var messageId: String
         package var subject: String?
         package var complained: Bool
+        /// When the upstream delivered the message, according to its report; nil without such a confirmation.
+        package var confirmed: String?
+        /// The upstreams that had accepted the message before it was resent.
+        package var resentFrom: [String]?
+        package var tags: [String]?
         /// Nil unless the recipient used a tracking link.
         package var opens: Int?
         package var clicks: Int?
@@ -51,6 +56,31 @@ package struct FindAnswer: Codable, Hashable, Sendable {
             messageId = row.messageID
             subject = row.subject.isEmpty ? nil : row.subject
             complained = row.isComplaint
+            if !row.notes.isEmpty { addNotes(of: row) }
+        }
+
+        private mutating func addNotes(of row: MailRow) {
+            func list(_ texts: [String]) -> [String]? { texts.isEmpty ? nil : texts }
+            if let bounce = row.lateBounce {
+                // The nodes' rows are merged by time, so the bounce must follow the `250`.
+                let time = max(bounce.time, row.changed + .milliseconds(1))
+                (state, changed, delaySeconds) = (
+                    MailRow.State.bounced.name, time.rfc3339, (time - row.accepted).inSeconds
+                )
+                (code, reply) = (bounce.code == 0 ? nil : bounce.code, bounce.text.isEmpty ? nil : bounce.text)
+            }
+            confirmed = row.confirmation.map { max($0.time, row.changed).rfc3339 }
+            resentFrom = list(row.notes(.resent).map(\.upstream))
+            tags = list(row.notes(.tag).map(\.text).filter { !$0.isEmpty }.sorted())
+            let subscription = row.notes.last { $0.kind == .unsubscribed || $0.kind == .resubscribed }
+            guard row.opens > 0 || subscription != nil else { return }
+            (opens, clicks, unsubscribed) = (row.opens, row.notes(.clicked).count, subscription?.kind == .unsubscribed)
+        }
+
+        /// Orders the nodes' copies of a row. Of two with the same state, the one with more notes is newer.
+        var recency: (String, UInt32, Int) {
+            let facts = [confirmed != nil, tags != nil, unsubscribed != nil].count(where: \.self)
+            return (changed, tries, facts &+ (opens ?? 0) &+ (clicks ?? 0))
         }
     }
 
@@ -77,6 +107,9 @@ package struct HistoryAnswer: Codable, Hashable, Sendable {
     package var damaged: [String]?
     /// Between nodes: how far each journal was read.
     var positions: [String: MailHistory.Position]?
+
+    /// Whether the node's history has no notes, because it runs a released version. Needs `positions`.
+    var lacksNotes: Bool { positions?.values.contains { $0.notes != nil } != true }
 }
 
 /// `POST /api/v1/mail/erase`

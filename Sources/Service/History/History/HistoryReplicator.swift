@@ -1,5 +1,6 @@
 internal import EventLoop
 internal import Logging
+internal import MailHistory
 package import NodeServices
 internal import Platform
 internal import Primitives
@@ -42,6 +43,8 @@ package final class HistoryReplicator: Sendable {
         var progress = HistoryProgress()
         /// The situation in which the last completed round ran.
         var situation: Situation?
+        /// `CopyPlan.notes` of each day, and since when they are known.
+        var notes: [Int: (counts: [String: Int], since: Instant)] = [:]
     }
 
     private let services: NodeServices
@@ -151,6 +154,17 @@ package final class HistoryReplicator: Sendable {
         }
     }
 
+    /// Gives notes a few seconds to arrive through the event log, before their absence causes a copy.
+    private func plan(_ day: Int, in round: HistoryRound) async throws(ServiceError) -> CopyPlan {
+        let earlier = state.withLock { $0.notes[day] }
+        let isDue = earlier.map { Clock.instant() - $0.since > .seconds(5) } ?? true
+        let plan = try await round.plan(day, earlierNotes: isDue ? earlier?.counts ?? [:] : [:])
+        if isDue || plan.notes.isEmpty {
+            state.withLock { $0.notes[day] = plan.notes.isEmpty ? nil : (plan.notes, Clock.instant()) }
+        }
+        return plan
+    }
+
     /// Returns whether anything was copied.
     private func copy(_ round: HistoryRound, _ settled: inout [Int: HistoryRound.DayState]) async throws(ServiceError)
         -> Bool
@@ -159,7 +173,7 @@ package final class HistoryReplicator: Sendable {
         let days = round.days
         settled = settled.filter { days.contains($0.key) }
         for day in days where settled[day] != round.state(of: day) {
-            let plan = try await round.plan(day)
+            let plan = try await plan(day, in: round)
             settled[day] = plan.isSettled ? round.state(of: day) : nil
             if !plan.wanted.isEmpty { due.append((day, plan.wanted)) }
         }

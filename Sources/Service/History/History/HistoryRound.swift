@@ -62,13 +62,13 @@ struct HistoryRound: Sendable {
         DayState(stamps: overviews.compactMapValues { $0.stamps[day] }, copies: copies)
     }
 
-    func plan(_ day: Int) async throws(ServiceError) -> CopyPlan {
+    func plan(_ day: Int, earlierNotes: [String: Int]) async throws(ServiceError) -> CopyPlan {
         let results = await withTaskGroup(of: Result<CopyPlan.Inventory, ServiceError>.self) { group in
             for node in overviews.keys { group.addTask { await inventory(of: node, day) } }
             return await group.reduce(into: []) { $0.append($1) }
         }
         let inventories = try results.map { result throws(ServiceError) in try result.get() }
-        return CopyPlan(day: day, me: me, inventories: inventories, copies: copies)
+        return CopyPlan(day: day, me: me, inventories: inventories, copies: copies, earlierNotes: earlierNotes)
     }
 
     private func inventory(of node: String, _ day: Int) async -> Result<CopyPlan.Inventory, ServiceError> {

@@ -151,7 +151,7 @@ extension FindAnswer {
             let isComplaint = known.complained || one.complained
             // A node that read the journal after its retirement lacks the subject.
             let subject = known.subject ?? one.subject
-            if one.changed > known.changed || one.changed == known.changed && one.tries > known.tries { known = one }
+            if one.recency > known.recency { known = one }
             (known.complained, known.subject) = (isComplaint, subject)
             latest[key] = known
         }

@@ -1,4 +1,3 @@
-package import EventStore
 package import MailHistory
 internal import Primitives
 
@@ -19,6 +18,10 @@ package struct ReportAnswer: Codable, Hashable, Sendable {
         /// From acceptance to delivery.
         package var p50Seconds: Double?
         package var p95Seconds: Double?
+        /// How often an upstream had accepted a recipient that was then resent. Nil if none was.
+        package var resent: Int?
+        /// Nil unless some of the mail went through an upstream that reports deliveries.
+        package var confirmation: Confirmation?
         /// The figures of the preceding period of the same length.
         package var before: Before?
         /// Nil unless some of the mail was tracked.
@@ -26,6 +29,7 @@ package struct ReportAnswer: Codable, Hashable, Sendable {
         package var rates: Rates?
         /// Only between nodes: the histogram of delivery delays, as alternating bucket indexes and counts.
         var delays: [UInt64]?
+        var noted: NoteCounts?
 
         /// From 0 to 1; nil where there is no mail to count.
         package struct Rates: Codable, Hashable, Sendable {
@@ -45,10 +49,36 @@ package struct ReportAnswer: Codable, Hashable, Sendable {
         }
     }
 
+    package struct Confirmation: Codable, Hashable, Sendable {
+        /// What upstreams that report deliveries have accepted.
+        package var expected: Int
+        package var confirmed: Int
+        package var share: Double
+        /// From the upstream's `250` to the arrival of its confirmation.
+        package var p50Seconds, p95Seconds: Double?
+    }
+
+    /// Statistics for tracked mail. All fields count recipients, except `opens` and `clicks`.
+    package struct Engagement: Codable, Hashable, Sendable {
+        /// The denominators of the rates: deliveries with a tracking pixel, with tracked links, and with an unsubscribe link.
+        package var trackedForOpens, trackedForClicks, listed: Int
+        package var opened, opens, clicked, clicks, unsubscribed: Int
+        /// The recipients in `opened` and `clicked` whose requests all came from a likely scanner or privacy proxy.
+        package var openedByMachine, clickedByMachine: Int
+    }
+
+    package struct Link: Codable, Hashable, Sendable {
+        /// The link's URL without its fragment, or only its origin (`ReportQuery.links`).
+        package var url: String
+        package var clicked: Int
+        package var clicks: Int
+    }
+
     package struct Cause: Codable, Hashable, Sendable {
         package var cause: String
         package var deferred: Int
         package var bounced: Int
+        package var resent: Int?
         /// The last reply of this kind.
         package var example: String
     }
@@ -63,7 +93,7 @@ package struct ReportAnswer: Codable, Hashable, Sendable {
     /// The most frequent first.
     package var causes: [Cause]
     /// The most clicked first.
-    package var links: [EventReport.Link]?
+    package var links: [Link]?
     /// The start of the per-message history. Totals are kept longer.
     package var remembered: String?
     package var silent: [String]
@@ -82,6 +112,41 @@ extension ReportAnswer.Row {
             p95Seconds = sums.delays.quantile(0.95).inSeconds
             if isShared { delays = sums.delays.filled.flatMap { [UInt64($0.bucket), $0.count] } }
         }
+        describe(sums.noted)
+        if isShared, !sums.noted.isEmpty { noted = sums.noted }
+    }
+
+    private mutating func describe(_ counts: NoteCounts) {
+        func share(_ count: Int, of base: Int) -> Double? { base > 0 ? min(1, Double(count) / Double(base)) : nil }
+        resent = counts[.resent] > 0 ? counts[.resent] : nil
+        let (expected, times) = (max(counts[.confirmable], counts[.confirmed]), counts.confirmationTimes)
+        confirmation = share(counts[.confirmed], of: expected).map {
+            .init(
+                expected: expected, confirmed: counts[.confirmed], share: $0,
+                p50Seconds: times.count > 0 ? times.quantile(0.5).inSeconds : nil,
+                p95Seconds: times.count > 0 ? times.quantile(0.95).inSeconds : nil)
+        }
+        if [.trackedForOpens, .trackedForClicks, .listed, .opened, .unsubscribed].contains(where: { counts[$0] > 0 }) {
+            engagement = .init(
+                trackedForOpens: counts[.trackedForOpens], trackedForClicks: counts[.trackedForClicks],
+                listed: counts[.listed],
+                opened: counts[.opened], opens: counts[.opens], clicked: counts[.clicked], clicks: counts[.clicks],
+                unsubscribed: counts[.unsubscribed], openedByMachine: counts[.openedByMachine],
+                clickedByMachine: counts[.clickedByMachine])
+        }
+        rates = Rates(
+            delivery: share(delivered, of: delivered + bounced), bounce: share(bounced, of: delivered + bounced),
+            complaint: share(complained, of: delivered),
+            open: share(counts[.openedWithPixel], of: counts[.trackedForOpens]),
+            click: share(counts[.clicked], of: counts[.trackedForClicks]),
+            unsubscribe: share(counts[.unsubscribed], of: counts[.listed]))
+    }
+
+    /// Counts resent recipients as failures, for a row that describes one upstream.
+    mutating func countResendsAsFailures() {
+        guard let resent, case let all = Double(delivered + bounced + resent), all > 0 else { return }
+        rates?.delivery = Double(delivered) / all
+        rates?.bounce = Double(bounced + resent) / all
     }
 
     /// The totals in a row that another node sent.
@@ -94,6 +159,7 @@ extension ReportAnswer.Row {
         sums.complained = complained
         sums.suppressed = suppressed
         sums.cancelled = cancelled
+        sums.noted.add(noted ?? NoteCounts())
         let pairs = delays ?? []
         for index in stride(from: 0, to: pairs.count - 1, by: 2) {
             sums.delays.add(pairs[index + 1], inBucket: Int(truncatingIfNeeded: pairs[index]))

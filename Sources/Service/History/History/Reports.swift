@@ -2,16 +2,15 @@ internal import HTTP
 package import MailHistory
 package import NodeServices
 package import Primitives
+internal import Relay
 
 /// Reports. Several nodes hold each segment of the totals, and exactly one of them counts it: the one with the most complete copy.
 extension HistoryService {
-    /// The totals, with engagement and rates from the event log.
+    /// The totals for a query from a user.
     ///
     /// - Parameter compares: Adds the figures of the preceding period.
     package func report(_ query: ReportQuery, compares: Bool) async throws(ServiceError) -> ReportAnswer {
-        let events = try await services.eventReport(query)
-        var answer: ReportAnswer
-        if query.by == .tag || query.tag != nil {
+        if query.usesTags {
             guard query.by != .node, query.by != .cause, !compares else {
                 throw ServiceError("tags cannot be combined with compare, or with grouping by node or cause")
             }
@@ -19,16 +18,8 @@ extension HistoryService {
                 throw ServiceError(
                     "tags are recorded only with cluster version 2; see baton cluster finalize", .conflict)
             }
-            var sums = ReportSums()
-            sums.groups = events.groups.mapValues(\.sums)
-            answer = ReportAnswer(query, sums, isShared: false)
-            // Take the total from the event log: a sum of the rows would count a message once for each of its tags.
-            answer.total = ReportAnswer.Row("", events.total.sums, isShared: false)
-        } else {
-            answer = try await totals(query, compares: compares)
         }
-        answer.complete(with: events)
-        return answer
+        return try await totals(query, compares: compares)
     }
 
     package func totals(_ query: ReportQuery, compares: Bool = false) async throws(ServiceError) -> ReportAnswer {
@@ -41,21 +32,23 @@ extension HistoryService {
         var extents = await services.askPeers(question, timeout: PeerTimeout.command)
         let others = extents.decoded(as: HistoryAnswer.self).map(\.answer)
         let known = [try await extentHere(since: earliest, until: query.until)] + others
-        // Released nodes, which report no `events`, cannot count by minute. Their replicas do it for them.
+        // Released nodes, which report no `events`, cannot count by minute, and none can by tag. Their replicas do it for them.
         let counting = known.filter {
-            query.by != .minute || ($0.positions ?? [:]).values.allSatisfy { $0.events != nil }
+            query.usesTags
+                ? !$0.lacksNotes : query.by != .minute || ($0.positions ?? [:]).values.allSatisfy { $0.events != nil }
         }
         query.nodes = counting.filter { $0.positions?.isEmpty == false || $0.since != nil }.map(\.node).sorted()
         if query.nodes.isEmpty { query.nodes = [known[0].node] }
         query.counters = Self.counters(counting, query)
-        var answer = try await ask(query)
+        let current = Set(known.filter { !$0.lacksNotes }.map(\.node))
+        var answer = try await ask(query, current)
         answer.remembered = known.compactMap(\.since).min()
         answer.damaged = FindAnswer.union(known.map(\.damaged))
         answer.silent = Array(Set(answer.silent + extents.silent)).sorted()
         guard compares else { return answer }
-        query.until = query.since
+        (query.until, query.links) = (query.since, nil)
         query.since = query.since + (Duration.zero - length)
-        let before = try await ask(query)
+        let before = try await ask(query, current)
         let earlier = Dictionary(uniqueKeysWithValues: before.rows.map { ($0.key, $0) })
         // Compare no rows if they are grouped by time, because the preceding period has different keys.
         for index in answer.rows.indices where query.by.interval == nil {
@@ -75,12 +68,15 @@ extension HistoryService {
                 holders[segment, default: []].append((answer.node, position))
             }
         }
-        let needsRows = query.by.needsRows
+        let needsRows = query.needsRows
         return holders.compactMapValues { holders in
             // Released nodes report no event counts, so compare those only if every holder has one.
             let hasEvents = holders.allSatisfy { $0.position.events != nil }
-            func rank(_ position: MailHistory.Position) -> (Int, Int, Int) {
-                (needsRows && position.hasRows == true ? 1 : 0, hasEvents ? position.events ?? 0 : 0, position.frames)
+            func rank(_ position: MailHistory.Position) -> (Int, Int, Int, Int) {
+                (
+                    needsRows && position.hasRows == true ? 1 : 0, hasEvents ? position.events ?? 0 : 0,
+                    position.frames, position.notes ?? -1
+                )
             }
             guard let best = holders.max(by: { rank($0.position) < rank($1.position) }) else { return nil }
             let first = best.position.nodeNames.first(where: query.nodes.contains)
@@ -90,11 +86,13 @@ extension HistoryService {
     }
 
     /// Adds up what the nodes count.
-    private func ask(_ query: ReportQuery) async throws(ServiceError) -> ReportAnswer {
+    ///
+    /// - Parameter current: The nodes that can count tags and links.
+    private func ask(_ query: ReportQuery, _ current: Set<String>) async throws(ServiceError) -> ReportAnswer {
         var sums = ReportSums()
         var silent: Set<String> = []
         // Split the query: a request between nodes is limited to 256 KiB, and each entry of `counters` takes up to 100 bytes.
-        for part in query.split(maximumCounters: 2000) { silent.formUnion(try await add(part, to: &sums)) }
+        for part in query.split(maximumCounters: 2000) { silent.formUnion(try await add(part, current, to: &sums)) }
         var answer = ReportAnswer(query, sums, isShared: false)
         answer.silent = silent.sorted()
         return answer
@@ -102,7 +100,7 @@ extension HistoryService {
 
     /// Returns the nodes that did not respond.
     private func add(
-        _ query: ReportQuery, to sums: inout ReportSums
+        _ query: ReportQuery, _ current: Set<String>, to sums: inout ReportSums
     ) async throws(ServiceError) -> [String] {
         var question = HTTPRequest(method: "GET", path: "/api/v1/report")
         // Released nodes do not know months, so peers are asked for days.
@@ -118,25 +116,42 @@ extension HistoryService {
         for (name, value) in [("provider", query.provider), ("upstream", query.upstream), ("user", query.user)] {
             if let value { question.query.append((name: name, value: value)) }
         }
-        let own = try await reportHere(query)
-        var peers = await services.askPeers(question, timeout: PeerTimeout.command)
-        let all = [own] + peers.decoded(as: ReportAnswer.self).map(\.answer)
+        var (all, silent) = ([try await reportHere(query)], [String]())
+        for (isCurrent, members) in Dictionary(grouping: await services.otherNodes(), by: { current.contains($0.name) })
+        where isCurrent || !query.usesTags {
+            var question = question
+            for case (let name, let value?) in [("tag", query.tag), ("links", query.links?.rawValue)] where isCurrent {
+                question.query.append((name: name, value: value))
+            }
+            var peers = await services.askPeers(question, members, PeerTimeout.command)
+            all += peers.decoded(as: ReportAnswer.self).map(\.answer)
+            silent += peers.silent
+        }
         for answer in all {
+            var part = ReportSums()
+            for link in answer.links ?? [] {
+                part.links[link.url] = .init(recipients: link.clicked, requests: link.clicks)
+            }
+            if query.by == .tag { part.total = answer.total.sums }
+            sums.add(part)
             for row in answer.rows {
                 sums.groups[isByMonth ? String(row.key.prefix(7)) : row.key, default: Sums()].add(row.sums)
             }
             for cause in answer.causes {
                 var found = Sums()
                 (found.deferred, found.bounced, found.example) = (cause.deferred, cause.bounced, cause.example)
+                found.noted[.resent] = cause.resent ?? 0
                 sums.causes[cause.cause, default: Sums()].add(found)
             }
         }
-        return peers.silent
+        return silent
     }
 
     private func reportHere(_ query: ReportQuery) async throws(ServiceError) -> ReportAnswer {
-        let sums = try await services.requireHistory().report(query).fromHistory()
-        return ReportAnswer(query, sums, isShared: true)
+        let history = try services.requireHistory()
+        var query = query
+        query.reportingUpstreams = services.relay.reportingUpstreams
+        return ReportAnswer(query, try await history.report(query).fromHistory(), isShared: true)
     }
 }
 
@@ -161,13 +176,23 @@ extension ReportAnswer {
         } else {
             rows.sort { ($0.size, $1.key) > ($1.size, $0.key) }
         }
-        var all = sums.groups.values.reduce(into: Sums()) { $0.add($1) }
+        var all = sums.total ?? sums.groups.values.reduce(into: Sums()) { $0.add($1) }
         all.accepted = max(all.accepted, all.finished)
-        total = Row("", all, isShared: false)
-        causes = sums.causes.map {
-            Cause(cause: $0.key, deferred: $0.value.deferred, bounced: $0.value.bounced, example: $0.value.example)
+        total = Row("", all, isShared: isShared)
+        if query.upstream != nil { total.countResendsAsFailures() }
+        for index in rows.indices where query.by == .upstream || query.upstream != nil {
+            rows[index].countResendsAsFailures()
         }
-        causes.sort { ($0.deferred + $0.bounced, $1.cause) > ($1.deferred + $1.bounced, $0.cause) }
+        let clicked = sums.links.map { Link(url: $0, clicked: $1.recipients, clicks: $1.requests) }
+            .sorted { ($0.clicked, $0.clicks, $1.url) > ($1.clicked, $1.clicks, $0.url) }
+        links = clicked.isEmpty ? nil : Array(clicked.prefix(isShared ? ReportSums.maximumLinks : 20))
+        causes = sums.causes.map {
+            Cause(
+                cause: $0.key, deferred: $0.value.deferred, bounced: $0.value.bounced,
+                resent: $0.value.noted[.resent] > 0 ? $0.value.noted[.resent] : nil, example: $0.value.example)
+        }
+        func size(_ cause: Cause) -> Int { cause.deferred + cause.bounced + (cause.resent ?? 0) }
+        causes.sort { (size($0), $1.cause) > (size($1), $0.cause) }
         silent = []
     }
 

@@ -21,18 +21,27 @@ package struct CopyPlan: Hashable, Sendable {
     package private(set) var wanted: [String: [String]] = [:]
     /// Whether every segment has enough complete copies.
     package private(set) var isSettled = true
+    /// The highest number of notes in each segment whose copies differ in that respect.
+    package private(set) var notes: [String: Int] = [:]
 
-    package init(day: Int, me: String, inventories: [Inventory], copies: Int) {
+    /// - Parameter earlierNotes: `notes` of the previous plan. Notes reach every node by themselves, though not at the same
+    ///   moment, so a copy counts as incomplete only if it still lacks those.
+    package init(day: Int, me: String, inventories: [Inventory], copies: Int, earlierNotes: [String: Int] = [:]) {
         // Rank the nodes by a hash of the day, which spreads the days over the nodes.
         let order = inventories.map { (rank: SHA256.hash(Array("\(day) \($0.node)".utf8)), inventory: $0) }
             .sorted { $0.rank.lexicographicallyPrecedes($1.rank) }.map(\.inventory)
         for journal in Set(inventories.flatMap(\.segments.keys)).sorted() {
             let held = order.compactMap { one in one.segments[journal].map { (node: one.node, position: $0) } }
-            guard let best = held.map(\.position).max(by: { $0.isBehind($1) }) else { continue }
-            let complete = held.filter { !$0.position.isBehind(best) }
+            guard var best = held.map(\.position).max(by: { $0.isBehind($1) }) else { continue }
+            let counts = held.filter { !$0.position.isBehind(best) }.compactMap(\.position.notes)
+            if counts.min() != counts.max() { (notes[journal], isSettled) = (counts.max(), false) }
+            best.notes = min(counts.max() ?? 0, earlierNotes[journal] ?? 0)
+            func isIncomplete(_ copy: MailHistory.Position) -> Bool { copy.isBehind(best) || copy.lacksNotes(of: best) }
+            let complete = held.filter { !isIncomplete($0.position) }
+                .sorted { $0.position.notes ?? 0 > $1.position.notes ?? 0 }
             guard complete.count < copies else { continue }
             isSettled = false
-            let lacking = order.filter { $0.segments[journal]?.isBehind(best) ?? true }
+            let lacking = order.filter { $0.segments[journal].map(isIncomplete) ?? true }
             // A node that is still reading the journal will complete the segment without a copy.
             let idle = lacking.filter { $0.reading[journal] ?? .max >= best.frames }.map(\.node)
             let missing = copies - complete.count - (lacking.count - idle.count)

@@ -37,6 +37,7 @@ final class DayFile {
     private let database: Database
     private let select: Database.Statement
     private var writer: RowWriter
+    private var notes: NoteWriter
     private var journals: [JournalID: JournalEntry] = [:]
     /// The journal whose frame is being read.
     private var present: (id: JournalID, entry: JournalEntry)?
@@ -59,7 +60,7 @@ final class DayFile {
     /// The file that keeps a day's sums once its messages have expired.
     static func sumsName(of day: Int) -> String { name(of: day).replacing("mail-", with: "sums-") }
 
-    init(_ path: String, day: Int) throws(DatabaseError) {
+    init(_ path: String, day: Int, _ classifier: RowClassifier) throws(DatabaseError) {
         self.day = day
         database = try Database(path, .create)
         database.keepMemory()
@@ -75,6 +76,7 @@ final class DayFile {
         }
         select = try database.statement("SELECT \(MailRow.columns) FROM mail WHERE key = ?")
         writer = try RowWriter(database)
+        notes = try NoteWriter(database, classifier)
         var newest: Int64?
         try database.run("SELECT max(key) FROM mail") { if !$0.isNull(0) { newest = $0.integer(0) } }
         self.newest = newest ?? .min
@@ -82,7 +84,7 @@ final class DayFile {
 
     /// Creates the tables and upgrades files from released builds. Those builds can still use the upgraded file.
     static func createTables(in database: Database, withMessages: Bool) throws(DatabaseError) {
-        try database.execute(withMessages ? schema : sumsSchema)
+        try database.execute((withMessages ? schema + NoteWriter.schema : sumsSchema) + NoteWriter.sumsSchema)
         guard withMessages, try !database.hasQueueHashes() else { return }
         try database.execute(
             """
@@ -144,11 +146,13 @@ final class DayFile {
         return true
     }
 
+    private func beginTransaction() throws(DatabaseError) {
+        try database.run("BEGIN IMMEDIATE")
+        isInTransaction = true
+    }
+
     private func enter(_ journal: JournalID) throws(DatabaseError) {
-        if !isInTransaction {
-            try database.run("BEGIN IMMEDIATE")
-            isInTransaction = true
-        }
+        if !isInTransaction { try beginTransaction() }
         if present?.id != journal { present = (journal, try entry(of: journal)) }
     }
 
@@ -206,7 +210,7 @@ final class DayFile {
         if let entry, body(&entry.row) { noteChange(of: entry) }
     }
 
-    /// Stores a row from another node, unless this file has a later state of it. The totals do not change.
+    /// Stores a row from another node, unless this file has a later state of it. Only the totals of notes change.
     ///
     /// - Parameter complaint: The segment with a complaint about the row.
     func merge(_ copy: MailRow, journal: JournalID, complaint: JournalID?) throws(DatabaseError) {
@@ -217,7 +221,7 @@ final class DayFile {
             try change(copy.id, copy.recipient) { row in
                 guard (copy.changed, copy.tries) >= (row.changed, row.tries),
                     copy.state.isFinal || !row.state.isFinal
-                        || row.state == .cancelled
+                        || row.state == .cancelled || row.state == .delivered && copy.changed > row.changed
                 else { return false }
                 (row.state, row.upstream, row.changed, row.code) = (copy.state, copy.upstream, copy.changed, copy.code)
                 (row.reply, row.tries, row.wasDeferred) = (row.isErased ? "" : copy.reply, copy.tries, copy.wasDeferred)
@@ -259,6 +263,31 @@ final class DayFile {
 
     var pendingRows: Int { changed.count }
 
+    // MARK: Notes
+
+    func add(_ note: MailNote, on subject: MailNote.Subject) throws(DatabaseError) {
+        if !isInTransaction { try beginTransaction() }
+        try notes.add(note, on: subject)
+    }
+
+    /// Commits and syncs these notes, because unlike frames they are not read again after a power failure.
+    func store(_ added: [MailNote.Addressed]) throws(DatabaseError) {
+        try commit()
+        try database.execute("PRAGMA synchronous = FULL")
+        for (subject, note) in added { try add(note, on: subject) }
+        try commit()
+        try database.execute("PRAGMA synchronous = NORMAL")
+    }
+
+    /// Commits the rows that `merge` copies in `work`.
+    func copy(_ work: () throws(DatabaseError) -> Void) throws(DatabaseError) {
+        // A trimmed file may have counted these rows before it dropped them. It gets the other node's totals instead.
+        notes.updatesTotals = try !database.flags().contains(.trimmed)
+        defer { notes.updatesTotals = true }
+        try work()
+        try commit()
+    }
+
     // MARK: Writing
 
     /// Writes all pending changes atomically. After an error the file must be reopened.
@@ -270,7 +299,9 @@ final class DayFile {
         idleCommits = 0
         // Write the rows in key order, which is their order in the file.
         changed.sort { $0.key < $1.key }
-        try writer.write(changed.map(\.entry))
+        let entries = changed.map(\.entry)
+        try writer.write(entries)
+        try notes.recount(entries)
         for (_, entry) in changed { (entry.isNew, entry.isChanged) = (false, false) }
         if let last = changed.last { newest = max(newest, last.key) }
         for entry in journals.values where entry.isChanged {
@@ -298,28 +329,9 @@ final class DayFile {
         try commit()
         // Drop the cached rows, which the update below would make stale.
         rows = [:]
-        // Use the recipient index, because a message can have 50,000 rows and as many complaints.
-        let (local, domain) = address.split(atLast: "@") ?? (address, "")
-        let first = RowKey.first(at: message.ulid.time)
-        var recipients: [UInt32] = []
-        try database.run(
-            """
-            SELECT key FROM mail INDEXED BY by_recipient
-            WHERE domain = (SELECT key FROM names WHERE text = ?) AND local = ? AND key >= ? AND key < ? AND id = ?
-            """,
-            [
-                .text(domain), .text(local), .integer(first),
-                .integer(first + RowKey.first(at: WallTime(milliseconds: 1))), .blob(message.ulid.bytes),
-            ]
-        ) { recipients.append(UInt32($0.integer(0) & 0xffff)) }
-        for recipient in recipients {
-            guard let row = try row(message, recipient), !row.isComplaint else { continue }
+        for (key, _, row) in try database.rows(of: MailNote.Subject(message, address)) where !row.isComplaint {
             try database.transaction { () throws(DatabaseError) in
-                for place in 0..<RowKey.places {
-                    try database.run(
-                        "UPDATE mail SET is_complaint = 1 WHERE key = ? AND id = ?",
-                        [.integer(RowKey(message, row.recipient, place: place).value), .blob(message.ulid.bytes)])
-                }
+                try database.run("UPDATE mail SET is_complaint = 1 WHERE key = ?", [.integer(key)])
                 try database.run(
                     """
                     INSERT INTO complaints VALUES (?, ?, ?, ?, 1)

@@ -74,6 +74,10 @@ private struct DayErasure {
                 "SELECT reply FROM mail WHERE instr(reply, '@')", "SELECT subject FROM mail WHERE instr(subject, '@')",
             ]
         }
+        if try database.has(table: "note_sums") { queries.append("SELECT example FROM note_sums") }
+        if try database.hasNotes() {
+            queries += ["SELECT DISTINCT address FROM notes", "SELECT words FROM notes WHERE instr(words, '@')"]
+        }
         // Key by bytes, as SQLite compares, because Swift treats composed and decomposed letters as equal.
         var found: [[UInt8]: WallTime] = [:]
         for query in queries {
@@ -92,9 +96,12 @@ private struct DayErasure {
         try database.transaction { () throws(DatabaseError) in
             let before = try database.integer("SELECT total_changes()")
             let hour = Database.Value.integer(until.map { $0.milliseconds / 3_600_000 } ?? .max)
-            try database.run(
-                "UPDATE sums SET example = NULL WHERE hour <= ? AND example GLOB ?", [hour, .containing(address)])
-            for table in ["sums", "complaints", "complaint_copies"] where try database.has(table: table) {
+            for table in ["sums", "note_sums"] where try database.has(table: table) {
+                try database.run(
+                    "UPDATE \(table) SET example = NULL WHERE hour <= ? AND example GLOB ?",
+                    [hour, .containing(address)])
+            }
+            for table in ["sums", "note_sums", "complaints", "complaint_copies"] where try database.has(table: table) {
                 try database.run(
                     "UPDATE OR IGNORE \(table) SET user = ? WHERE hour <= ? AND lower(user) = ?",
                     [.text(Erasures.pseudonym(time)), hour, .text(address)])
@@ -103,6 +110,23 @@ private struct DayErasure {
             if try database.integer("SELECT total_changes()") > before { try database.add(flags: .needsRewrite) }
         }
         return count
+    }
+
+    /// The totals keep what the notes have added.
+    private func eraseNotes(
+        _ address: String, until: WallTime?, ofRows isOwn: String, _ values: [Database.Value]
+    ) throws(DatabaseError) {
+        try database.run("DELETE FROM noted WHERE row IN (SELECT key FROM mail WHERE \(isOwn))", values)
+        try database.run(
+            """
+            DELETE FROM notes WHERE message IN (
+                SELECT id FROM mail WHERE \(isOwn) AND sender = (SELECT key FROM names WHERE text = ?1))
+            """, values)
+        let last = ULID(high: until.map { UInt64(clamping: $0.milliseconds) << 16 | 0xffff } ?? .max, low: .max)
+        try database.run("DELETE FROM notes WHERE message <= ? AND address = ?", [.blob(last.bytes), .text(address)])
+        try database.run(
+            "UPDATE notes SET words = '' WHERE message <= ? AND instr(words, '@') AND words GLOB ?",
+            [.blob(last.bytes), .containing(address)])
     }
 
     /// Deleted rows stop appearing in searches at once, but their words stay in the full-text index until `scrub` rebuilds it.
@@ -117,6 +141,7 @@ private struct DayErasure {
                 OR domain = (SELECT key FROM names WHERE text = ?2) AND local = ?3)
             """
         let values: [Database.Value] = [.text(address), .text(domain), .text(local)]
+        if try database.hasNotes() { try eraseNotes(address, until: until, ofRows: isOwn, values) }
         try database.run("DELETE FROM mail WHERE state NOT IN (0, 2, 3) AND \(isOwn)", values)
         var count = database.changes
         // Unfinished messages have yet to be counted, so their rows stay, without the address.

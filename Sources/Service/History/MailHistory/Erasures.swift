@@ -47,7 +47,7 @@ package final class Erasures: Sendable {
     static let fileName = "erasures.db"
     /// Replaces the local part of an erased address in a row.
     static let placeholder = "erased"
-    /// Replaces erased text in trace and feedback files. No valid address begins with it.
+    /// Replaces erased text in trace files. No valid address begins with it.
     package static let marker = "<erased>"
 
     private let path: String
@@ -139,7 +139,7 @@ package final class Erasures: Sendable {
         }
     }
 
-    /// The erasures that may not have been applied to the journals, the trace and feedback files, and the stores.
+    /// The erasures that may not have been applied to the journals, the trace files, and the stores.
     package var unswept: Set<Entry> { state.withLock { state in Set(state.unswept.compactMap { state.entries[$0] }) } }
 
     /// Marks these erasures as swept. An address that was erased again in the meantime stays unswept.

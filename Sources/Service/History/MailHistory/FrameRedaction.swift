@@ -19,6 +19,7 @@ package struct FrameRedaction {
         case .release(let command): .release(redacted(command))
         case .cancel(let command): .cancel(redacted(command))
         case .redirect(let command, let upstream): .redirect(redacted(command), upstream: upstream)
+        case .resend(let command, let upstream): .resend(redacted(resend: command), upstream: upstream)
         default: record
         }
     }
@@ -64,6 +65,13 @@ package struct FrameRedaction {
         }
         if let notice = original.notice { outcome.notice = redacted(notice) }
         return outcome
+    }
+
+    /// The reason is a reply, which may quote an erased recipient in any form.
+    private func redacted(resend original: CommandRecord) -> CommandRecord {
+        var command = redacted(original)
+        if erasedRecipients[command.message]?.isDisjoint(with: command.recipients) == false { command.reason = "" }
+        return command
     }
 
     private func redacted(_ original: CommandRecord) -> CommandRecord {

@@ -190,7 +190,8 @@ extension MailHistory {
         try database.run("ATTACH ? AS old", [.text(file.path)])
         try database.transaction { () throws(DatabaseError) in
             let tables =
-                ["journals", "sums", "complaints", "complaint_copies"] + (rows == .none ? [] : ["complaint_marks"])
+                ["journals", "sums", "complaints", "complaint_copies", "note_sums"]
+                + (rows == .none ? [] : ["complaint_marks"])
             for table in tables where try database.has(table: table, in: "old") {
                 try database.run("INSERT INTO main.\(table) SELECT * FROM old.\(table)")
             }
@@ -203,6 +204,14 @@ extension MailHistory {
                 INSERT INTO main.names SELECT * FROM old.names WHERE key IN (\(used.joined(separator: " UNION ")));
                 INSERT INTO main.subjects (rowid, subject) SELECT key, subject FROM main.mail WHERE subject IS NOT NULL;
                 """)
+            if try database.has(table: "notes", in: "old") {
+                try database.execute(
+                    """
+                    INSERT INTO main.noted SELECT * FROM old.noted WHERE row IN (SELECT key FROM main.mail);
+                    INSERT INTO main.notes SELECT * FROM old.notes
+                    WHERE \(rows == .all ? "1" : "message IN (SELECT id FROM main.mail)");
+                    """)
+            }
             if try database.flags(in: "old").contains(.trimmed) || rows == .unfinished {
                 try database.add(flags: .trimmed)
             }

@@ -53,13 +53,10 @@ package final class HistoryWriter {
     private static let idleCommits = 300
 
     private let directory: String
-    private let classifier: ReplyClassifier
+    private let classifier: RowClassifier
     private let erasures: Erasures
     private let positions: Database
     private var days: [Int: DayFile] = [:]
-    /// Caches: the cause that the classifier found for a reply, and the provider of a domain.
-    private var causes: [String: String] = [:]
-    private var providers: [String: String] = [:]
     /// The first day that is kept. Earlier days are deleted or about to be.
     package var firstDay = 0
 
@@ -67,7 +64,7 @@ package final class HistoryWriter {
         directory = history.directory
         erasures = history.erasures
         try erasures.load()
-        self.classifier = classifier
+        self.classifier = RowClassifier(classifier)
         positions = try Database("\(directory)/\(HistoryWriter.fileName)", .create)
         try positions.execute(
             """
@@ -190,6 +187,8 @@ package final class HistoryWriter {
             try change(command, to: command.removal == nil ? .held : .cancelled, number, journal, nodes)
         case .release(let command): try change(command, to: .waiting, number, journal, nodes)
         case .cancel(let command): try change(command, to: .cancelled, number, journal, nodes)
+        case .resend(let command, let upstream):
+            if let day = try day(of: command.message, number, journal, nodes) { try resent(command, upstream, in: day) }
         default: break
         }
     }
@@ -208,7 +207,7 @@ package final class HistoryWriter {
         guard day >= firstDay else { return nil }
         if let known = days[day] { return known }
         guard !HistoryFile(day: day, hasMessages: false, in: directory).exists else { return nil }
-        let file = try DayFile("\(directory)/\(DayFile.name(of: day))", day: day)
+        let file = try DayFile("\(directory)/\(DayFile.name(of: day))", day: day, classifier)
         days[day] = file
         return file
     }
@@ -236,7 +235,7 @@ package final class HistoryWriter {
             day.add(row)
             // The restored totals already include a restored message.
             if !row.isReport, accept.clientAddress != MailHistory.restoreClient {
-                day.count(key(row)) { $0.accepted += 1 }
+                day.count(classifier.key(of: row)) { $0.accepted += 1 }
             }
         }
     }
@@ -270,6 +269,22 @@ package final class HistoryWriter {
         }
     }
 
+    /// The note takes the first delivery out of the totals, so that the recipient counts once.
+    private func resent(_ command: CommandRecord, _ upstream: String, in day: DayFile) throws(DatabaseError) {
+        var note = MailNote(.resent, at: command.time)
+        (note.upstream, note.serial) = (upstream, command.time.milliseconds)
+        for recipient in command.recipients {
+            guard let row = try day.row(command.message, recipient), !row.isErased else { continue }
+            try day.add(note, on: row.noteSubject)
+            try day.change(command.message, recipient) { row in
+                guard row.state == .delivered, row.upstream == upstream else { return false }
+                (row.state, row.code, row.reply) = (.waiting, 0, "")
+                row.changed = max(command.time, row.changed)
+                return true
+            }
+        }
+    }
+
     private func change(
         _ command: CommandRecord, to state: MailRow.State, _ number: UInt64, _ journal: JournalID, _ nodes: [String]
     ) throws(DatabaseError) {
@@ -299,21 +314,9 @@ package final class HistoryWriter {
 
     // MARK: Counting
 
-    private func key(_ row: MailRow) -> SumKey {
-        SumKey(hour: row.hour, provider: provider(of: row.domain), user: row.user)
-    }
-
-    package func provider(of domain: String) -> String {
-        if let known = providers[domain] { return known }
-        let provider = Providers.builtIn.name(Providers.builtIn.known(domain))
-        if providers.count > 10_000 { providers = [:] }
-        providers[domain] = provider
-        return provider
-    }
-
     private func count(_ row: MailRow, isFirstDeferral: Bool, in day: DayFile) {
         guard !row.isReport else { return }
-        var key = key(row)
+        var key = classifier.key(of: row)
         key.upstream = row.upstream
         if row.state != .delivered, row.state != .cancelled, row.state != .suppressed { key.cause = cause(row) }
         day.count(key) { sums in
@@ -334,46 +337,61 @@ package final class HistoryWriter {
     /// Reverses the count of a cancellation when the message is restored.
     private func uncount(_ row: MailRow, in day: DayFile) {
         guard !row.isReport else { return }
-        var key = key(row)
+        var key = classifier.key(of: row)
         key.upstream = row.upstream
         day.count(key) { $0.cancelled -= 1 }
     }
 
     private func cause(_ row: MailRow) -> String {
         guard row.code != 0 else { return row.state == .expired ? "expired" : "no-reply" }
-        let text = "\(row.code) \(row.reply)"
-        if let known = causes[text] { return known }
-        let answer = classifier.classify(
-            code: row.code, enhanced: "", text: row.reply, provider: provider(of: row.domain), stage: nil)
-        if causes.count > 1000 { causes = [:] }
-        causes[text] = answer.replyClass.rawValue
-        return answer.replyClass.rawValue
+        return classifier.cause(row.code, row.reply, at: row.domain)
     }
 
-    /// Records a recipient's spam complaint about a message.
-    package func complained(_ message: MessageID, by address: String) throws(DatabaseError) {
-        try open(RowKey.day(of: message.ulid.time))?.complained(message, address.lowercased()) { provider(of: $0) }
+    // MARK: Notes and copies
+
+    /// Stores notes durably. Those on expired days and erased recipients are dropped.
+    package func store(_ notes: [MailNote.Addressed]) throws(DatabaseError) {
+        let kept = notes.compactMap { subject, note in erasures.redacted(note, on: subject).map { (subject, $0) } }
+        for (day, notes) in Dictionary(grouping: kept, by: { RowKey.day(of: $0.0.message.ulid.time) }) {
+            try write(to: day) { file throws(DatabaseError) in try file.store(notes) }
+        }
     }
 
-    /// Stores and commits rows from another node, with erased addresses redacted.
-    package func store(_ page: SegmentRows, day: Int, withSubjects: Bool) throws(DatabaseError) {
+    private func write(to day: Int, _ work: (DayFile) throws(DatabaseError) -> Void) throws(DatabaseError) {
         guard let file = try open(day) else { return }
         do throws(DatabaseError) {
-            for copy in page.rows {
-                guard var row = copy.mailRow, RowKey.day(of: row.accepted) == day,
-                    let journal = ULID(text: copy.journal)
-                else { throw .malformed("the row of \(copy.id)") }
-                if !withSubjects { row.subject = "" }
-                erasures.redact(&row)
-                try file.merge(
-                    row, journal: JournalID(journal),
-                    complaint: copy.complaint.flatMap { ULID(text: $0) }.map(JournalID.init))
-            }
-            try file.commit()
+            try work(file)
         } catch {
             // Closing the file rolls its transaction back.
             days[day] = nil
             throw error
         }
+    }
+
+    /// Records a recipient's spam complaint about a message.
+    package func complained(_ message: MessageID, by address: String) throws(DatabaseError) {
+        try open(RowKey.day(of: message.ulid.time))?.complained(message, address, provider: classifier.provider)
+    }
+
+    /// Stores and commits rows from another node, with erased addresses redacted.
+    package func store(_ page: SegmentRows, day: Int, withSubjects: Bool) throws(DatabaseError) {
+        try write(to: day) { file throws(DatabaseError) in
+            try file.copy { () throws(DatabaseError) in
+                for copy in page.rows { try store(copy, in: file, withSubject: withSubjects) }
+            }
+        }
+    }
+
+    private func store(_ copy: SegmentRows.Row, in file: DayFile, withSubject: Bool) throws(DatabaseError) {
+        guard var row = copy.mailRow, RowKey.day(of: row.accepted) == file.day, let journal = ULID(text: copy.journal)
+        else { throw .malformed("the row of \(copy.id)") }
+        if !withSubject { row.subject = "" }
+        erasures.redact(&row)
+        for note in copy.notes ?? [] where !row.isErased || note.kind == .tag {
+            let subject = note.kind == .tag ? MailNote.Subject(row.id, "") : row.noteSubject
+            if let note = erasures.redacted(note, on: subject) { try file.add(note, on: subject) }
+        }
+        try file.merge(
+            row, journal: JournalID(journal), complaint: copy.complaint.flatMap { ULID(text: $0) }.map(JournalID.init))
     }
 }

@@ -113,11 +113,30 @@ package final class MailHistory: Sendable {
         return all
     }
 
+    /// Runs many narrow searches, and opens each day's file only once.
+    package func find(each queries: [MailQuery]) throws(DatabaseError) -> [[MailRow]] {
+        var found = queries.map { _ in [MailRow]() }
+        for day in try days {
+            let due = queries.indices.filter {
+                RowKey.day(of: queries[$0].since) <= day && day <= RowKey.day(of: queries[$0].until)
+            }
+            guard !due.isEmpty else { continue }
+            try read(day) { file, database throws(DatabaseError) in
+                database.limit(to: MailHistory.timeout)
+                let search = DaySearch(day: day, database: database)
+                for index in due where file.hasMessages {
+                    found[index] += try search.find(queries[index], limit: queries[index].limit)
+                }
+            }
+        }
+        return found
+    }
+
     package func report(_ query: ReportQuery) throws(DatabaseError) -> ReportSums {
         var report = ReportSums()
         for day in try days(from: query.since, to: query.until) {
             let sums = try read(day) { file, database throws(DatabaseError) in
-                try DayReport(database: database, day: day, hasMessages: file.hasMessages).sums(query, me: me)
+                try DayReport(database, file, query, me: me).sums()
             }
             if let sums { report.add(sums) }
         }

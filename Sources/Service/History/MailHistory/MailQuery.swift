@@ -15,6 +15,7 @@ package struct MailQuery: Hashable, Sendable {
     package var queueID: String?
     package var user: String?
     package var upstream: String?
+    package var tag: String?
     package var state: MailRow.State?
     /// A substring of the last reply. Successful replies are searched only if `state` selects them.
     package var reply: String?
@@ -23,7 +24,7 @@ package struct MailQuery: Hashable, Sendable {
     package var laterThan: Duration?
     package var ids: ClosedRange<ULID>?
     /// Recipient indexes to match. `ids` must then contain a single message.
-    var recipients: [UInt32] = []
+    package var recipients: [UInt32] = []
     package var since = WallTime(milliseconds: 0)
     package var until = WallTime(milliseconds: .max)
     package var limit = 100
@@ -62,6 +63,7 @@ struct DaySearch {
             if rows.count < limit, queueID == nil || found.queueID == queueID { rows.append(found) }
         }
         try database.resolveNames(in: &rows)
+        try database.addNotes(to: &rows)
         return rows
     }
 
@@ -120,14 +122,15 @@ struct DaySearch {
             }
             add("(instr(reply, ?) OR instr(message_id, ?))", .text(id), .text(id))
         }
-        if let state = query.state {
-            add("state = ?", .integer(Int64(state.rawValue)))
-            // Repeat the condition of the partial index `by_failure`, so that SQLite uses it.
-            if state != .delivered { add("state <> 1") }
+        let hasNotes = try database.hasNotes()
+        if let tag = query.tag {
+            guard hasNotes else { return nil }
+            add("(SELECT is_tagged FROM noted WHERE row = key) AND " + MailNote.hasTag("= ?"), .text(tag))
         }
-        if let reply = query.reply {
-            add("(code || ' ' || reply) LIKE ? ESCAPE '\\'", .text(pattern(reply)))
-            if query.state == nil { add("state <> 1") }
+        if query.state != nil || query.reply != nil {
+            let result = resultCondition(query, hasNotes: hasNotes)
+            conditions.append(result.sql)
+            values += result.values
         }
         if let least = query.laterThan { add("delay > ?", .integer(least.milliseconds)) }
         if let subject = query.subject {
@@ -148,6 +151,25 @@ struct DaySearch {
         }
         addTimes(from: query.since, to: query.until, add)
         return (conditions, values)
+    }
+
+    /// The condition for the state and the reply, both of which a late bounce replaces.
+    private func resultCondition(_ query: MailQuery, hasNotes: Bool) -> (sql: String, values: [Database.Value]) {
+        let values = query.reply.map { [Database.Value.text(pattern($0))] } ?? []
+        let matches = "LIKE ? ESCAPE '\\'"
+        // `state <> 1` is the condition of the partial index `by_failure`, which SQLite uses only if it is repeated.
+        var sql = query.state == .delivered ? "1" : "state <> 1"
+        if let state = query.state { sql += " AND state = \(state.rawValue)" }
+        if query.reply != nil { sql += " AND (code || ' ' || reply) \(matches)" }
+        var late = "SELECT row FROM noted WHERE is_bounced"
+        guard hasNotes, [nil, .delivered, .bounced].contains(query.state) else { return (sql, values) }
+        if query.state == .delivered { return ("\(sql) AND NOT EXISTS (\(late) AND row = key)", values) }
+        if query.reply != nil {
+            let hasReply = MailNote.exists(
+                "kind = 'bounced' AND NOT is_superseded AND (status || ' ' || words) \(matches)")
+            late = "SELECT row FROM noted CROSS JOIN mail ON row = key WHERE is_bounced AND \(hasReply)"
+        }
+        return ("key IN (SELECT key FROM mail WHERE \(sql) UNION ALL \(late))", values + values)
     }
 
     private func addTimes(from start: WallTime, to end: WallTime, _ add: (String, Database.Value...) -> Void) {

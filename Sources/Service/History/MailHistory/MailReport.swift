@@ -1,15 +1,15 @@
 package import Primitives
-internal import Routing
 
 /// Which mail a report counts, and what it groups by.
 package struct ReportQuery: Hashable, Sendable {
     package enum Grouping: String, Hashable, Sendable, CaseIterable {
-        case provider, upstream, domain, sender, user, node, month, day, hour, minute, cause
-        /// Only the event log can group by tag, because the history stores no tags.
-        case tag
+        case provider, upstream, domain, sender, user, node, month, day, hour, minute, cause, tag
 
-        /// Totals are stored by the hour, without domains and senders, so these groupings count the messages' rows.
-        package var needsRows: Bool { self == .domain || self == .sender || self == .minute }
+        /// Totals are stored by the hour, without domains, senders and tags, so these groupings count the messages' rows.
+        package var needsRows: Bool { [.domain, .sender, .minute, .tag].contains(self) }
+
+        /// The milliseconds to which a report's period is rounded.
+        package var resolution: Int64 { self == .minute ? 60_000 : 3_600_000 }
 
         /// For a time grouping, the length of its shortest interval.
         package var interval: Duration? {
@@ -33,6 +33,12 @@ package struct ReportQuery: Hashable, Sendable {
         }
     }
 
+    package enum Links: String, Hashable, Sendable {
+        case whole
+        /// Only the links of broadcasts have their paths and queries.
+        case origins
+    }
+
     package var by = Grouping.provider
     package var since: WallTime
     package var until: WallTime
@@ -40,8 +46,10 @@ package struct ReportQuery: Hashable, Sendable {
     package var upstream: String?
     package var user: String?
     package var tag: String?
-    /// Whether the paths and queries of all links are shown, and not only those of broadcasts.
-    package var showsWholeLinks = false
+    /// Nil if the most clicked links are not wanted.
+    package var links: Links?
+    /// The upstreams whose mail is expected to be confirmed.
+    package var reportingUpstreams: Set<String> = []
     /// Whether intervals without mail get a row, too.
     package var fillsGaps = false
     /// The nodes that are queried. Each journal is counted only by its first replica that is among them.
@@ -53,6 +61,9 @@ package struct ReportQuery: Hashable, Sendable {
         self.since = since
         self.until = until
     }
+
+    package var usesTags: Bool { by == .tag || tag != nil }
+    package var needsRows: Bool { by.needsRows || usesTags }
 
     /// The keys of all intervals in the period; empty unless it is grouped by time.
     package var intervalKeys: Set<String> {
@@ -85,156 +96,31 @@ package struct ReportQuery: Hashable, Sendable {
 
 /// A report's totals by the requested grouping, and its rejections and deferrals by cause.
 package struct ReportSums: Hashable, Sendable {
+    package struct Clicks: Hashable, Sendable {
+        package var recipients: Int
+        package var requests: Int
+
+        package init(recipients: Int, requests: Int) { (self.recipients, self.requests) = (recipients, requests) }
+    }
+
+    /// How many links one day or one node contributes to a report.
+    package static let maximumLinks = 200
+
     package var groups: [String: Sums] = [:]
     package var causes: [String: Sums] = [:]
+    package var links: [String: Clicks] = [:]
+    /// Set if the groups do not add up to the total, because a message can have several tags.
+    package var total: Sums?
 
     package init() {}
 
     package mutating func add(_ other: ReportSums) {
         for (name, sums) in other.groups { groups[name, default: Sums()].add(sums) }
         for (name, sums) in other.causes { causes[name, default: Sums()].add(sums) }
-    }
-}
-
-/// Reads one day's sums.
-struct DayReport {
-    let database: Database
-    let day: Int
-    let hasMessages: Bool
-
-    /// - Parameter me: This node. It counts the segments that `query.counters` assigns to it, and the unassigned ones for which
-    ///   it is the first replica among `query.nodes`.
-    func sums(_ query: ReportQuery, me: String) throws(DatabaseError) -> ReportSums {
-        // Each counted segment's origin node, by journal key. Local complaints count by default: until published, no peer has them.
-        var own: [Int64: String] = [:]
-        var ownComplaints = [MailHistory.ownComplaints: me]
-        try database.run("SELECT key, nodes, id FROM journals") { row in
-            let nodes = row.text(1).split(separator: " ").map(String.init)
-            let assigned = query.counters.isEmpty ? nil : query.counters["\(day).\(ULID(bytes: row.blob(2)))"]
-            let counting = query.nodes.isEmpty ? me : assigned ?? nodes.first { query.nodes.contains($0) }
-            let origin = counting == me ? nodes.first ?? "" : nil
-            if nodes.last == MailHistory.complaintsMark {
-                ownComplaints[row.integer(0)] = origin
-            } else {
-                own[row.integer(0)] = origin
-            }
+        links.merge(other.links) {
+            Clicks(recipients: $0.recipients &+ $1.recipients, requests: $0.requests &+ $1.requests)
         }
-        let hours: [Database.Value] = [
-            .integer(query.since.milliseconds / 3_600_000), .integer((query.until.milliseconds - 1) / 3_600_000),
-        ]
-        var sums = ReportSums()
-        try database.run(
-            "SELECT journal, hour, provider, upstream, user, cause, \(Sums.columns) FROM sums WHERE hour BETWEEN ? AND ?",
-            hours
-        ) { row in
-            guard let origin = own[row.integer(0)] else { return }
-            let key = SumKey(
-                hour: Int(row.integer(1)), provider: row.text(2), upstream: row.text(3), user: row.text(4),
-                cause: row.text(5))
-            guard query.takes(key) else { return }
-            let found = Sums(row, from: 6)
-            if !key.cause.isEmpty { sums.causes[key.cause, default: Sums()].add(found) }
-            if !query.by.needsRows { sums.groups[query.group(key, origin), default: Sums()].add(found) }
-        }
-        var complaints = "SELECT hour, provider, upstream, user, count, \(MailHistory.ownComplaints) FROM complaints"
-        if try database.has(table: "complaint_copies") {
-            complaints += " UNION ALL SELECT hour, provider, upstream, user, count, journal FROM complaint_copies"
-        }
-        try database.run("SELECT * FROM (\(complaints)) WHERE hour BETWEEN ? AND ?", hours) { row in
-            let key = SumKey(
-                hour: Int(row.integer(0)), provider: row.text(1), upstream: row.text(2), user: row.text(3))
-            guard let origin = ownComplaints[row.integer(5)], query.takes(key), !query.by.needsRows, query.by != .cause
-            else {
-                return
-            }
-            sums.groups[query.group(key, origin), default: Sums()].complained += Int(row.integer(4))
-        }
-        if query.by.needsRows, hasMessages { try addRows(query, own, complaints: Set(ownComplaints.keys), to: &sums) }
-        return sums
-    }
-
-    /// Counts the rows themselves, for a grouping that the totals lack.
-    private func addRows(
-        _ query: ReportQuery, _ own: [Int64: String], complaints: Set<Int64>, to report: inout ReportSums
-    ) throws(DatabaseError) {
-        let (condition, values) = try condition(query)
-        let isOwn = "journal IN (\(own.keys.map(String.init).joined(separator: ",")))"
-        var isComplaint = complaints.contains(MailHistory.ownComplaints) ? "is_complaint" : "0"
-        if try database.has(table: "complaint_marks") {
-            let keys = complaints.map(String.init).joined(separator: ",")
-            isComplaint += " OR mail.key IN (SELECT key FROM complaint_marks WHERE journal IN (\(keys)))"
-        }
-        // The grouping expression yields the minute of the day, or a key of the table `names`.
-        let group =
-            query.by == .minute ? "mail.key / \(RowKey.first(at: WallTime(milliseconds: 60_000)))" : query.by.rawValue
-        var groups: [Int64: Sums] = [:]
-        try database.run(
-            """
-            SELECT \(group), state, \(isOwn), count(*), total(was_deferred), total(\(isComplaint))
-            FROM mail WHERE \(condition) GROUP BY 1, 2, 3
-            """, values
-        ) { row in
-            var sums = Sums()
-            // Complaints form separate segments, so they count even if another node counts the row's journal.
-            sums.complained = Int(row.integer(5))
-            let count = Int(row.integer(3))
-            if row.integer(2) == 1 {
-                sums.accepted = count
-                sums.deferred = Int(row.integer(4))
-                switch MailRow.State(rawValue: Int(row.integer(1))) ?? .waiting {
-                case .delivered: sums.delivered = count
-                case .bounced, .expired: sums.bounced = count
-                case .suppressed: sums.suppressed = count
-                case .cancelled: sums.cancelled = count
-                case .waiting, .deferred, .held: break
-                }
-            }
-            if sums != Sums() { groups[row.integer(0), default: Sums()].add(sums) }
-        }
-        if query.by == .minute {
-            try database.run("SELECT \(group), delay FROM mail WHERE \(condition) AND state = 1 AND \(isOwn)", values) {
-                groups[$0.integer(0)]?.delays.record(.milliseconds($0.integer(1)))
-            }
-        }
-        for (key, sums) in groups {
-            var name = "<>"
-            if query.by == .minute {
-                name = query.by.key(at: MailHistory.start(of: day) + .milliseconds(key * 60_000))
-            } else {
-                try database.run("SELECT text FROM names WHERE key = ? AND text <> ''", [.integer(key)]) {
-                    name = $0.text(0)
-                }
-            }
-            report.groups[name, default: Sums()].add(sums)
-        }
-    }
-
-    /// The SQL condition that selects the rows that the report counts.
-    private func condition(_ query: ReportQuery) throws(DatabaseError) -> (String, [Database.Value]) {
-        var conditions = ["is_report IS NULL"]
-        var values: [Database.Value] = []
-        func add(_ condition: String, _ value: Database.Value) {
-            conditions.append(condition)
-            values.append(value)
-        }
-        if let upstream = query.upstream { add("upstream = (SELECT key FROM names WHERE text = ?)", .text(upstream)) }
-        if let user = query.user { add("user = (SELECT key FROM names WHERE text = ?)", .text(user)) }
-        if let provider = query.provider {
-            var domains: [String] = []
-            try database.run("SELECT key, text FROM names WHERE NOT instr(text, '@')") { row in
-                if Providers.builtIn.name(Providers.builtIn.known(row.text(1))) == provider {
-                    domains.append(row.text(0))
-                }
-            }
-            // The plus sign keeps SQLite from using the index, which is slower for a large share of the rows.
-            add("+domain IN (SELECT value FROM json_each(?))", .text("[\(domains.joined(separator: ","))]"))
-        }
-        // Round the end up to a full hour, as the totals do, or to a full minute when grouping by minute.
-        let unit: Int64 = query.by == .minute ? 60_000 : 3_600_000
-        let end = WallTime(milliseconds: (query.until.milliseconds - 1) / unit * unit + unit)
-        if RowKey.day(of: query.since) == day { add("mail.key >= ?", .integer(RowKey.first(at: query.since))) }
-        if RowKey.day(of: end) == day { add("mail.key < ?", .integer(RowKey.first(at: end))) }
-        return (conditions.joined(separator: " AND "), values)
+        if total == nil { total = other.total } else if let added = other.total { total?.add(added) }
     }
 }
 

@@ -59,6 +59,8 @@ package struct MailRow: Hashable, Sendable {
     package var isComplaint = false
     /// Whether this is a bounce or delay warning that Baton generated. Totals exclude these.
     package var isReport = false
+    /// Oldest first. The fields above come from the journal alone, so `state` does not show a late bounce.
+    package var notes: [MailNote] = []
 
     package var address: String { domain.isEmpty ? local : "\(local)@\(domain)" }
     package var accepted: WallTime { id.ulid.time }

@@ -27,6 +27,21 @@ extension MailRow {
     }
 }
 
+extension SumKey {
+    static let condition = "journal = ? AND hour = ? AND provider = ? AND upstream = ? AND user = ? AND cause = ?"
+
+    /// Reads the first five columns.
+    init(_ row: Database.Row) {
+        self.init(
+            hour: Int(row.integer(0)), provider: row.text(1), upstream: row.text(2), user: row.text(3),
+            cause: row.text(4))
+    }
+
+    func values(in journal: Int64) -> [Database.Value] {
+        [.integer(journal), .integer(Int64(hour)), .text(provider), .text(upstream), .text(user), .text(cause)]
+    }
+}
+
 extension Sums {
     static let columns = "accepted, delivered, deferred, bounced, suppressed, cancelled, delays, example"
 
@@ -61,17 +76,9 @@ extension Database {
 
     /// Adds to a segment's totals.
     func add(_ added: Sums, _ key: SumKey, journal: Int64) throws(DatabaseError) {
-        let place: [Database.Value] = [
-            .integer(journal), .integer(Int64(key.hour)), .text(key.provider), .text(key.upstream), .text(key.user),
-            .text(key.cause),
-        ]
+        let place = key.values(in: journal)
         var sums = Sums()
-        try run(
-            """
-            SELECT \(Sums.columns) FROM sums
-            WHERE journal = ? AND hour = ? AND provider = ? AND upstream = ? AND user = ? AND cause = ?
-            """, place
-        ) { sums = Sums($0, from: 0) }
+        try run("SELECT \(Sums.columns) FROM sums WHERE \(SumKey.condition)", place) { sums = Sums($0, from: 0) }
         sums.add(added)
         let counts = [sums.accepted, sums.delivered, sums.deferred, sums.bounced, sums.suppressed, sums.cancelled]
         try run(

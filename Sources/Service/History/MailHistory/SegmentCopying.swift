@@ -11,12 +11,16 @@ package struct SegmentTotals: Codable, Hashable, Sendable {
         var counts: [Int32]
         var delays: [UInt8] = []
         var example = ""
+        /// Only in the lines of `notes`.
+        var noted: NoteCounts?
     }
 
     package var journal: String
     package var position: MailHistory.Position
     var sums: [Line] = []
     var complaints: [Line] = []
+    /// Nil from a released node.
+    var notes: [Line]?
 }
 
 /// A page of segment rows, as sent to another node.
@@ -30,6 +34,7 @@ package struct SegmentRows: Codable, Hashable, Sendable {
         var texts: [String]
         /// Recipient, size, state, delay, code, tries, was deferred, is a report.
         var numbers: [Int64]
+        var notes: [MailNote]?
     }
 
     var rows: [Row] = []
@@ -42,6 +47,7 @@ package struct SegmentRows: Codable, Hashable, Sendable {
 extension MailHistory {
     /// No further segment is added to a response once it has this many lines.
     private static let linesPerResponse = 10_000
+    private static let noteBytesPerPage = 256 << 10
 
     // MARK: Sending
 
@@ -57,7 +63,7 @@ extension MailHistory {
                 else { continue }
                 var totals = SegmentTotals(journal: journal.description, position: position)
                 try totals.read(key, from: database)
-                lines += totals.sums.count + totals.complaints.count
+                lines += totals.sums.count + totals.complaints.count + (totals.notes?.count ?? 0)
                 all.append(totals)
             }
             return all
@@ -77,23 +83,31 @@ extension MailHistory {
                 try database.has(table: "complaint_marks")
                 ? "(SELECT journal FROM complaint_marks WHERE complaint_marks.key = mail.key)" : "NULL"
             var rows: [MailRow] = []
-            var segments: [(journal: String, complaint: String?)] = []
-            var last = after
+            var segments: [(journal: String, complaint: String?, key: Int64)] = []
             try database.run(
                 """
                 SELECT \(MailRow.columns), key, journal, iif(is_complaint, \(MailHistory.ownComplaints), \(mark)) AS complaint
                 FROM mail WHERE key > ? AND (journal IN (\(keys)) OR complaint IN (\(keys))) ORDER BY key LIMIT \(limit)
                 """, [.integer(after)]
             ) { row in
-                last = row.integer(17)
+                let key = row.integer(17)
                 let complaint = row.isNull(19) ? nil : ids[row.integer(19)]
-                rows.append(MailRow(row, recipient: UInt32(truncatingIfNeeded: last & 0xffff)))
-                segments.append((ids[row.integer(18)] ?? complaint ?? "", complaint))
+                rows.append(MailRow(row, recipient: UInt32(truncatingIfNeeded: key & 0xffff)))
+                segments.append((ids[row.integer(18)] ?? complaint ?? "", complaint, key))
             }
             try database.resolveNames(in: &rows)
+            try database.addNotes(to: &rows, forCopy: true)
+            // Notes can be many and long, so they end a page early.
+            var room = MailHistory.noteBytesPerPage
+            let count = rows.prefix { row in
+                defer { room -= row.notes.reduce(0) { $0 + 200 + $1.text.utf8.count } }
+                return room > 0
+            }.count
             return SegmentRows(
-                rows: zip(rows, segments).map { SegmentRows.Row($0, journal: $1.journal, complaint: $1.complaint) },
-                next: rows.count == limit ? last : nil)
+                rows: zip(rows.prefix(count), segments).map {
+                    SegmentRows.Row($0, journal: $1.journal, complaint: $1.complaint)
+                },
+                next: rows.count == limit || count < rows.count ? segments.prefix(count).last?.key : nil)
         }
     }
 
@@ -116,6 +130,11 @@ extension MailHistory {
                 try segment.write(to: database, erasures)
                 if !hasRows || segment.position.hasRows != true { try database.add(flags: .trimmed) }
             }
+            // The rows have brought their notes. The totals still differ if either node has dropped rows.
+            let stored = try database.segments(of: file)
+            for segment in segments where stored[segment.journal]?.lacksNotes(of: segment.position) == true {
+                try segment.writeNotes(to: database, erasures)
+            }
         }
     }
 }
@@ -132,27 +151,43 @@ extension DatabaseError {
 
 extension SegmentTotals {
     fileprivate mutating func read(_ key: Int64, from database: Database) throws(DatabaseError) {
-        func sumKey(_ row: Database.Row) -> SumKey {
-            SumKey(
-                hour: Int(row.integer(0)), provider: row.text(1), upstream: row.text(2), user: row.text(3),
-                cause: row.text(4))
+        if try database.has(table: "note_sums") {
+            notes = []
+            try database.run(
+                "SELECT hour, provider, upstream, user, cause, counts, example FROM note_sums WHERE journal = ?",
+                [.integer(key)]
+            ) {
+                notes?.append(
+                    Line(key: SumKey($0), counts: [], example: $0.text(6), noted: NoteCounts(encoded: $0.blob(5))))
+            }
         }
         try database.run(
             "SELECT hour, provider, upstream, user, cause, \(Sums.columns) FROM sums WHERE journal = ?", [.integer(key)]
         ) { row in
             let counts = (5...10).map { Int32(clamping: row.integer($0)) }
-            sums.append(Line(key: sumKey(row), counts: counts, delays: row.blob(11), example: row.text(12)))
+            sums.append(Line(key: SumKey(row), counts: counts, delays: row.blob(11), example: row.text(12)))
         }
         let isOwn = key == MailHistory.ownComplaints
         guard try database.has(table: "complaint_copies") || isOwn else { return }
         let source = isOwn ? "complaints" : "complaint_copies WHERE journal = \(key)"
         try database.run("SELECT hour, provider, upstream, user, '', count FROM \(source)") { row in
-            complaints.append(Line(key: sumKey(row), counts: [Int32(clamping: row.integer(5))]))
+            complaints.append(Line(key: SumKey(row), counts: [Int32(clamping: row.integer(5))]))
+        }
+    }
+
+    private var hours: Range<Int> { 0..<(1 << 32) }
+
+    fileprivate func writeNotes(to database: Database, _ erasures: Erasures) throws(DatabaseError) {
+        guard let notes, notes.allSatisfy({ hours.contains($0.key.hour) }), let id = ULID(text: journal),
+            let key = try database.key(ofSegment: id)
+        else { throw .malformed("the notes of \(journal)") }
+        try database.run("DELETE FROM note_sums WHERE journal = ?", [.integer(key)])
+        for line in notes.map({ $0.redacted(erasures) }) {
+            try database.add(line.noted ?? NoteCounts(), example: line.example, line.key, journal: key)
         }
     }
 
     fileprivate func write(to database: Database, _ erasures: Erasures) throws(DatabaseError) {
-        let hours = 0..<(1 << 32)
         guard let id = ULID(text: journal), position.frames >= 0,
             sums.allSatisfy({ $0.counts.count == 6 && hours.contains($0.key.hour) }),
             complaints.allSatisfy({ $0.counts.count == 1 && hours.contains($0.key.hour) })
@@ -208,7 +243,7 @@ extension SegmentRows.Row {
             numbers: [
                 Int64(row.recipient), Int64(clamping: row.size), Int64(row.state.rawValue), row.delay.milliseconds,
                 Int64(row.code), Int64(row.tries), row.wasDeferred ? 1 : 0, row.isReport ? 1 : 0,
-            ])
+            ], notes: row.notes.isEmpty ? nil : row.notes)
     }
 
     /// The decoded row; nil if it is malformed.

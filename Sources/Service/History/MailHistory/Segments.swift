@@ -13,8 +13,11 @@ extension MailHistory {
         package var events: Int?
         /// Whether the day still has its finished messages. Nil from a released node.
         package var hasRows: Bool?
+        /// How many notes are counted. Nil from a released node.
+        package var notes: Int?
 
-        package init(frames: Int, nodes: String, events: Int? = nil, hasRows: Bool? = nil) {
+        package init(frames: Int, nodes: String, events: Int? = nil, hasRows: Bool? = nil, notes: Int? = nil) {
+            self.notes = notes
             self.frames = frames
             self.nodes = nodes
             self.events = events
@@ -24,6 +27,7 @@ extension MailHistory {
         package var nodeNames: [String] { nodes.split(separator: " ").map(String.init) }
 
         func isBehind(_ other: Position) -> Bool { (events ?? 0, frames) < (other.events ?? 0, other.frames) }
+        func lacksNotes(of other: Position) -> Bool { notes ?? .max < other.notes ?? 0 }
     }
 
     /// The key in the table `journals` of the segment for this node's own complaints (the table `complaints`).
@@ -66,16 +70,23 @@ extension Database {
     func segments(of file: HistoryFile) throws(DatabaseError) -> [String: MailHistory.Position] {
         let hasRows = try !flags().contains(.trimmed) && file.hasMessages
         var segments: [String: MailHistory.Position] = [:]
+        // The rows in a segment of complaints are counted under their journals.
+        let notes =
+            try has(table: "note_sums")
+            ? "SELECT total(notes) FROM note_sums WHERE journal = key AND NOT instr(nodes, '\(MailHistory.complaintsMark)')"
+            : "0"
         // Cancellations are left out, since they can be undone. A copied segment has `frames` 0 until it is complete.
         try run(
             """
             SELECT id, frames, nodes,
-                (SELECT total(accepted + delivered + deferred + bounced + suppressed) FROM sums WHERE journal = key)
+                (SELECT total(accepted + delivered + deferred + bounced + suppressed) FROM sums WHERE journal = key),
+                (\(notes))
             FROM journals WHERE frames > 0
             """
         ) { row in
             segments[ULID(bytes: row.blob(0)).description] = MailHistory.Position(
-                frames: Int(row.integer(1)), nodes: row.text(2), events: Int(row.integer(3)), hasRows: hasRows)
+                frames: Int(row.integer(1)), nodes: row.text(2), events: Int(row.integer(3)), hasRows: hasRows,
+                notes: Int(row.integer(4)))
         }
         return segments
     }

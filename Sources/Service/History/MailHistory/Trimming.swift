@@ -46,7 +46,7 @@ extension MailHistory {
                     continue
                 }
                 let reason: DropReason
-                if file.day < first {
+                if file.day < first, try !keepsNotes(of: file.day, today: today, limits) {
                     reason = .retention
                 } else if pressure().drops(day: file.day, today: today) {
                     reason = .disk
@@ -67,9 +67,22 @@ extension MailHistory {
         if let failure { throw failure }
     }
 
+    /// While the history is off, notes are still kept for this many days, for traces and to recognise repeated reports.
+    private static let notesFor = 14
+
+    private func keepsNotes(of day: Int, today: Int, _ limits: Limits) throws(DatabaseError) -> Bool {
+        guard limits.retention == nil, day >= today - MailHistory.notesFor else { return false }
+        return try open(day, .read) { _, database throws(DatabaseError) in
+            try database.integer("SELECT 1 FROM mail LIMIT 1")
+        } == 0
+    }
+
+    /// Notes without a row count as finished.
     private func hasFinishedRows(_ day: Int) throws(DatabaseError) -> Bool {
-        try open(day, .read) { _, database throws(DatabaseError) in
-            try database.integer("SELECT 1 FROM mail WHERE NOT \(MailHistory.changeable) LIMIT 1")
+        try open(day, .read) { _, database throws(DatabaseError) -> Int64 in
+            let found = try database.integer("SELECT 1 FROM mail WHERE NOT \(MailHistory.changeable) LIMIT 1")
+            guard found == 0, try database.hasNotes() else { return found }
+            return try database.integer("SELECT 1 FROM notes WHERE message NOT IN (SELECT id FROM mail) LIMIT 1")
         } == 1
     }
 }

@@ -58,6 +58,7 @@ package final class EventHost: @unchecked Sendable {
         tasks = [
             Task(executorPreference: TaskPool.shared) { [collector] in await collector.run() },
             Task(executorPreference: TaskPool.shared) { [self, host] in await keepUp(host) },
+            Task(executorPreference: TaskPool.shared) { [log, mail = host.mail] in await mail?.follow(log) },
         ]
     }
 

@@ -39,6 +39,8 @@ struct JournalEventReader {
     /// A cache of the messages from this step and the previous one, since most outcomes follow soon after acceptance.
     private var recent: [MessageID: AcceptedMessage] = [:]
     private var older: [MessageID: AcceptedMessage] = [:]
+    /// Resent recipients whose first `250` was published as their delivery.
+    private var announced: [MessageID: Set<UInt32>] = [:]
     private var failures = 0
 
     init(_ journal: JournalID, epoch: UInt64, stored: UInt64) {
@@ -83,31 +85,31 @@ struct JournalEventReader {
     }
 
     private mutating func events(of frame: ScannedFrame, in file: OpenJournal, _ policy: Policy) throws -> [MailEvent] {
-        func events(of command: CommandRecord, isCancellation: Bool) throws -> [MailEvent] {
-            guard frame.offset >= stored, let message = try message(command.message, in: file, policy) else {
-                return []
-            }
-            return message.events(of: command, isCancellation: isCancellation)
-        }
         switch frame.record {
-        case .cancel(let command): return try events(of: command, isCancellation: true)
-        case .hold(let command): return try events(of: command, isCancellation: command.removal != nil)
-        case .release(let command): return try events(of: command, isCancellation: false)
+        case .resend(let command, let upstream) where !policy.reportingUpstreams.contains(upstream):
+            announced[command.message, default: []].formUnion(command.recipients)
+            return []
         case .accept(let accept) where accept.concerns == nil:
             guard frame.offset >= stored, let message = try message(of: frame, in: file, policy) else { return [] }
             recent[accept.id] = message
             return message.acceptedEvents
-        case .outcome(let outcome) where frame.offset >= stored:
+        case .outcome(var outcome) where frame.offset >= stored:
             guard let message = try message(outcome.message, in: file, policy) else { return [] }
-            let isFinal = outcome.results.allSatisfy { [.delivered, .failed, .expired].contains($0.status) }
+            let isFinal = outcome.results.allSatisfy {
+                [.delivered, .failed, .expired].contains($0.status) && !$0.isKept
+            }
             let own = outcome.results.count { $0.recipient < message.recipients.count }
             if isFinal, own == message.recipients.count { accepts[outcome.message] = nil }
+            if let announced = announced[outcome.message] {
+                outcome.results.removeAll { $0.status == .delivered && announced.contains($0.recipient) }
+            }
             return message.events(
                 of: outcome, isReported: policy.reportingUpstreams.contains(outcome.upstream),
                 cause: MailEvent.Cause.init)
         case .checkpoint(let retained):
             let retained = Set(retained)
             accepts = accepts.filter { retained.contains($0.key) }
+            announced = announced.filter { retained.contains($0.key) }
             return []
         default: return []
         }

@@ -2,10 +2,10 @@ internal import EventLoop
 package import EventStore
 internal import Feedback
 internal import MailEvents
+internal import MailHistory
 internal import Primitives
 internal import Routing
 internal import SMTP
-internal import Submission
 internal import Synchronization
 
 package struct EventServices: Sendable {
@@ -15,6 +15,8 @@ package struct EventServices: Sendable {
 }
 
 extension RelayHandle {
+    package var reportingUpstreams: Set<String> { host.eventSettings.withLock { $0.reportingUpstreams } }
+
     /// Nil before cluster version 2.
     package func eventServices() async -> EventServices? {
         await onLoop { [host] in
@@ -28,27 +30,40 @@ extension RelayHandle {
 }
 
 extension NodeHost {
-    /// Stores upstreams' reports in the event log. Returns the reason for a failure, or nil.
-    func recordEvents(_ reports: [(record: FeedbackRecord, user: String)]) async -> String? {
-        guard let log = await loop.perform({ self.eventHost?.log }) else { return nil }
-        let (isTracking, policy) = eventSettings.withLock { ($0.isTrackingOn, $0.recipients) }
-        // Senders must not learn of the archive copy.
-        let reports = reports.filter { !policy.isArchive(Address(parsed: $0.record.recipient)) }
-        // Find messages that already have events, like tagged SMTP mail. Index errors must not block feedback; `status` shows them.
-        let known = (try? await log.index.batches(of: Set(reports.map(\.record.message)))) ?? [:]
-        let events = reports.filter { report in
-            known[report.record.message] != nil || isTracking || keys.has(name: report.user)
-                || log.webhooks.contains { $0.covers(user: report.user) }
-        }.map { MailEvent($0.record, user: $0.user) }
-        guard !events.isEmpty else { return nil }
-        // A missing majority is not a failure: the events are on this node's disk, and replicate later.
-        guard case .failure(let error) = await log.append(events, within: .seconds(2)) else { return nil }
-        return error.description
+    /// Stores upstreams' reports in the event log, or before cluster version 2 in this node's history alone. Returns the reason
+    /// for a failure, or nil.
+    func record(_ reports: [MatchedReport], on node: String) async -> String? {
+        let (log, mail) = await loop.perform { (self.eventHost?.log, self.mail) }
+        let (policy, reporting) = eventSettings.withLock { ($0.recipients, $0.reportingUpstreams) }
+        let events = reports.map { report in
+            var event = MailEvent(report.record, user: report.user, node: node)
+            // The `250` of an upstream without a webhook has been published as the delivery already.
+            let isRepeated =
+                event.kind == .delivered
+                && report.notes.contains { $0.kind == .resent && !reporting.contains($0.upstream) }
+            // Senders must not learn of the archive copy.
+            let isArchive = policy.isArchive(Address(parsed: report.record.recipient))
+            if isRepeated || isArchive || report.record.isSuperseded || report.event.isUnattributed {
+                event.kind = .relayed
+            }
+            return event
+        }
+        do throws(DatabaseError) {
+            // A missing majority is not a failure: the events are on this node's disk, and replicate later.
+            if let log {
+                _ = try await log.append(events, within: .seconds(2)).get()
+            } else {
+                try await mail?.store(events.flatMap(\.notes))
+            }
+            return nil
+        } catch {
+            return error.description
+        }
     }
 }
 
 extension MailEvent {
-    fileprivate init(_ record: FeedbackRecord, user: String) {
+    init(_ record: FeedbackRecord, user: String, node: String) {
         let text = String(decoding: record.text, as: UTF8.self)
         let kind: Kind =
             switch record.kind {
@@ -64,6 +79,10 @@ extension MailEvent {
         (upstream, code, enhanced, reply) = (
             record.upstream, record.code ?? 0, record.enhanced?.description ?? "", text
         )
+        var report = Report(kind: kind.rawValue, at: record.at)
+        (report.source, report.host, report.node) = (record.source, record.remoteHost, node)
+        report.isSuperseded = record.isSuperseded
+        self.report = report
         if kind == .bounced {
             cause = Cause(bounce: text, code: record.code, enhanced: enhanced, isCalledHard: record.isHardBounce)
         }

@@ -7,7 +7,7 @@ internal import Logging
 internal import MailHistory
 internal import Node
 internal import Platform
-package import Primitives
+internal import Primitives
 internal import Routing
 internal import SMTP
 internal import Synchronization
@@ -35,8 +35,8 @@ package struct Taken: Hashable, Sendable, Codable {
 /// Processes feedback: the deliveries, bounces and complaints that are reported after an upstream's 250. Thread-safe.
 ///
 /// An event is matched against the sent messages of this node and its peers. The node that sent the message records it, which
-/// deduplicates events that reach several nodes. The event is acknowledged only once it is on that node's disk. The node then
-/// learns from it, and notifies the sender of a failure if the envelope sender was replaced by a tagged address.
+/// deduplicates events that reach several nodes. Without that node, one that finds the message in its history does. The event is
+/// acknowledged only once it is in the event log, which carries it to every history. The node then learns from it.
 package final class FeedbackDesk: Sendable {
     /// Sends requests to peers. Without it, only this node's messages are matched.
     package struct PeerLine: Sendable {
@@ -57,20 +57,30 @@ package final class FeedbackDesk: Sendable {
         /// Submits a bounce; returns false if it was not queued.
         var tellSender: @Sendable (SenderNotice) async -> Bool
         var log: @Sendable (FeedbackRecord) -> Void
-        /// Stores events for webhooks. Returns the reason for a failure, or nil on success.
-        var publish: @Sendable ([(record: FeedbackRecord, user: String)]) async -> String?
-        var complained: @Sendable (MessageID, _ recipient: String) -> Void
+        /// Stores reports for the history and for webhooks. Returns the reason for a failure, or nil on success.
+        var publish: @Sendable ([MatchedReport]) async -> String?
+        var settle: @Sendable ([DeliveryClaim]) async -> [KeptVerdict]
+        /// False while a node may run a released version, which keeps some reports to itself.
+        var areReportsShared: @Sendable () async -> Bool
     }
 
     struct State: Sendable {
         var index = SentIndex()
         var heard = HeardEvents()
+        /// The recipients whose transaction with a reporting upstream has no result yet.
+        var inFlight: [Recipient: (upstream: String, address: [UInt8], since: Instant)] = [:]
+        var nextPurge = Instant(nanoseconds: 0)
         /// Deliveries made while the index is being loaded; nil once it is loaded.
         var early: [Sending]? = []
         var counts: [CountKey: UInt64] = [:]
         var peers: PeerLine?
         var outlets: Outlets?
         var isStopped = false
+    }
+
+    struct Recipient: Hashable, Sendable {
+        var message: MessageID
+        var index: UInt32
     }
 
     struct Sending: Sendable {
@@ -87,40 +97,37 @@ package final class FeedbackDesk: Sendable {
 
     let me: String
     let history: SentHistory
-    let store: FeedbackStore
-    let erasures: Erasures
-    /// Threads for blocking work: one writes the feedback store, the other reads the history.
-    let writing: WorkThread
+    let mail: HistoryFollower
+    private let started = Clock.wall()
+    /// Threads for blocking work: one queries the message history, the other scans journals.
+    let lookups: WorkThread
     let reading: WorkThread
     let state = Mutex(State())
     let settings: Mutex<FeedbackSettings>
 
     init(
-        _ settings: FeedbackSettings, directory: DataDirectory, erasures: Erasures, quarantine: QuarantinedItems,
+        _ settings: FeedbackSettings, directory: DataDirectory, mail: HistoryFollower, quarantine: QuarantinedItems,
         log: LogWriter
     ) {
-        self.erasures = erasures
+        self.mail = mail
         me = directory.replica.node
-        writing = WorkThread("feedback")
+        lookups = WorkThread("feedback")
         reading = WorkThread("feedback-history")
-        store = FeedbackStore(directory: directory.historyPath, thread: writing, erasures: erasures, log: log)
         history = SentHistory(directory: directory, quarantine: quarantine, log: log)
         self.settings = Mutex(settings)
     }
 
-    /// Starts loading earlier deliveries and feedback in the background.
+    /// Starts loading earlier deliveries in the background.
     func start(_ outlets: Outlets) {
         state.withLock { $0.outlets = outlets }
-        // Load erasures on the writing thread, so that no record is written before they are known.
-        writing.begin { [erasures, log = history.log] in log.catchingHistoryFailure { try erasures.load() } }
         reading.begin { [self] in recall() }
     }
 
-    /// Finishes pending writes and stops the threads. Call it after the last session has ended.
+    /// Stops the threads. Call it after the last session has ended.
     func stop() {
         state.withLock { $0.isStopped = true }
         reading.stop()
-        writing.stop()
+        lookups.stop()
     }
 
     var isNeeded: Bool { settings.withLock { $0.isNeeded } }
@@ -136,19 +143,20 @@ package final class FeedbackDesk: Sendable {
         state.withLock { $0.counts[CountKey(upstream: upstream, event: event), default: 0] += UInt64(number) }
     }
 
-    package func outcomes(of id: MessageID) async -> [FeedbackRecord] {
-        let (store, erasures) = (store, erasures)
-        return await reading.run {
-            var found: [FeedbackRecord] = []
-            store.forEach { if $0.message == id { found.append($0.redacted(erasures)) } }
-            return found
-        }
-    }
-
     // MARK: Sent messages
+
+    /// Whether `heard` has all reports about this delivery, unless another node had to record one.
+    func isFromThisProcess(_ sent: SentIndex.Sent?) -> Bool { sent.map { $0.isOwn && $0.at >= started } ?? false }
 
     /// Indexes a recipient that an upstream accepted. Called on the loop.
     func sent(_ result: Note.Result) {
+        defer {
+            state.withLock { state in
+                if !state.inFlight.isEmpty {
+                    state.inFlight[Recipient(message: result.id, index: result.recipient)] = nil
+                }
+            }
+        }
         guard result.status == .sent, let journal = result.journal else { return }
         let sent = SentIndex.Sent(
             message: result.id, journal: journal, recipient: Int(result.recipient), at: Clock.wall(), isOwn: true,
@@ -184,14 +192,13 @@ package final class FeedbackDesk: Sendable {
         return names
     }
 
-    /// Loads the stored events and the deliveries of the last seven days. It blocks, and runs once.
+    /// Loads the erasures and the deliveries of the last seven days. It blocks, and runs once.
     private func recall() {
         let since = Clock.wall() + (Duration.zero - SentIndex.lifetime)
         let (upstreams, isStopped) = (
             settings.withLock { $0.upstreams }, { [self] in state.withLock { $0.isStopped } }
         )
-        var heard = HeardEvents()
-        store.forEach { heard.add($0) }
+        mail.log.catchingHistoryFailure { try mail.erasures.load() }
         var index = SentIndex()
         history.deliveries(at: upstreams, since: since, isOver: isStopped) {
             sent, recipient, outcome, result, messageID in
@@ -202,14 +209,29 @@ package final class FeedbackDesk: Sendable {
             for sending in state.early ?? [] { index.add(sending.sent, to: sending.recipient, names: sending.names) }
             state.early = nil
             state.index = index
-            state.heard.merge(heard)
         }
     }
 
     // MARK: Senders
 
-    /// The tagged envelope sender for a transaction at this upstream; nil to keep the message's own sender.
+    /// Remembers the recipients of a transaction, because a report can overtake its `250`.
+    private func begin(_ transaction: Transaction, at upstream: String) {
+        let now = Clock.instant()
+        state.withLock { state in
+            if now >= state.nextPurge {
+                state.inFlight = state.inFlight.filter { now - $0.value.since < FeedbackDesk.longestTransaction }
+                state.nextPurge = now + .minutes(1)
+            }
+            for (index, address) in zip(transaction.recipients, transaction.request.recipients) {
+                state.inFlight[Recipient(message: transaction.message, index: index)] = (upstream, address.bytes, now)
+            }
+        }
+    }
+
+    /// The tagged envelope sender for a transaction that begins at this upstream; nil to keep the message's own sender.
     func sender(for transaction: Transaction, at upstream: String) -> Address? {
+        guard settings.withLock({ $0.forms[upstream] != nil || $0.tagged.contains(upstream) }) else { return nil }
+        begin(transaction, at: upstream)
         guard transaction.request.reversePath != nil else { return nil }
         let recipient = transaction.recipients.count == 1 ? transaction.recipients.first.map { Int($0) } : nil
         return settings.withLock { $0.tags?.sender(of: transaction.message, recipient: recipient, at: upstream) }

@@ -1,12 +1,13 @@
 internal import Feedback
 internal import FoundationEssentials
+internal import Node
 internal import Primitives
 internal import SMTP
 
 /// The feedback protocol between nodes. `match` asks whether a node knows the message or the event; `record` asks it to store
-/// events.
+/// events; `settle` asks it to act on them if it keeps their messages.
 enum PeerFeedback {
-    enum Verb: String, Codable { case match, record }
+    enum Verb: String, Codable { case match, record, settle }
 
     struct Question: Codable {
         var verb: Verb
@@ -17,12 +18,14 @@ enum PeerFeedback {
         var header: String
         /// The text of a plain bounce, which the bounce to the sender quotes. Version 0.1.0 neither sends nor reads it.
         var quote: String?
+        /// Asks `match` to search the history too. Released versions ignore it.
+        var searches: Bool?
     }
 
     enum Knowledge: String, Codable {
         /// The responding node sent the message.
         case own
-        /// The responding node has a replica of the message's journal.
+        /// The responding node has a replica of the message's journal, or its history.
         case copy
         case none
     }
@@ -30,17 +33,20 @@ enum PeerFeedback {
     struct Match: Codable {
         var knowledge: Knowledge
         var isHeard: Bool
+        /// The node is waiting for the `250` of a message that the event may be about.
+        var isInFlight: Bool?
     }
 
     struct Answer: Codable {
         /// The response to `match`, with one entry per event.
         var matches: [Match]?
         var taken: Taken?
+        var verdicts: [KeptVerdict]?
     }
 
     static let batch = 50
-    /// The maximum size of an encoded question, leaving room for the request's header.
-    static let maximumBytes = PeerQuestions.part - 1024
+    /// The maximum size of an encoded question, leaving room for the request's header and for `WireEvent.identify`.
+    static let maximumBytes = PeerQuestions.part - 1024 - batch * 384
 
     static func encode(_ value: some Encodable) -> [UInt8] {
         (try? JSONEncoder().encode(value)).map { Array($0) } ?? []
@@ -68,6 +74,9 @@ struct WireEvent: Codable {
     var remoteHost: String
     /// Older nodes omit these fields.
     var isOnlyRecorded, isHardBounce: Bool?
+    /// In `settle`: the recipient's index in the message `sentID`, and the time of the `250`.
+    var index: UInt32?
+    var sentAt: Int64?
 
     init(_ event: ReportedEvent) {
         kind = event.kind.rawValue
@@ -85,6 +94,19 @@ struct WireEvent: Codable {
         remoteHost = event.remoteHost
         isOnlyRecorded = event.isOnlyRecorded ? true : nil
         isHardBounce = event.isHardBounce ? true : nil
+    }
+
+    mutating func identify(_ report: MatchedReport) {
+        (sentID, recipient) = (
+            report.record.message.description, String(decoding: report.record.recipient, as: UTF8.self)
+        )
+        (index, sentAt) = (report.index.map { UInt32(clamping: $0) }, report.sent?.at.milliseconds)
+    }
+
+    var sent: SentIndex.Sent? {
+        guard let id = sentID.flatMap({ ULID(text: $0) }), let index else { return nil }
+        let time = sentAt.map { WallTime(milliseconds: min(max(0, $0), 1 << 42)) } ?? id.time
+        return SentIndex.Sent(message: MessageID(id), journal: nil, recipient: Int(index), at: time, isOwn: false)
     }
 
     /// Nil for a kind that this version does not know.

@@ -73,8 +73,13 @@ extension FeedbackDesk {
                     }
                 },
                 log: { record in host.log.log("feedback", .info, record.fields) },
-                publish: { await host.recordEvents($0) },
-                complained: { [mail = host.mail] in mail?.complained($0, by: $1) }))
+                publish: { [me] in await host.record($0, on: me) },
+                settle: { claims in
+                    await withUnsafeContinuation { continuation in
+                        loop.spawn { _ in continuation.resume(returning: await host.settle(claims)) }
+                    }
+                },
+                areReportsShared: { await loop.perform { host.borrow { $0.mayWrite(3) } } }))
     }
 }
 

@@ -18,6 +18,7 @@ struct SentHistory: Sendable {
         var messageIDField: [UInt8]
         var options: EnvelopeOptions
         var user = ""
+        var hasList = false
         fileprivate let indices: [String: Int]
     }
 
@@ -26,9 +27,9 @@ struct SentHistory: Sendable {
     let log: LogWriter
 
     /// Finds a message's envelope in its journal, or in all journals if that is unknown. A scan is acceptable because a journal has
-    /// at most 64 MiB, and only failures at upstreams with a tagged sender need it.
+    /// at most 64 MiB, and only complaints, and failures at upstreams with a tagged sender, need it.
     func envelope(of message: MessageID, in journal: JournalID?) -> Envelope? {
-        for (id, path) in files() where journal == nil || id == journal {
+        for (id, path) in files().reversed() where journal == nil || id == journal {
             // Ids are ordered by time, and a journal that was opened after the message was accepted cannot contain it.
             if journal == nil, id.ulid > message.ulid { continue }
             var found: Envelope?
@@ -113,11 +114,9 @@ extension SentHistory.Envelope {
         messageIDField = record.messageIDField
         options = record.options
         user = record.user
+        hasList = !StoredField.list.values(in: record.headerFields).isEmpty
         indices = Dictionary(recipients.enumerated().map { (String(lowercasing: $1[...]), $0) }, uniquingKeysWith: min)
     }
-
-    /// Whether the message has this recipient, ignoring case.
-    func has(_ recipient: [UInt8]) -> Bool { index(of: recipient) != nil }
 
     /// Whether the sender wants a failure notice for this recipient, or for any recipient if this one is unknown.
     func wantsFailureNotice(for recipient: [UInt8]) -> Bool {
@@ -129,5 +128,5 @@ extension SentHistory.Envelope {
         index(of: recipient).map { options.recipient($0) } ?? RecipientOptions()
     }
 
-    private func index(of recipient: [UInt8]) -> Int? { indices[String(lowercasing: recipient[...])] }
+    func index(of recipient: [UInt8]) -> Int? { indices[String(lowercasing: recipient[...])] }
 }

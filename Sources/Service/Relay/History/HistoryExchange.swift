@@ -65,7 +65,7 @@ extension HistoryFollower {
         await change { [upkeep] _ throws(DatabaseError) in try upkeep.markReplaced(file) }
     }
 
-    private func writing(_ writer: HistoryWriter?) throws(DatabaseError) -> HistoryWriter {
+    func writing(_ writer: HistoryWriter?) throws(DatabaseError) -> HistoryWriter {
         if upkeep.isDiskFull { throw .unavailable("the disk has less free space than node.minimumFree") }
         guard let writer else { throw writerFailure ?? .unavailable("the history is not open yet") }
         return writer

@@ -2,6 +2,7 @@ internal import Crashes
 internal import CLinux
 internal import Configuration
 internal import EventLoop
+internal import EventStore
 internal import Glibc
 internal import Logging
 package import MailHistory
@@ -19,15 +20,15 @@ package final class HistoryFollower: Sendable {
 
     /// A search that waits until the history is up to date.
     private final class Waiter: Sendable {
-        private let continuation: Mutex<UnsafeContinuation<Void, Never>?>
+        private let continuation: Mutex<UnsafeContinuation<Bool, Never>?>
 
-        init(_ continuation: UnsafeContinuation<Void, Never>) { self.continuation = Mutex(continuation) }
+        init(_ continuation: UnsafeContinuation<Bool, Never>) { self.continuation = Mutex(continuation) }
 
-        func resume() { continuation.withLock { $0.take() }?.resume() }
+        func resume(isCurrent: Bool) { continuation.withLock { $0.take() }?.resume(returning: isCurrent) }
     }
 
     private enum Work: Sendable {
-        case wake(Waiter)
+        case wake(Waiter, hasAllNotes: Bool)
         case run(@Sendable (HistoryWriter?) -> Void)
     }
 
@@ -40,9 +41,13 @@ package final class HistoryFollower: Sendable {
     let upkeep: HistoryUpkeep
     let drafts = TraceDrafts()
     let exports = WorkThread("history-export")
+    let eventLog = Mutex<EventLog?>(nil)
+    let isTakingNotes = Atomic(false)
+    let hasImportedFeedback = Atomic(false)
+    private let migration = Mutex<Task<Void, Never>?>(nil)
     private let classifier: ReplyClassifier
     private let quarantined: QuarantinedItems
-    private let log: LogWriter
+    let log: LogWriter
     private let limits: Mutex<MailHistory.Limits>
     private let inbox = Mailbox<Work>()
     private let searches = WorkThread("searches")
@@ -79,6 +84,9 @@ package final class HistoryFollower: Sendable {
             _ = answer.receive(into: &batch, within: 2)
             return batch.first ?? []
         }
+        migration.withLock {
+            $0 = Task(executorPreference: TaskPool.shared) { await self.migrateFeedbackFiles(on: host) }
+        }
         thread.withLock {
             $0 = SystemThread("history") { [self] in
                 log.catchingHistoryFailure { try history.recallDeliveries(for: host) }
@@ -90,6 +98,7 @@ package final class HistoryFollower: Sendable {
     func reload(_ new: MailHistory.Limits) { limits.withLock { $0 = new } }
 
     func stop() {
+        migration.withLock { $0.take() }?.cancel()
         inbox.close()
         thread.withLock { $0.take() }?.join()
         searches.stop()
@@ -137,7 +146,7 @@ package final class HistoryFollower: Sendable {
         await search { history throws(DatabaseError) in try history.positions(since: since, until: until) }
     }
 
-    private func search<Value: Sendable>(
+    func search<Value: Sendable>(
         _ work: @escaping @Sendable (MailHistory) throws(DatabaseError) -> Value
     ) async -> Result<Value, DatabaseError> {
         await catchUp()
@@ -188,16 +197,25 @@ package final class HistoryFollower: Sendable {
             })
     }
 
-    /// Waits until all committed frames are read, for at most half a second.
-    private func catchUp() async {
+    /// Waits until all committed frames and new notes are read. Returns false if some may be missing.
+    @discardableResult
+    func catchUp(within limit: Duration = .milliseconds(500)) async -> Bool {
         await withUnsafeContinuation { continuation in
             let waiter = Waiter(continuation)
-            inbox.put(.wake(waiter))
-            searches.begin {}
+            Task(executorPreference: TaskPool.shared) { [self] in
+                let end = Clock.instant() + limit
+                // `follow` logs failures.
+                var hasMore = try? await takeNotes()
+                while hasMore == true, Clock.instant() < end {
+                    try? await Task.sleep(for: .milliseconds(10))
+                    hasMore = try? await takeNotes()
+                }
+                inbox.put(.wake(waiter, hasAllNotes: hasMore == false))
+            }
             Task(executorPreference: TaskPool.shared) {
                 // Only cancellation throws, and nobody cancels this task.
-                try? await Task.sleep(for: .milliseconds(500))
-                waiter.resume()
+                try? await Task.sleep(for: limit)
+                waiter.resume(isCurrent: false)
             }
         }
     }
@@ -249,11 +267,11 @@ package final class HistoryFollower: Sendable {
             }
             for work in batch {
                 switch work {
-                case .wake(let waiter): waiter.resume()
+                case .wake(let waiter, let hasAllNotes): waiter.resume(isCurrent: hasAllNotes)
                 case .run(let work): work(reader?.writer)
                 }
             }
         }
-        for case .wake(let waiter) in batch { waiter.resume() }
+        for case .wake(let waiter, _) in batch { waiter.resume(isCurrent: false) }
     }
 }

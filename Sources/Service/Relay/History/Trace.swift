@@ -78,6 +78,12 @@ struct TraceBuilder {
             finish(command.recipients)
         case .redirect(let command, let upstream) where command.message == id:
             commanded("redirected to \(upstream)", command)
+        case .resend(let command, let upstream) where command.message == id:
+            commanded("no delivery confirmed through \(upstream), queued again", command)
+            finished.subtract(command.recipients)
+            delivered.subtract(command.recipients)
+            // Baton itself resends only after a final failure.
+            if command.by != "baton" { isUncertain = true }
         default: break
         }
     }

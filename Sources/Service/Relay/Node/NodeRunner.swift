@@ -112,7 +112,7 @@ package final class NodeRunner: Sendable {
             RelayHandle.Parts(
                 pipeline: pipeline, server: server, deliveries: deliveries,
                 feedback: FeedbackDesk(
-                    try feedbackSettings(configuration), directory: directory, erasures: mail.erasures,
+                    try feedbackSettings(configuration), directory: directory, mail: mail,
                     quarantine: quarantine, log: log),
                 tracer: tracer,
                 history: history,

@@ -5,17 +5,15 @@ package import Primitives
 
 /// The steps of `ErasureSweeper.swift` that concern this node's files.
 extension RelayHandle {
-    /// Removes erased addresses from the trace and feedback files. Files that are written later omit them anyway.
+    /// Removes erased addresses from the trace files. Files that are written later omit them anyway.
     package func redactTracesAndFeedback() async throws(DatabaseError) {
         let history = history
         // Redact on the thread that writes trace files, one journal at a time so that compaction can run in between.
         for (journal, names) in try await run(on: host.disk.helpers.background, { try history.filesToRedact() }) {
             try await run(on: host.disk.helpers.background) { try history.redact(journal, names) }
         }
-        let store = feedback.store
-        for name in try await run(on: feedback.writing, { try store.filesToRedact() }) {
-            try await run(on: feedback.writing) { try store.redact(name) }
-        }
+        var imported: Set<String> = []
+        try await mail?.importFeedbackFiles(deleting: true, &imported)
     }
 
     /// The ids of the local journal files that were opened by `time`, and so may hold mail from before it.

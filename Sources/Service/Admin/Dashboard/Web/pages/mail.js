@@ -11,6 +11,7 @@ import { table } from "../table.js";
 /**
  * @typedef {{id: string, accepted: string, state: string, complained: boolean, opens?: number, clicks?: number,
  *   unsubscribed?: boolean, delaySeconds: number, sender: string, recipient: string, subject?: string, user?: string,
+ *   confirmed?: string, resentFrom?: string[],
  *   upstream?: string, queueId?: string, messageId: string, code?: number, reply?: string}} MailRecord
  * @typedef {{mail: MailRecord[], since?: string, endedAt?: string, silent: string[], damaged?: string[]}} Results
  */
@@ -26,6 +27,7 @@ const FIELDS = [
   { name: "since", label: "Since", placeholder: "2d, or a date" },
   { name: "until", label: "Until", placeholder: "2h, or a date" },
   { name: "user", label: "User" },
+  { name: "tag", label: "Tag" },
   { name: "upstream", label: "Upstream" },
   { name: "reply", label: "Reply contains" },
   { name: "messageId", label: "Message-ID" },
@@ -37,8 +39,8 @@ const EXPORTED = 10000;
 
 /** @param {MailRecord} row */
 function stateCell(row) {
-  const events = [row.complained && "complained", row.opens && "opened", row.clicks && "clicked",
-    row.unsubscribed && "unsubscribed"];
+  const events = [row.confirmed && "confirmed", row.resentFrom && "resent", row.complained && "complained",
+    row.opens && "opened", row.clicks && "clicked", row.unsubscribed && "unsubscribed"];
   const delay = row.state === "waiting" ? null : `after ${formatDuration(row.delaySeconds)}`;
   return withDetail(badge(row.state), [delay, ...events].filter(Boolean).join(", "));
 }

@@ -44,6 +44,7 @@ function groupSections(report, by) {
   const counts = COUNTS.filter(name => by !== "cause" || name === "bounced" || name === "deferred");
   /** @type {(title: string, value: Column["value"]) => Column} */
   const number = (title, value) => ({ title: capitalized(title), layout: "number", value });
+  const reported = rows.filter(row => row.confirmation ?? row.resent);
   return [
     section(
       heading(`Recipients by ${by}`, exportButton(`recipients-by-${by}`, () => reportCSV(by, report.rows))),
@@ -58,10 +59,20 @@ function groupSections(report, by) {
       number("Median delay", row => formatDuration(row.p50Seconds)),
       number("p95 delay", row => formatDuration(row.p95Seconds)),
     ])),
+    by === "cause" || reported.length === 0 ? null : section(heading(`Confirmations by ${by}`),
+      table("confirmations", reported, [
+        key,
+        number("Confirmed", row => formatCount(row.confirmation?.confirmed ?? 0)),
+        number("Share", row => formatPercent(row.confirmation?.share)),
+        number("Median time", row => formatDuration(row.confirmation?.p50Seconds)),
+        number("p95 time", row => formatDuration(row.confirmation?.p95Seconds)),
+        number("Resent", row => formatCount(row.resent ?? 0)),
+      ])),
     section(heading("Causes of bounces and deferrals"), table("causes", report.causes, [
       { title: "Cause", layout: "nowrap", value: row => row.cause },
       { title: "Bounced", layout: "number", value: row => formatCount(row.bounced) },
       { title: "Deferred", layout: "number", value: row => formatCount(row.deferred) },
+      { title: "Resent", layout: "number", value: row => formatCount(row.resent ?? 0) },
       { title: "Last reply", layout: "text", value: row => row.example },
     ])),
     report.links ? section(heading("Top links"), table("links", report.links, [

@@ -1,0 +1,81 @@
+package import MailEvents
+package import MailHistory
+internal import Primitives
+package import SQLiteDatabase
+
+/// The event log carries notes to the history of every node (`architecture.md`, 'Notes').
+extension EventLog {
+    private static let batchesPerStep = 2000
+    private static let notesPerStep = 4000
+
+    /// Passes on some notes that this node's history lacks. They are passed again if `store` fails. Returns whether more wait.
+    package func forwardNotes(to store: ([MailNote.Addressed]) async throws(DatabaseError) -> Void)
+        async throws(DatabaseError) -> Bool
+    {
+        let keys = try await index.unforwarded(limit: EventLog.batchesPerStep)
+        var (notes, read) = ([MailNote.Addressed](), 0)
+        for key in keys where notes.count < EventLog.notesPerStep {
+            var tagged: Set<MessageID> = []
+            for event in try await events(in: key) ?? [] where event.hasNotes {
+                quarantine.read(event.message.id, stage: "events") {
+                    let event = event.redacted(erasures)
+                    notes += event.notes
+                    if event.kind == .accepted, tagged.insert(event.message.id).inserted { notes += event.tagNotes }
+                }
+            }
+            read += 1
+        }
+        if !notes.isEmpty { try await store(notes) }
+        if read > 0 { try await index.markForwarded(Array(keys.prefix(read))) }
+        return read < keys.count || read == EventLog.batchesPerStep
+    }
+}
+
+extension MailEvent {
+    /// The other events repeat what the history reads from the journals.
+    var hasNotes: Bool {
+        guard !message.flags.contains(.test) else { return false }
+        return kind == .accepted
+            ? !(message.flags.isEmpty && message.tags.isEmpty && message.list.isEmpty)
+            : message.flags.contains(.partial)
+    }
+
+    package var notes: [MailNote.Addressed] {
+        guard hasNotes else { return [] }
+        let subject = MailNote.Subject(message.id, recipient)
+        guard kind != .accepted else { return [(subject, tracked)] }
+        guard let kind = MailNote.Kind(rawValue: report?.kind ?? kind.rawValue) else { return [] }
+        var note = MailNote(kind, at: report?.time ?? time, heard: time)
+        if kind.isReport {
+            (note.upstream, note.code) = (upstream, code)
+            note.text = [enhanced, reply].filter { !$0.isEmpty }.joined(separator: " ")
+            if let report {
+                (note.source, note.host, note.node) = (report.source, report.host, report.node)
+                note.isSuperseded = report.isSuperseded
+            }
+        } else {
+            // Erasure cannot find an address in a query, where it may be encoded.
+            let keepsQuery = !detail.contains(bytes: "@") && !detail.contains(bytes: "%40")
+            note.text = kind == .clicked ? String(detail.prefix { $0 != "#" && (keepsQuery || $0 != "?") }) : detail
+            (note.serial, note.source) = (Int64(bitPattern: serial), machine)
+        }
+        return [(subject, note)]
+    }
+
+    private var tracked: MailNote {
+        var note = MailNote(.tracked, at: time)
+        note.text = [
+            (message.flags.contains(.tracksOpens), "opens"), (message.flags.contains(.tracksClicks), "clicks"),
+            (!message.list.isEmpty, "list"), (!message.tags.isEmpty, "tags"),
+        ].filter(\.0).map(\.1).joined(separator: " ")
+        return note
+    }
+
+    fileprivate var tagNotes: [MailNote.Addressed] {
+        message.tags.map { tag in
+            var note = MailNote(.tag, at: time)
+            (note.text, note.serial) = (tag, Int64(MailEvent.serial(of: tag) >> 17))
+            return (MailNote.Subject(message.id, ""), note)
+        }
+    }
+}

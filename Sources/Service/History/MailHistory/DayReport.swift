@@ -1,0 +1,214 @@
+internal import Primitives
+internal import Routing
+
+/// Counts this node's share of one day for a report.
+struct DayReport {
+    /// A link of a broadcast, or else its origin, as in `MailNote.publicText`.
+    private static let publicLink = """
+        CASE WHEN \(MailNote.hasTag("GLOB 'broadcast-*'")) THEN words ELSE substr(words, 1,
+            instr(words, '://') + 1 + instr(substr(replace(words, '?', '/') || '/', instr(words, '://') + 3), '/')) END
+        """
+
+    private let database: Database
+    private let file: HistoryFile
+    private let query: ReportQuery
+    private let hasNotes: Bool
+    /// The origin node of each counted segment of mail and of complaints, by journal key.
+    private var own: [Int64: String] = [:]
+    private var ownComplaints: [Int64: String]
+
+    /// - Parameter me: This node. It counts the segments that `query.counters` assigns to it, and the unassigned ones for which
+    ///   it is the first replica among `query.nodes`.
+    init(_ database: Database, _ file: HistoryFile, _ query: ReportQuery, me: String) throws(DatabaseError) {
+        (self.database, self.file, self.query) = (database, file, query)
+        // Read one snapshot, because the notes' totals correct the others. Closing the connection ends the transaction.
+        try database.run("BEGIN")
+        hasNotes = try database.hasNotes()
+        // Local complaints count by default: until published, no peer has them.
+        ownComplaints = [MailHistory.ownComplaints: me]
+        try database.run("SELECT key, nodes, id FROM journals") { row in
+            let nodes = row.text(1).split(separator: " ").map(String.init)
+            let assigned = query.counters.isEmpty ? nil : query.counters["\(file.day).\(ULID(bytes: row.blob(2)))"]
+            let counting = query.nodes.isEmpty ? me : assigned ?? nodes.first { query.nodes.contains($0) }
+            let origin = counting == me ? nodes.first ?? "" : nil
+            if nodes.last == MailHistory.complaintsMark {
+                ownComplaints[row.integer(0)] = origin
+            } else {
+                own[row.integer(0)] = origin
+            }
+        }
+    }
+
+    private var isOwn: String { "journal IN (\(own.keys.map(String.init).joined(separator: ",")))" }
+
+    func sums() throws(DatabaseError) -> ReportSums {
+        var report = query.usesTags ? ReportSums() : try totals()
+        guard file.hasMessages, hasNotes || !query.usesTags else { return report }
+        if query.needsRows { report.groups = try countRows(by: query.by) }
+        if query.by == .tag { report.total = try countRows(by: .day).values.first }
+        if query.links != nil, hasNotes { report.links = try links() }
+        return report
+    }
+
+    private func totals() throws(DatabaseError) -> ReportSums {
+        var report = ReportSums()
+        func add(_ columns: String, from table: String, _ origins: [Int64: String], _ sums: (Database.Row) -> Sums)
+            throws(DatabaseError)
+        {
+            guard try database.has(table: table) else { return }
+            try database.run(
+                "SELECT hour, provider, upstream, user, \(columns) FROM \(table) WHERE hour BETWEEN ? AND ?",
+                [.integer(query.since.milliseconds / 3_600_000), .integer((query.until.milliseconds - 1) / 3_600_000)]
+            ) { row in
+                guard let origin = origins[row.integer(5)], case let key = SumKey(row), query.takes(key) else { return }
+                let found = sums(row)
+                if !key.cause.isEmpty { report.causes[key.cause, default: Sums()].add(found) }
+                if !query.needsRows { report.groups[query.group(key, origin), default: Sums()].add(found) }
+            }
+        }
+        try add("cause, journal, \(Sums.columns)", from: "sums", own) { row in
+            var sums = Sums(row, from: 6)
+            if query.reportingUpstreams.contains(row.text(2)) { sums.noted[.confirmable] = sums.delivered }
+            return sums
+        }
+        try add("cause, journal, counts, example", from: "note_sums", own) { row in
+            var sums = Sums(NoteCounts(encoded: row.blob(6)))
+            sums.example = row.text(7)
+            return sums
+        }
+        for (table, journal) in [("complaints", "\(MailHistory.ownComplaints)"), ("complaint_copies", "journal")] {
+            try add("'', \(journal), count", from: table, ownComplaints) { row in
+                var sums = Sums()
+                sums.complained = Int(row.integer(6))
+                return sums
+            }
+        }
+        return report
+    }
+
+    // MARK: Rows
+
+    /// Counts the rows themselves, for a grouping or a filter that the totals lack.
+    private func countRows(by grouping: ReportQuery.Grouping) throws(DatabaseError) -> [String: Sums] {
+        let (condition, values) = try condition()
+        var isComplaint = ownComplaints[MailHistory.ownComplaints] != nil ? "is_complaint" : "0"
+        if try database.has(table: "complaint_marks") {
+            let keys = ownComplaints.keys.map(String.init).joined(separator: ",")
+            isComplaint += " OR mail.key IN (SELECT key FROM complaint_marks WHERE journal IN (\(keys)))"
+        }
+        let (group, name) = expression(for: grouping)
+        let source =
+            (query.usesTags ? "noted CROSS JOIN mail" : hasNotes ? "mail LEFT JOIN noted" : "mail")
+            + (hasNotes ? " ON row = mail.key" : "")
+            + (grouping == .tag ? " CROSS JOIN notes ON \(MailNote.tagOfRow)" : "")
+        var groups: [String: Sums] = [:]
+        func add(_ sums: Sums, _ upstream: String, _ row: Database.Row) {
+            guard sums != Sums(), query.upstream ?? upstream == upstream else { return }
+            groups[grouping == .upstream ? upstream : name(row), default: Sums()].add(sums)
+        }
+        try database.run(
+            """
+            SELECT \(group), (SELECT text FROM names WHERE key = \(group)), state, \(isOwn), count(*), total(was_deferred),
+                total(\(isComplaint)), (SELECT text FROM names WHERE key = upstream), \(hasNotes ? "contributions" : "NULL")
+            FROM \(source) WHERE \(condition) GROUP BY 1, 3, 4, upstream, 9
+            """, values
+        ) { row in
+            let (count, upstream) = (Int(row.integer(4)), row.text(7))
+            var sums = Sums()
+            // Complaints form separate segments, so they count even if another node counts the row's journal.
+            sums.complained = Int(row.integer(6))
+            guard row.integer(3) == 1 else { return add(sums, upstream, row) }
+            (sums.accepted, sums.deferred) = (count, Int(row.integer(5)))
+            switch MailRow.State(rawValue: Int(row.integer(2))) ?? .waiting {
+            case .delivered: sums.delivered = count
+            case .bounced, .expired: sums.bounced = count
+            case .suppressed: sums.suppressed = count
+            case .cancelled: sums.cancelled = count
+            case .waiting, .deferred, .held: break
+            }
+            if query.reportingUpstreams.contains(upstream) { sums.noted[.confirmable] = sums.delivered }
+            add(sums, upstream, row)
+            for one in Contribution.decode(row.blob(8)) {
+                var counts = NoteCounts()
+                counts.add(one.counts, times: count)
+                // Unlike the totals, the row no longer shows the delivery that a resend has undone.
+                if query.reportingUpstreams.contains(one.upstream) { counts[.confirmable] = counts[.undoneByResend] }
+                counts[.undoneByResend] = 0
+                add(Sums(counts), one.upstream, row)
+            }
+        }
+        guard grouping == .minute else { return groups }
+        let (delivered, parameters) = try self.condition(upstream: query.upstream)
+        var names: [Int64: String] = [:]
+        try database.run(
+            "SELECT \(group), delay FROM \(source) WHERE \(delivered) AND state = 1 AND \(isOwn)", parameters
+        ) {
+            let key = names[$0.integer(0)] ?? name($0)
+            names[$0.integer(0)] = key
+            groups[key]?.delays.record(.milliseconds($0.integer(1)))
+        }
+        return groups
+    }
+
+    /// The SQL expression to group by, and the group's name, given its value and that value's text in the table `names`.
+    private func expression(for grouping: ReportQuery.Grouping) -> (String, (Database.Row) -> String) {
+        switch grouping {
+        case .tag: return ("words", { $0.text(0) })
+        case .provider: return ("domain", { Providers.builtIn.name(Providers.builtIn.known($0.text(1))) })
+        case .domain, .sender: return (grouping.rawValue, { $0.text(1).isEmpty ? "<>" : $0.text(1) })
+        case .user, .upstream: return (grouping.rawValue, { $0.text(1) })
+        case .node, .cause: return ("NULL", { _ in "" })
+        case .month, .day, .hour, .minute:
+            let (unit, start) = (grouping.resolution, MailHistory.start(of: file.day))
+            return (
+                "mail.key / \(RowKey.first(at: WallTime(milliseconds: unit)))",
+                { grouping.key(at: start + .milliseconds($0.integer(0) * unit)) }
+            )
+        }
+    }
+
+    private func links() throws(DatabaseError) -> [String: ReportSums.Clicks] {
+        guard try database.integer("SELECT 1 FROM noted WHERE is_clicked LIMIT 1") == 1 else { return [:] }
+        let (condition, values) = try condition(upstream: query.upstream)
+        var links: [String: ReportSums.Clicks] = [:]
+        try database.run(
+            """
+            SELECT \(query.links == .whole ? "words" : DayReport.publicLink), count(DISTINCT row), count(*)
+            FROM noted CROSS JOIN mail ON row = mail.key CROSS JOIN notes ON \(MailNote.ofRow) AND kind = 'clicked'
+            WHERE is_clicked AND words <> '' AND \(isOwn) AND \(condition)
+            GROUP BY 1 ORDER BY 2 DESC, 3 DESC, 1 LIMIT \(ReportSums.maximumLinks)
+            """, values
+        ) { links[$0.text(0)] = .init(recipients: Int($0.integer(1)), requests: Int($0.integer(2))) }
+        return links
+    }
+
+    /// The SQL condition that selects the rows that the report counts.
+    private func condition(upstream: String? = nil) throws(DatabaseError) -> (String, [Database.Value]) {
+        var conditions = ["is_report IS NULL"]
+        var values: [Database.Value] = []
+        func add(_ condition: String, _ value: Database.Value) {
+            conditions.append(condition)
+            values.append(value)
+        }
+        if query.usesTags { conditions.append("is_tagged") }
+        if let tag = query.tag { add(MailNote.hasTag("= ?"), .text(tag)) }
+        if let upstream { add("upstream = (SELECT key FROM names WHERE text = ?)", .text(upstream)) }
+        if let user = query.user { add("user = (SELECT key FROM names WHERE text = ?)", .text(user)) }
+        if let provider = query.provider {
+            var domains: [String] = []
+            try database.run("SELECT key, text FROM names WHERE NOT instr(text, '@')") { row in
+                if Providers.builtIn.name(Providers.builtIn.known(row.text(1))) == provider {
+                    domains.append(row.text(0))
+                }
+            }
+            // The plus sign keeps SQLite from using the index, which is slower for a large share of the rows.
+            add("+domain IN (SELECT value FROM json_each(?))", .text("[\(domains.joined(separator: ","))]"))
+        }
+        // Round the end up to a full hour, as the totals do, or to a full minute when grouping by minute.
+        let unit = query.by.resolution
+        let end = WallTime(milliseconds: (query.until.milliseconds - 1) / unit * unit + unit)
+        if RowKey.day(of: query.since) == file.day { add("mail.key >= ?", .integer(RowKey.first(at: query.since))) }
+        if RowKey.day(of: end) == file.day { add("mail.key < ?", .integer(RowKey.first(at: end))) }
+        return (conditions.joined(separator: " AND "), values)
+    }
+}

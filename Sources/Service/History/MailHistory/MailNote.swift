@@ -1,0 +1,194 @@
+package import Primitives
+
+/// A fact about one recipient that its row does not hold: an upstream's report, a tag, an open or a click.
+///
+/// Notes form a set. They may arrive repeatedly, in any order, and before their row (`architecture.md`, 'Notes').
+package struct MailNote: Codable, Hashable, Sendable {
+    /// The raw values are stored.
+    package enum Kind: String, Codable, Sendable {
+        case delivered, deferred, bounced, complained
+        case opened, clicked, unsubscribed, resubscribed
+        /// The recipient was queued again after `upstream` had accepted it.
+        case resent
+        /// Stored once for the whole message, under the empty address.
+        case tag
+        /// `text` lists what applies to the recipient: `opens`, `clicks`, `list`, `tags`.
+        case tracked
+
+        package var isReport: Bool { [.delivered, .deferred, .bounced, .complained].contains(self) }
+    }
+
+    /// The recipient that a note is about.
+    package struct Subject: Hashable, Sendable {
+        package let message: MessageID
+        package let address: String
+
+        package init(_ message: MessageID, _ address: String) {
+            (self.message, self.address) = (message, address.lowercased())
+        }
+    }
+
+    package typealias Addressed = (subject: Subject, note: MailNote)
+
+    package var kind: Kind
+    /// Distinguishes a recipient's notes of one kind and upstream.
+    package var serial: Int64 = 0
+    package var upstream = ""
+    /// When it happened and when Baton learnt of it, in Unix milliseconds.
+    var happened: Int64
+    var heard: Int64
+    /// The reply code; 0 if there is none.
+    package var code = 0
+    /// The reply without its code, the link, the list or the tag.
+    package var text = ""
+    /// The host that gave the reply.
+    package var host = ""
+    /// For a report, `event` or `report` (by mail). For an open or a click, the kind of machine that made it.
+    package var source = ""
+    /// The node that recorded the report; empty if that was a released version.
+    package var node = ""
+    /// The recipient was resent, so this report says nothing about its result.
+    package var isSuperseded = false
+
+    package init(_ kind: Kind, at time: WallTime, heard: WallTime? = nil) {
+        (self.kind, happened, self.heard) = (kind, time.milliseconds, (heard ?? time).milliseconds)
+    }
+
+    package var time: WallTime { MailNote.time(happened) }
+    package var arrival: WallTime { MailNote.time(heard) }
+    package var reply: String { (code == 0 ? "" : text.isEmpty ? "\(code)" : "\(code) ") + text }
+
+    /// `text` without the path and the query of a link, which can be a secret, as in `/reset/TOKEN`.
+    package var publicText: String {
+        guard kind == .clicked, let (scheme, rest) = text.split(atFirst: ":") else { return text }
+        return "\(scheme)://\(rest.dropFirst(2).prefix { $0 != "/" && $0 != "?" })"
+    }
+
+    /// Clamps the time, which may come from another node or a backup.
+    private static func time(_ milliseconds: Int64) -> WallTime {
+        WallTime(milliseconds: min(max(0, milliseconds), 1 << 42))
+    }
+}
+
+/// What the notes say about the recipient. Searches and totals both use these definitions.
+extension MailRow {
+    package func notes(_ kind: MailNote.Kind) -> [MailNote] { notes.filter { $0.kind == kind } }
+
+    /// A report from the upstream that has the message now.
+    func report(_ kind: MailNote.Kind) -> MailNote? {
+        state == .delivered ? notes(kind).first { $0.upstream == upstream && !$0.isSuperseded } : nil
+    }
+
+    package var lateBounce: MailNote? { report(.bounced) }
+    /// A bounce outweighs a confirmation, because a mailbox provider can accept a message and return it later.
+    package var confirmation: MailNote? { lateBounce == nil ? report(.delivered) : nil }
+    /// A click proves an open, even if the reader loads no images.
+    package var opens: Int { max(notes(.opened).count, min(1, notes(.clicked).count)) }
+
+    var isTagged: Bool { notes(.tracked).contains { $0.text.contains(bytes: "tags") } }
+    var noteSubject: MailNote.Subject { MailNote.Subject(id, address) }
+}
+
+extension MailNote {
+    static let columns = "kind, serial, via, happened, heard, status, words, host, source, node, is_superseded"
+    /// The SQL condition that joins the table `notes` to the table `mail`.
+    static let ofRow = """
+        message = mail.id AND address = rtrim(mail.local || '@' || (SELECT text FROM names WHERE key = mail.domain), '@')
+        """
+
+    static let tagOfRow = "message = mail.id AND address = '' AND kind = 'tag' AND words <> ''"
+
+    static func hasTag(_ comparison: String) -> String {
+        "EXISTS (SELECT 1 FROM notes WHERE \(tagOfRow) AND words \(comparison))"
+    }
+
+    /// The SQL condition for rows that have a note with these properties.
+    static func exists(_ condition: String) -> String { "EXISTS (SELECT 1 FROM notes WHERE \(ofRow) AND \(condition))" }
+
+    var values: [Database.Value] {
+        [
+            .text(kind.rawValue), .integer(serial), .text(upstream), .integer(happened), .integer(heard),
+            .integer(Int64(code)), .text(text), .text(host), .text(source), .text(node), .integer(isSuperseded ? 1 : 0),
+        ]
+    }
+
+    /// Nil for a kind from a newer version.
+    init?(_ row: Database.Row) {
+        guard let kind = Kind(rawValue: row.text(0)) else { return nil }
+        (self.kind, happened, heard) = (kind, row.integer(3), row.integer(4))
+        (serial, upstream, code, text) = (row.integer(1), row.text(2), Int(row.integer(5)), row.text(6))
+        (host, source, node, isSuperseded) = (row.text(7), row.text(8), row.text(9), row.integer(10) == 1)
+    }
+}
+
+extension Database {
+    /// Files that only released builds have written lack the tables for notes.
+    func hasNotes() throws(DatabaseError) -> Bool { try has(table: "notes") }
+
+    /// Oldest first.
+    func notes(on subject: MailNote.Subject) throws(DatabaseError) -> [MailNote] {
+        var notes: [MailNote] = []
+        try run(
+            "SELECT \(MailNote.columns) FROM notes WHERE message = ? AND address = ?",
+            [.blob(subject.message.ulid.bytes), .text(subject.address)]
+        ) { if let note = MailNote($0) { notes.append(note) } }
+        return notes.sorted { $0.happened < $1.happened }
+    }
+
+    /// Tags multiplied by recipients can be huge. So a search gets at most 20 tags and 1,000 bytes of them in each row, and a
+    /// copy gets all in a message's first row.
+    func addNotes(to rows: inout [MailRow], forCopy: Bool = false) throws(DatabaseError) {
+        guard !rows.isEmpty, try hasNotes() else { return }
+        var (message, tags) = (MessageID(.zero), [MailNote]())
+        for index in rows.indices {
+            rows[index].notes = try notes(on: rows[index].noteSubject)
+            guard rows[index].isTagged, !forCopy || rows[index].id != message else { continue }
+            if rows[index].id != message {
+                message = rows[index].id
+                var room = forCopy ? Int.max : 1000
+                tags = try notes(on: MailNote.Subject(message, "")).filter { tag in
+                    room -= max(50, tag.text.utf8.count)
+                    return room >= 0
+                }
+            }
+            rows[index].notes += tags
+        }
+    }
+}
+
+extension MailHistory {
+    /// The notes on each recipient, whether or not this node has its row.
+    package func notes(on subjects: [MailNote.Subject]) throws(DatabaseError) -> [MailNote.Subject: [MailNote]] {
+        var found: [MailNote.Subject: [MailNote]] = [:]
+        for (day, subjects) in Dictionary(grouping: subjects, by: { RowKey.day(of: $0.message.ulid.time) }) {
+            try read(day) { _, database throws(DatabaseError) in
+                guard try database.hasNotes() else { return }
+                for subject in subjects { found[subject] = try database.notes(on: subject) }
+            }
+        }
+        return found
+    }
+
+    /// The notes on all recipients of a message.
+    package func notes(on message: MessageID) throws(DatabaseError) -> [MailNote.Addressed] {
+        var found: [MailNote.Addressed] = []
+        try read(RowKey.day(of: message.ulid.time)) { _, database throws(DatabaseError) in
+            guard try database.hasNotes() else { return }
+            try database.run(
+                "SELECT \(MailNote.columns), address FROM notes WHERE message = ?", [.blob(message.ulid.bytes)]
+            ) { if let note = MailNote($0) { found.append((MailNote.Subject(message, $0.text(11)), note)) } }
+        }
+        return found.compactMap { subject, note in erasures.redacted(note, on: subject).map { (subject, $0) } }
+    }
+}
+
+extension Erasures {
+    /// Nil if the recipient was erased.
+    func redacted(_ original: MailNote, on subject: MailNote.Subject) -> MailNote? {
+        let time = subject.message.ulid.time
+        guard !Erasures.isMarked(redacted(address: Array(subject.address.utf8), at: time)) else { return nil }
+        var note = original
+        note.text = redacted(note.text, at: time)
+        return note
+    }
+}

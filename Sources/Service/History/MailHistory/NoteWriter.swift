@@ -1,0 +1,122 @@
+internal import Primitives
+
+/// Writes notes to a day's file and keeps their totals in step with the rows, within the caller's transaction.
+struct NoteWriter {
+    /// The tables are separate from `mail` and `sums`, so that released builds can still use the file. `noted` has what each row
+    /// last added to `note_sums`.
+    static let schema = """
+        CREATE TABLE IF NOT EXISTS notes (
+            message BLOB NOT NULL, address TEXT NOT NULL, kind TEXT NOT NULL, serial INTEGER NOT NULL, via TEXT NOT NULL,
+            happened INTEGER, heard INTEGER, status INTEGER, words TEXT, host TEXT, source TEXT, node TEXT,
+            is_superseded INTEGER, PRIMARY KEY (message, address, kind, serial, via)) WITHOUT ROWID;
+        CREATE TABLE IF NOT EXISTS noted (
+            row INTEGER PRIMARY KEY, segment INTEGER NOT NULL, contributions BLOB, is_bounced INTEGER, is_clicked INTEGER,
+            is_tagged INTEGER);
+        CREATE INDEX IF NOT EXISTS by_late_bounce ON noted (row) WHERE is_bounced;
+        CREATE INDEX IF NOT EXISTS by_click ON noted (row) WHERE is_clicked;
+        """
+    static let sumsSchema = """
+        CREATE TABLE IF NOT EXISTS note_sums (
+            journal INTEGER NOT NULL, hour INTEGER NOT NULL, provider TEXT NOT NULL, upstream TEXT NOT NULL,
+            user TEXT NOT NULL, cause TEXT NOT NULL, notes INTEGER NOT NULL, counts BLOB, example TEXT,
+            PRIMARY KEY (journal, hour, provider, upstream, user, cause)) WITHOUT ROWID;
+        """
+
+    private let database: Database
+    private let classifier: RowClassifier
+    /// No later message has a note, so new mail needs no lookup.
+    private var newest = ULID.zero
+    private var changed: Set<MailNote.Subject> = []
+    /// False while rows are stored that the totals may include already.
+    var updatesTotals = true
+
+    init(_ database: Database, _ classifier: RowClassifier) throws(DatabaseError) {
+        (self.database, self.classifier) = (database, classifier)
+        try database.run("SELECT max(message) FROM notes") { newest = ULID(bytes: $0.blob(0)) }
+    }
+
+    mutating func add(_ note: MailNote, on subject: MailNote.Subject) throws(DatabaseError) {
+        // The event of a released node lacks details that its feedback file adds later.
+        try database.run(
+            """
+            INSERT INTO notes VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
+            ON CONFLICT DO UPDATE SET happened = ?6, host = ?10, source = ?11, node = ?12 WHERE node = '' AND ?12 <> ''
+            """, [.blob(subject.message.ulid.bytes), .text(subject.address)] + note.values)
+        if database.changes > 0 { changed.insert(subject) }
+        newest = max(newest, subject.message.ulid)
+    }
+
+    /// Recounts the recipients that have new notes, and these rows, which must be written already.
+    mutating func recount(_ written: [RowWriter.Entry]) throws(DatabaseError) {
+        if newest != .zero {
+            for entry in written where entry.row.id.ulid <= newest { changed.insert(entry.row.noteSubject) }
+        }
+        var totals: [Int64: [SumKey: (counts: NoteCounts, example: String)]] = [:]
+        func count(_ contributions: [Contribution], of row: MailRow, in journal: Int64, times factor: Int) {
+            for one in contributions where updatesTotals {
+                var key = classifier.key(of: row)
+                (key.upstream, key.cause) = (one.upstream, one.cause)
+                totals[journal, default: [:]][key, default: (NoteCounts(), "")].counts.add(one.counts, times: factor)
+                if !one.example.isEmpty { totals[journal]?[key]?.example = one.example }
+            }
+        }
+        for subject in changed {
+            let notes = try database.notes(on: subject)
+            for (key, journal, var row) in notes.isEmpty ? [] : try database.rows(of: subject) {
+                row.notes = notes
+                try database.run("SELECT contributions, segment FROM noted WHERE row = ?", [.integer(key)]) {
+                    count(Contribution.decode($0.blob(0)), of: row, in: $0.integer(1), times: -1)
+                }
+                let contributions = row.contributions(classifier)
+                count(contributions, of: row, in: journal, times: 1)
+                let flags = [row.lateBounce != nil, !row.notes(.clicked).isEmpty, row.isTagged]
+                try database.run(
+                    "REPLACE INTO noted VALUES (?, ?, ?, ?, ?, ?)",
+                    [.integer(key), .integer(journal), .blob(Contribution.encode(contributions))]
+                        + flags.map { .integer($0 ? 1 : 0) })
+            }
+        }
+        changed = []
+        for (journal, lines) in totals {
+            for (key, line) in lines { try database.add(line.counts, example: line.example, key, journal: journal) }
+        }
+    }
+}
+
+extension Database {
+    /// The rows of one address in one message. It uses the recipient index, because a message can have 50,000 rows.
+    func rows(of subject: MailNote.Subject) throws(DatabaseError) -> [(key: Int64, journal: Int64, row: MailRow)] {
+        let (local, domain) = subject.address.split(atLast: "@") ?? (subject.address, "")
+        let first = RowKey.first(at: subject.message.ulid.time)
+        var (rows, places) = ([MailRow](), [(key: Int64, journal: Int64)]())
+        try run(
+            """
+            SELECT \(MailRow.columns), key, journal FROM mail INDEXED BY by_recipient
+            WHERE domain = (SELECT key FROM names WHERE text = ?) AND local = ? AND key >= ? AND key < ? AND id = ?
+            """,
+            [
+                .text(domain), .text(local), .integer(first),
+                .integer(first + RowKey.first(at: WallTime(milliseconds: 1))), .blob(subject.message.ulid.bytes),
+            ]
+        ) { row in
+            rows.append(MailRow(row, recipient: UInt32(row.integer(17) & 0xffff)))
+            places.append((row.integer(17), row.integer(18)))
+        }
+        try resolveNames(in: &rows)
+        return zip(places, rows).map { ($0.key, $0.journal, $1) }
+    }
+
+    /// Adds to a segment's totals of notes.
+    func add(_ added: NoteCounts, example: String, _ key: SumKey, journal: Int64) throws(DatabaseError) {
+        let place = key.values(in: journal)
+        var (counts, example) = (added, example)
+        try run("DELETE FROM note_sums WHERE \(SumKey.condition) RETURNING counts, example", place) {
+            counts.add(NoteCounts(encoded: $0.blob(0)))
+            if example.isEmpty { example = $0.text(1) }
+        }
+        guard !counts.isEmpty else { return }
+        try run(
+            "INSERT INTO note_sums VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)",
+            place + [.integer(Int64(counts[.notes])), .blob(counts.encoded), .optional(example)])
+    }
+}

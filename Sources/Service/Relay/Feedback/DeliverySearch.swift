@@ -1,0 +1,110 @@
+internal import EventLoop
+internal import Feedback
+internal import MailHistory
+internal import Primitives
+internal import SMTP
+internal import Synchronization
+
+/// Finds the delivery that a report is about: in the index of this node's deliveries, or else in the message history.
+extension FeedbackDesk {
+    /// A transaction without a result is forgotten after this time, the longest wait for the reply to the final dot.
+    static let longestTransaction = Duration.minutes(10)
+
+    func find(_ event: ReportedEvent, _ upstream: String) -> SentIndex.Sent? {
+        let (address, now) = (Array(event.recipient.utf8), Clock.wall())
+        var names: [SentIndex.Name] = []
+        if let tag = event.tag {
+            if let index = tag.recipient { names.append(.index(tag.message, index)) }
+            names.append(.message(tag.message))
+            // The recipient is unknown, so try every index: any delivery of the message identifies its node and journal.
+            if event.isUnattributed { names += (0..<ReceivedReport.maximumRecipients).map { .index(tag.message, $0) } }
+        }
+        if let id = event.sentID { names.append(.message(id)) }
+        if !event.remoteID.isEmpty { names.append(.remoteID(event.remoteID, upstream: upstream)) }
+        if !event.messageID.isEmpty { names.append(.messageID(event.messageID, upstream: upstream)) }
+        return state.withLock { state -> SentIndex.Sent? in
+            for name in names {
+                if let sent = state.index.find(name, to: address, at: now) { return sent }
+            }
+            return nil
+        }
+    }
+
+    /// Like `find`, but it also knows other nodes' deliveries, and waits up to a second for a `250` that a report has overtaken.
+    func search(_ events: [ReportedEvent], _ upstream: String) async -> [(sent: SentIndex.Sent?, isInFlight: Bool)] {
+        func findAll() -> [(sent: SentIndex.Sent?, isInFlight: Bool)] {
+            events.map { event in
+                if let sent = find(event, upstream) { return (sent, false) }
+                // Look again, because the transaction may have ended in between.
+                return isInFlight(event, upstream) ? (nil, true) : (find(event, upstream), false)
+            }
+        }
+        var found = findAll()
+        for _ in 0..<20 where found.contains(where: \.isInFlight) {
+            guard (try? await Task.sleep(for: .milliseconds(50))) != nil else { break }
+            found = findAll()
+        }
+        let queries = found.indices.filter { found[$0].sent == nil && !found[$0].isInFlight }
+            .flatMap { index in events[index].queries(at: Clock.wall()).map { (index: index, query: $0) } }
+        guard !queries.isEmpty, mail.isKept else { return found }
+        // The history may lag, but while the sending node is missing, a report without a match is deferred.
+        let rows = await lookUp { history throws(DatabaseError) in try history.find(each: queries.map(\.query)) }
+        for ((index, query), rows) in zip(queries, rows ?? []) where found[index].sent == nil {
+            // Baton's own id needs no outcome, which the sending node may have taken with it.
+            let row = rows.first { row in
+                query.ids != nil || row.state == .delivered && row.upstream == upstream
+                    || row.notes(.resent).contains { $0.upstream == upstream }
+            }
+            found[index].sent = row.map {
+                SentIndex.Sent(
+                    message: $0.id, journal: nil, recipient: Int($0.recipient), at: $0.changed, isOwn: false,
+                    user: $0.user)
+            }
+        }
+        return found
+    }
+
+    private func isInFlight(_ event: ReportedEvent, _ upstream: String) -> Bool {
+        let (message, address) = (event.tag?.message ?? event.sentID, event.recipient.lowercased())
+        let (all, now) = (state.withLock { $0.inFlight }, Clock.instant())
+        return all.contains { key, flight in
+            guard flight.upstream == upstream, now - flight.since < FeedbackDesk.longestTransaction else {
+                return false
+            }
+            return message.map { $0 == key.message } ?? (String(lowercasing: flight.address[...]) == address)
+        }
+    }
+
+    /// Nil after a failure, which is logged. Reports must be recorded even if the history cannot be read.
+    func lookUp<Value: Sendable>(_ work: @escaping @Sendable (MailHistory) throws(DatabaseError) -> Value) async
+        -> Value?
+    {
+        await lookups.run { [mail] in
+            var value: Value?
+            mail.log.catchingHistoryFailure { value = try work(mail.history) }
+            return value
+        }
+    }
+}
+
+extension ReportedEvent {
+    /// A search for each identifier that the event has, the most reliable first.
+    fileprivate func queries(at now: WallTime) -> [MailQuery] {
+        var query = MailQuery()
+        (query.limit, query.since) = (10, now + (Duration.zero - SentIndex.lifetime))
+        if let index = tag?.recipient {
+            query.recipients = [UInt32(clamping: index)]
+        } else if recipient.split(atLast: "@")?.before.isEmpty == false {
+            query.to = recipient
+        } else if !isUnattributed {
+            return []
+        }
+        if let id = (tag?.message ?? sentID)?.ulid {
+            (query.ids, query.since, query.until) = (id...id, id.time, id.time)
+            return [query]
+        }
+        var (byRemoteID, byMessageID) = (query, query)
+        (byRemoteID.queueID, byMessageID.messageID) = (remoteID, messageID)
+        return (remoteID.isEmpty ? [] : [byRemoteID]) + (messageID.isEmpty ? [] : [byMessageID])
+    }
+}

@@ -1,0 +1,192 @@
+internal import EventLoop
+package import Feedback
+internal import Primitives
+internal import SMTP
+
+/// Matches reported events to sent messages, and chooses the node that records them.
+extension FeedbackDesk {
+    /// Records an upstream's events. Returns once each is on disk.
+    ///
+    /// - Parameters:
+    ///   - source: `event` for HTTP, or `report` for mail.
+    ///   - header: The header of the original message, if the report returned it.
+    ///   - quote: The text of a plain bounce.
+    package func record(
+        _ events: [ReportedEvent], upstream: String, source: String, header: [UInt8] = [], quote: String? = nil
+    ) async -> Taken {
+        let batch = Batch(upstream: upstream, source: source, header: header, quote: quote)
+        var own: [(ReportedEvent, SentIndex.Sent?)] = []
+        var others: [ReportedEvent] = []
+        for event in events {
+            // Always ask the peers about a bounce to a tagged address: one may have notified the sender while this node was down.
+            if !event.isTaggedBounce, let sent = find(event, upstream), isFromThisProcess(sent) {
+                own.append((event, sent))
+            } else {
+                others.append(event)
+            }
+        }
+        var taken = await write(own, batch)
+        for part in batch.parts(of: others) { taken.add(await takeWithPeers(part, batch)) }
+        count("unmatched", at: upstream, taken.unmatched)
+        return taken
+    }
+
+    struct Batch: Sendable {
+        var upstream: String
+        var source: String
+        var header: [UInt8]
+        var quote: String?
+
+        func record(_ event: ReportedEvent, of message: MessageID) -> FeedbackRecord {
+            FeedbackRecord(
+                message: message, recipient: Array(event.recipient.utf8), upstream: upstream, event: event,
+                heard: Clock.wall(), source: source)
+        }
+
+        func question(_ verb: PeerFeedback.Verb, _ events: [ReportedEvent]) -> PeerFeedback.Question {
+            // Only the recording node needs the header, for the bounce that it writes.
+            PeerFeedback.Question(
+                verb: verb, upstream: upstream, source: source, events: events.map { WireEvent($0) },
+                header: verb == .record ? String(decoding: header, as: UTF8.self) : "",
+                quote: verb == .record ? quote : nil)
+        }
+
+        /// Splits the events so that each part fits into a question.
+        func parts(of events: [ReportedEvent]) -> [[ReportedEvent]] {
+            var (parts, rest) = ([[ReportedEvent]](), events[...])
+            while !rest.isEmpty {
+                var some = Array(rest.prefix(PeerFeedback.batch))
+                while some.count > 1, PeerFeedback.encode(question(.record, some)).count > PeerFeedback.maximumBytes {
+                    some.removeLast(some.count / 2)
+                }
+                rest = rest.dropFirst(some.count)
+                parts.append(some)
+            }
+            return parts
+        }
+    }
+
+    // MARK: Peers
+
+    /// What each node knows about the events, and whether a node that may know more is missing.
+    private func askNodes(about events: [ReportedEvent], _ batch: Batch, searches: Bool) async
+        -> (matches: [(node: String, matches: [PeerFeedback.Match])], mayKnow: Bool)
+    {
+        var mayKnow = state.withLock { $0.early != nil }
+        var matches = [(node: me, matches: await self.matches(events, batch, searches: searches))]
+        var question = batch.question(.match, events)
+        question.searches = searches
+        let answers = await state.withLock { $0.peers }?.askAll(PeerFeedback.encode(question))
+        for (node, body) in answers?.answers ?? [] {
+            let theirs = PeerFeedback.decode(body, as: PeerFeedback.Answer.self)?.matches ?? []
+            if theirs.count == events.count { matches.append((node, theirs)) } else { mayKnow = true }
+        }
+        return (matches, mayKnow || answers?.silent.isEmpty == false)
+    }
+
+    /// Has each new event recorded by the node that sent the message. For the rest, the nodes then search their histories.
+    private func takeWithPeers(_ events: [ReportedEvent], _ batch: Batch, searches: Bool = false) async -> Taken {
+        let (matches, mayKnow) = await askNodes(about: events, batch, searches: searches)
+        let isShared = searches ? await state.withLock { $0.outlets }?.areReportsShared() == true : false
+        var unowned: [ReportedEvent] = []
+        var taken = Taken()
+        // A mailed report covers one transaction, so a node that sent to any of its addresses owns all of its events.
+        let hasReportOwner =
+            batch.source == "report" && matches.contains { $0.matches.contains { $0.knowledge == .own } }
+        var groups: [String: [ReportedEvent]] = [:]
+        for (index, event) in events.enumerated() {
+            let known = matches.map { ($0.node, $0.matches[index]) }
+            let isOwnerPresent = hasReportOwner || known.contains { $0.1.knowledge == .own }
+            if known.contains(where: \.1.isHeard) {
+                taken.known += 1
+            } else if !isOwnerPresent, !searches {
+                unowned.append(event)
+            } else if !isOwnerPresent, known.contains(where: { $0.1.isInFlight == true }) {
+                taken.tryAgain = "the upstream has not answered the message's final dot yet"
+            } else if mayKnow, !isOwnerPresent, event.isRecentTaggedBounce, !isShared || FeedbackDesk.home(known) == nil
+            {
+                taken.tryAgain = "a node that may have sent the message is not responding"
+            } else if let home = FeedbackDesk.home(known) {
+                groups[home, default: []].append(event)
+            } else if event.tag != nil {
+                // The tag identifies the message, even though no node remembers sending it.
+                groups[me, default: []].append(event)
+            } else if mayKnow {
+                taken.tryAgain = "a node that may have sent the message is not responding"
+            } else {
+                taken.unmatched += 1
+            }
+        }
+        for (home, events) in groups.sorted(by: { $0.key < $1.key }) {
+            taken.add(home == me ? await recordHere(events, batch) : await hand(events, to: home, batch))
+        }
+        if !unowned.isEmpty { taken.add(await takeWithPeers(unowned, batch, searches: true)) }
+        return taken
+    }
+
+    /// Chooses the node that records an event: the one that sent the message, else one that knows it. All nodes choose alike.
+    private static func home(_ known: [(node: String, match: PeerFeedback.Match)]) -> String? {
+        let owners = known.filter { $0.match.knowledge == .own }
+        return (owners.isEmpty ? known.filter { $0.match.knowledge == .copy } : owners).map(\.node).min()
+    }
+
+    private func hand(_ events: [ReportedEvent], to node: String, _ batch: Batch) async -> Taken {
+        let body = await state.withLock { $0.peers }?.ask(node, PeerFeedback.encode(batch.question(.record, events)))
+        let answer: PeerFeedback.Answer? = body.flatMap { PeerFeedback.decode($0) }
+        if let taken = answer?.taken { return taken }
+        var taken = Taken()
+        taken.tryAgain = "\(node), which knows the message, is not responding"
+        return taken
+    }
+
+    private func recordHere(_ events: [ReportedEvent], _ batch: Batch) async -> Taken {
+        await write(zip(events, await search(events, batch.upstream)).map { ($0, $1.sent) }, batch)
+    }
+
+    private func matches(_ events: [ReportedEvent], _ batch: Batch, searches: Bool) async -> [PeerFeedback.Match] {
+        let found =
+            searches
+            ? await search(events, batch.upstream) : events.map { (sent: find($0, batch.upstream), isInFlight: false) }
+        return zip(events, found).map { event, found in
+            let record = (found.sent?.message ?? event.tag?.message).map { batch.record(event, of: $0) }
+            return PeerFeedback.Match(
+                knowledge: found.sent.map { $0.isOwn ? .own : .copy } ?? .none,
+                isHeard: record.map { record in state.withLock { $0.heard.knows(record) } } ?? false,
+                isInFlight: found.isInFlight)
+        }
+    }
+
+    /// Answers a peer's feedback request; nil if it is invalid or cannot be answered yet.
+    package func answer(peer what: [UInt8]) async -> [UInt8]? {
+        guard let question: PeerFeedback.Question = PeerFeedback.decode(what) else { return nil }
+        let batch = Batch(
+            upstream: question.upstream, source: question.source, header: Array(question.header.utf8),
+            quote: question.quote)
+        let events = question.events.compactMap { $0.event(upstream: question.upstream) }
+        guard events.count == question.events.count else { return nil }
+        switch question.verb {
+        case .match:
+            // Until the index is loaded, this node cannot rule out that it sent the message.
+            guard state.withLock({ $0.early == nil }) else { return nil }
+            let matches = await matches(events, batch, searches: question.searches == true)
+            return PeerFeedback.encode(PeerFeedback.Answer(matches: matches))
+        case .record: return PeerFeedback.encode(PeerFeedback.Answer(taken: await recordHere(events, batch)))
+        case .settle:
+            let reports = zip(events, question.events).compactMap { event, wire in
+                wire.sent.map { MatchedReport(event: event, record: batch.record(event, of: $0.message), sent: $0) }
+            }
+            guard reports.count == events.count else { return nil }
+            return PeerFeedback.encode(PeerFeedback.Answer(verdicts: await settleHere(reports)))
+        }
+    }
+}
+
+extension ReportedEvent {
+    fileprivate var isTaggedBounce: Bool { kind == .bounced && tag != nil }
+
+    /// Such a bounce is deferred while it is unclear whether the sender was notified. After a day, a second notice is better
+    /// than a bounce that expires at the upstream.
+    var isRecentTaggedBounce: Bool {
+        kind == .bounced && tag.map { Clock.wall() - $0.message.ulid.time < .days(1) } == true
+    }
+}

@@ -1,0 +1,52 @@
+internal import EventLoop
+internal import EventStore
+package import MailHistory
+internal import Platform
+package import Primitives
+internal import Synchronization
+
+/// Stores and reads notes. Reports and visits are kept even while the history is off.
+extension HistoryFollower {
+    package func notes(on message: MessageID) async -> Result<[MailNote.Addressed], DatabaseError> {
+        await search { history throws(DatabaseError) in try history.notes(on: message) }
+    }
+
+    func store(_ all: [MailNote.Addressed]) async throws(DatabaseError) {
+        let notes = isKept ? all : all.filter { $0.note.kind != .tag && $0.note.kind != .tracked }
+        guard !notes.isEmpty else { return }
+        try await change { [self] writer throws(DatabaseError) in
+            try writing(isKept || writer != nil ? writer : HistoryWriter(history, classifier: .standard)).store(notes)
+        }.get()
+    }
+
+    /// Takes notes from the event log until its task is cancelled.
+    func follow(_ events: EventLog) async {
+        eventLog.withLock { $0 = events }
+        let sleeper = Sleeper("note-timer")
+        var (quarantines, lastFailure) = (0, "")
+        while !Task.isCancelled {
+            var hasMore = false
+            do throws(DatabaseError) {
+                // The replacement of a damaged file needs its notes again.
+                if case let count = condition.quarantines, count != quarantines {
+                    try await events.index.rebuild()
+                    quarantines = count
+                }
+                hasMore = try await takeNotes()
+                lastFailure = ""
+            } catch {
+                if error.description != lastFailure { log.historyFailed(error) }
+                lastFailure = error.description
+            }
+            await sleeper.sleep(seconds: hasMore ? 0.01 : 1)
+        }
+    }
+
+    /// Stores some notes from the event log. Returns whether more may wait, as when another task is storing them.
+    func takeNotes() async throws(DatabaseError) -> Bool {
+        guard let events = eventLog.withLock({ $0 }) else { return false }
+        guard isTakingNotes.exchange(true, ordering: .acquiring) == false else { return true }
+        defer { isTakingNotes.store(false, ordering: .releasing) }
+        return try await events.forwardNotes { notes throws(DatabaseError) in try await store(notes) }
+    }
+}

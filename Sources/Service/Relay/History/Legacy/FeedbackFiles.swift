@@ -1,0 +1,65 @@
+internal import EventLoop
+internal import EventStore
+internal import Feedback
+internal import MailEvents
+internal import MailHistory
+internal import Platform
+internal import Primitives
+internal import Synchronization
+
+/// Moves the reports in `history/feedback-*`, which released versions wrote, into the history. Peers get them with its segments.
+extension HistoryFollower {
+    /// The files stay until cluster version 3 rules out a return to a released version.
+    func migrateFeedbackFiles(on host: NodeHost) async {
+        var imported: Set<String> = []
+        repeat {
+            let isFinal = await host.loop.perform { host.borrow { $0.mayWrite(3) } }
+            do throws(DatabaseError) {
+                defer { hasImportedFeedback.store(true, ordering: .relaxed) }
+                try await importFeedbackFiles(deleting: isFinal, &imported)
+                if isFinal || imported.isEmpty { return }
+            } catch {
+                log.historyFailed(error)
+            }
+        } while (try? await Task.sleep(for: .seconds(30))) != nil
+    }
+
+    /// A file that cannot be read does not keep the others from being imported.
+    func importFeedbackFiles(deleting: Bool, _ imported: inout Set<String>) async throws(DatabaseError) {
+        var failure: DatabaseError?
+        let names = try await export { history throws(DatabaseError) in try history.fileNames() }.get()
+        for path in names.filter({ $0.hasPrefix("feedback-") }).map({ "\(directory.historyPath)/\($0)" }) {
+            do throws(DatabaseError) {
+                if !imported.contains(path) { try await store(reportsIn: blocking { try readFile(path) ?? [] }) }
+                imported.insert(path)
+                if deleting { try await blocking { try removeFile(at: path) } }
+            } catch {
+                failure = error
+            }
+        }
+        if let failure { throw failure }
+    }
+
+    private func blocking<Value: Sendable>(_ work: @escaping @Sendable () throws -> Value) async throws(DatabaseError)
+        -> Value
+    {
+        try await export { _ throws(DatabaseError) in try DatabaseError.wrapping(work) }.get()
+    }
+
+    /// A record consists of its length, its CRC-32C and its bytes. The last one may be torn.
+    private func store(reportsIn bytes: [UInt8]) async throws(DatabaseError) {
+        var (reader, notes) = (ByteReader(bytes), [MailNote.Addressed]())
+        while let count: UInt32 = try? reader.read(), let sum: UInt32 = try? reader.read(), count <= reader.remaining {
+            let encoded = Array(bytes[reader.position...].prefix(Int(count)))
+            var checksum = CRC32C()
+            checksum.update(encoded)
+            guard checksum.value == sum, let record = try? FeedbackRecord(decoding: encoded) else { break }
+            notes += MailEvent(record, user: "", node: directory.replica.node).notes
+            reader = ByteReader(bytes, in: reader.position + encoded.count..<bytes.count)
+            guard notes.count >= 4000 else { continue }
+            try await store(notes)
+            notes = []
+        }
+        try await store(notes)
+    }
+}

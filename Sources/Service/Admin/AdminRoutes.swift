@@ -243,7 +243,7 @@ extension AdminAPI {
         },
         .post(
             "unsubscribes", .operate, audit: "unsubscribes add", dryRun: .supported,
-            takes: "unsubscribes[{address, user, list, at}]"
+            takes: "unsubscribes[{address, user, list, at, origin}]"
         ) {
             try await $0.unsubscribes($1).change($1.unsubscribes(), isAdding: true)
         },

@@ -3,6 +3,7 @@ package import HTTP
 internal import MailAPI
 internal import NodeServices
 internal import Primitives
+internal import Relay
 
 /// An HTTP API that serves lists and broadcasts. Both the admin API and the sending API conform, with the same paths.
 package protocol CampaignAPI: Sendable {
@@ -41,7 +42,7 @@ extension CampaignAPI {
             },
             .post(
                 "lists/{name}/contacts", .operate, audit: "list add", dryRun: .checkedByHandler,
-                takes: "contacts[{email, attributes{}, unsubscribed}]"
+                takes: "contacts[{email, attributes{}, unsubscribed, origin, optIn}]"
             ) {
                 let (key, dryRun, rows) = try $1.fields { fields throws(RequestError) in
                     try (
@@ -135,6 +136,12 @@ extension CampaignService.Row {
             }
             unsubscribed = text
         }
+        if let text = try fields.text("origin") {
+            origin = OptOut.Origin(rawValue: text)
+            if origin == nil { throw RequestError(.malformed, fields.path("origin"), OptOut.Origin.expectation) }
+            if unsubscribed == nil { throw RequestError(.malformed, fields.path("origin"), "needs unsubscribed") }
+        }
+        hasOptedIn = try fields.boolean("optIn") == true
         // Ignore the read-only fields, so that a contact from a response can be posted back unchanged.
         fields.ignore("added", "opened", "clicked")
         try fields.end()

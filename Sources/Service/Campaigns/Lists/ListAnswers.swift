@@ -25,6 +25,8 @@ package struct ContactAnswer: Codable, Sendable {
     package var added: String
     /// The times of the contact's last open, last click and unsubscribe.
     package var opened, clicked, unsubscribed: String?
+    /// The `OptOut.Origin` of the unsubscribe.
+    package var origin: String?
 }
 
 /// `GET /api/v1/lists/NAME/contacts`
@@ -51,6 +53,12 @@ package struct ContactsChange: Codable, Sendable {
     package var added = 0, updated = 0, removed = 0, unchanged = 0
     /// The unsubscribes that the request recorded.
     package var unsubscribed = 0
+    /// Those of `unsubscribed` that a later opt-in can end. Nodes before 0.3.0 omit this and the next two.
+    package var neverSubscribed: Int?
+    /// The contacts who had never subscribed, and now have.
+    package var optedIn: Int?
+    /// The contacts whom the request does not unsubscribe, but who get no mail because of an earlier opt-out.
+    package var stillUnsubscribed: Int?
     package var refused: [Refused] = []
 }
 

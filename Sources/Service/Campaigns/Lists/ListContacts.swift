@@ -16,6 +16,8 @@ extension CampaignService {
         var attributes: [Contact.Attribute]
         /// `true`, or the time of the unsubscribe.
         var unsubscribed: String?
+        var origin: OptOut.Origin?
+        var hasOptedIn = false
     }
 
     /// One page, or the contact with this address.
@@ -43,14 +45,14 @@ extension CampaignService {
         let list = if let existing { existing } else { try await newList(listName, key: key, store) }
         var change = ContactsChange(key: list.key, created: existing == nil)
         var valid: [(index: Int, contact: Contact, attributes: [Contact.Attribute])] = []
-        var unsubscribes: [Unsubscription: WallTime] = [:]
+        var consent = ConsentChange(list)
         for (index, row) in rows.enumerated() {
             do throws(ContactError) {
                 let contact = try Contact(address: row.address, added: now)
                 valid.append((index, contact, row.attributes))
-                guard let time = row.unsubscribed else { continue }
-                let subject = Unsubscription(user: list.key, list: list.name, address: contact.address)
-                unsubscribes[subject] = WallTime(rfc3339: time) ?? now
+                let origin = row.origin ?? (apiKey == nil ? .operator : .application)
+                let optOut = row.unsubscribed.map { OptOut(origin, at: WallTime(rfc3339: $0) ?? now) }
+                consent.add(contact.address, optOut, hasOptedIn: row.hasOptedIn)
             } catch {
                 change.refused.append(.init(index: index, text: error.description))
             }
@@ -60,10 +62,13 @@ extension CampaignService {
             try await confirm(try await store.create(list, at: now), as: .init("the new list \(list.subject)"))
         }
         // Record the unsubscribes before adding the contacts, so that none of them is briefly subscribed.
-        change.unsubscribed = try await record(unsubscribes, of: valid.map(\.contact), in: list, dryRun: dryRun, store)
+        try await services.withEvents { events throws(DatabaseError) in
+            try await consent.apply(to: events.unsubscriptions, dryRun: dryRun, counting: &change)
+        }
         change = try await store.merge(valid, into: list, change, dryRun: dryRun)
         change.refused.sort { $0.index < $1.index }
-        if !dryRun { try await confirm(change.added + change.updated + change.unsubscribed, in: list, store) }
+        let count = change.added + change.updated + change.unsubscribed + (change.optedIn ?? 0)
+        if !dryRun { try await confirm(count, in: list, store) }
         return change
     }
 
@@ -123,24 +128,6 @@ extension CampaignService {
         guard store.count(list) + ids.count - known > ContactsChange.maximumInList else { return }
         throw ServiceError(
             "a list can have at most \(ContactsChange.maximumInList) contacts; start another one", .conflict)
-    }
-
-    /// Returns the number of new unsubscribes.
-    private func record(
-        _ unsubscribes: [Unsubscription: WallTime], of contacts: [Contact], in list: ListID, dryRun: Bool,
-        _ store: ListStore
-    ) async throws(ServiceError) -> Int {
-        let all = Unsubscriptions(store: store.store)
-        do throws(DatabaseError) {
-            if !dryRun { try await all.reveal(contacts.map(\.address), user: list.key, list: list.name) }
-            let present = try await all.find(Array(unsubscribes.keys))
-            let new = unsubscribes.filter { present[$0.key] == nil }.map { (subject: $0.key, at: $0.value) }
-            // The outcome can be ignored, because `addContacts` waits for a majority at its end.
-            if !dryRun, !new.isEmpty { _ = try await all.change(adding: new) }
-            return new.count
-        } catch {
-            throw ServiceError(error)
-        }
     }
 
     /// Waits for a majority even if nothing changed, because the request may repeat one that timed out. An application's

@@ -192,16 +192,16 @@ struct ListStore: Sendable {
         }
     }
 
-    /// When each of these addresses unsubscribed from the list, or from all lists of its key.
-    func unsubscribed(_ addresses: [String], from list: ListID) async throws(ServiceError) -> [WallTime?] {
+    /// When and how each of these addresses unsubscribed from the list, or from all lists of its key.
+    func unsubscribed(_ addresses: [String], from list: ListID) async throws(ServiceError) -> [OptOut?] {
         let subjects = addresses.map { address in
             [list.name, MailingList.all].map { Unsubscription(user: list.key, list: $0, address: address) }
         }
-        let times: [Unsubscription: WallTime]
-        do { times = try await Unsubscriptions(store: store).find(subjects.flatMap(\.self)) } catch {
+        let found: [Unsubscription: OptOut]
+        do { found = try await Unsubscriptions(store: store).find(subjects.flatMap(\.self)) } catch {
             throw ServiceError(error)
         }
-        return subjects.map { $0.compactMap { times[$0] }.min() }
+        return subjects.map { $0.compactMap { found[$0] }.sorted { $0.at < $1.at }.reduce(nil) { $1.following($0) } }
     }
 
     func describe(_ contacts: [Contact], in list: ListID) async throws(ServiceError) -> [ContactAnswer] {
@@ -213,7 +213,7 @@ struct ListStore: Sendable {
             ContactAnswer(
                 email: contact.address, attributes: Dictionary(contact.attributes.map { ($0.name, $0.value) }) { $1 },
                 added: contact.added.rfc3339, opened: opens[ids[index]]?.rfc3339, clicked: clicks[ids[index]]?.rfc3339,
-                unsubscribed: unsubscribed[index]?.rfc3339)
+                unsubscribed: unsubscribed[index]?.at.rfc3339, origin: unsubscribed[index]?.origin.rawValue)
         }
     }
 }

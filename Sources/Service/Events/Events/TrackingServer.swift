@@ -129,10 +129,11 @@ private final class TrackingService: HTTPService {
         do throws(DatabaseError) {
             let isCurrent = await services.catchUp()
             let since = try await events.unsubscriptions.find([subject])[subject]
-            let isChange = (since == nil) != isUndo
+            let optOut = OptOut(.recipient, at: Clock.wall()).following(since)
+            let isChange = isUndo ? since != nil : optOut != since
             let mustWrite = isChange || !isCurrent
             let outcome = try await events.unsubscriptions.change(
-                adding: mustWrite && !isUndo ? [(subject, since ?? Clock.wall())] : [],
+                adding: mustWrite && !isUndo ? [(subject, optOut)] : [],
                 removing: mustWrite && isUndo ? [subject] : [])
             if isChange { record(isUndo ? .resubscribed : .unsubscribed, token, request, in: events.log) }
             return outcome == .done ? page(isUndo ? .resubscribed : .unsubscribed, token) : page(.unavailable, token)

@@ -2,6 +2,7 @@ internal import Configuration
 internal import Node
 package import NodeServices
 package import Primitives
+internal import Relay
 internal import SQLiteDatabase
 
 /// `GET /api/v1/unsubscribes`, sorted by user, list and address.
@@ -13,9 +14,11 @@ package struct UnsubscribesAnswer: Codable, Hashable, Sendable {
         package var list: String
         /// In a request, nil means now.
         package var at: String?
+        /// An `OptOut.Origin`. In a request, nil means `operator`.
+        package var origin: String?
 
-        package init(address: String, user: String, list: String, at: String? = nil) {
-            (self.address, self.user, self.list, self.at) = (address, user, list, at)
+        package init(address: String, user: String, list: String, at: String? = nil, origin: String? = nil) {
+            (self.address, self.user, self.list, self.at, self.origin) = (address, user, list, at, origin)
         }
     }
 
@@ -73,12 +76,14 @@ package struct UnsubscribeService: Service {
                 [count = answer.unsubscribes.count] events throws(DatabaseError) in
                 try await events.unsubscriptions.scan(after: after, containing: part, limit: limit - count)
             }
-            for (entry, time) in page.entries
+            for (entry, optOut) in page.entries
             where entry.user == user ?? entry.user && entry.list == list ?? entry.list
                 && (part.isEmpty || entry.address.contains(bytes: part))
             {
                 answer.unsubscribes.append(
-                    .init(address: entry.address, user: entry.user, list: entry.list, at: time.rfc3339))
+                    .init(
+                        address: entry.address, user: entry.user, list: entry.list, at: optOut.at.rfc3339,
+                        origin: optOut.origin.rawValue))
             }
             answer.next = page.next.flatMap { $0.hasPrefix(bytes: prefix) ? $0 : nil }
         }
@@ -90,13 +95,17 @@ package struct UnsubscribeService: Service {
             throw ServiceError("unsubscribes: expected at most \(UnsubscribesRequest.maximumCount) in one request")
         }
         let now = await services.state.time()
-        var (change, entries) = (UnsubscribesChange(), [Unsubscription: WallTime]())
+        var (change, entries) = (UnsubscribesChange(), [Unsubscription: OptOut]())
         for (index, entry) in asked.unsubscribes.enumerated() {
             do throws(ServiceError) {
                 if let text = entry.at, entry.time == nil {
                     throw ServiceError("at: expected a time such as 2026-12-01T08:00:00Z, got \(text)")
                 }
-                entries[try Unsubscription(entry)] = entry.time ?? now
+                guard let origin = OptOut.Origin(rawValue: entry.origin ?? "operator") else {
+                    throw ServiceError("origin: \(OptOut.Origin.expectation)")
+                }
+                let subject = try Unsubscription(entry)
+                entries[subject] = OptOut(origin, at: entry.time ?? now).following(entries[subject])
             } catch {
                 change.refused.append(.init(index: index, text: error.text))
             }
@@ -105,13 +114,14 @@ package struct UnsubscribeService: Service {
         let present = try await services.withEvents { [all = Array(entries.keys)] events throws(DatabaseError) in
             try await events.unsubscriptions.find(all)
         }
-        let changed = entries.filter { (present[$0.key] != nil) != isAdding }.map { (subject: $0.key, at: $0.value) }
+        let all = entries.map { (subject: $0.key, optOut: $0.value.following(present[$0.key])) }
+        let changed = all.filter { present[$0.subject] != (isAdding ? $0.optOut : nil) }
         (change.changed, change.unchanged) = (
             changed.count, asked.unsubscribes.count - change.refused.count - changed.count
         )
         guard asked.dryRun != true, !entries.isEmpty else { return change }
         // A copy that may be stale cannot show that an entry needs no change.
-        let written = isCurrent ? changed : entries.map { (subject: $0.key, at: present[$0.key] ?? $0.value) }
+        let written = isCurrent ? changed : all
         let outcome = try await services.withEvents { events throws(DatabaseError) in
             try await events.unsubscriptions.change(
                 adding: isAdding ? written : [], removing: isAdding ? [] : written.map(\.subject))

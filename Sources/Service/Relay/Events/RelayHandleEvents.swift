@@ -20,11 +20,11 @@ extension RelayHandle {
     /// Nil before cluster version 2.
     package func eventServices() async -> EventServices? {
         await onLoop { [host] in
-            guard let store = host.store, let events = host.eventHost else { return nil }
+            guard let store = host.store, let events = host.eventHost, let unsubscriptions = host.unsubscriptions
+            else { return nil }
             // A command may have added a webhook just now.
             events.followWebhooks()
-            return EventServices(
-                log: events.log, unsubscriptions: Unsubscriptions(store: store.store), trackingKeys: store.trackingKeys)
+            return EventServices(log: events.log, unsubscriptions: unsubscriptions, trackingKeys: store.trackingKeys)
         }
     }
 }

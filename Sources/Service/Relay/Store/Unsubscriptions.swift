@@ -1,21 +1,26 @@
 internal import EventLoop
 package import Node
-package import Primitives
+internal import Primitives
 package import SQLiteDatabase
 package import Store
 
-/// The unsubscriptions in the store. An entry's value is the time when the recipient unsubscribed.
+/// The unsubscriptions in the store. An entry's value is an `OptOut`.
 package struct Unsubscriptions: Sendable {
-    package typealias Entry = (subject: Unsubscription, at: WallTime)
+    package typealias Entry = (subject: Unsubscription, optOut: OptOut)
 
     static let collection = "unsubscribes"
 
     let store: Store
+    /// False before cluster version 3, because older nodes expect only a time.
+    private let writesOrigins: Bool
 
-    package init(store: Store) { self.store = store }
+    /// For reading. To write, use `NodeHost.unsubscriptions`, which knows the cluster version.
+    package init(store: Store, writesOrigins: Bool = false) {
+        (self.store, self.writesOrigins) = (store, writesOrigins)
+    }
 
-    /// Returns the time of each given unsubscription that is in force.
-    package func find(_ all: [Unsubscription]) async throws(DatabaseError) -> [Unsubscription: WallTime] {
+    /// Returns those of the given unsubscriptions that are in force.
+    package func find(_ all: [Unsubscription]) async throws(DatabaseError) -> [Unsubscription: OptOut] {
         let entries = try await store.read { file throws(DatabaseError) in
             try Unsubscriptions.entries(of: all, in: file)
         }.get()
@@ -35,10 +40,11 @@ package struct Unsubscriptions: Sendable {
     /// The latest entry for each subject that has one, under its plain key even if the address was erased.
     static func entries(of subjects: [Unsubscription], in file: StoreFile) throws(DatabaseError) -> [StoreEntry] {
         var (entries, hashKeys) = ([StoreEntry](), [String: [String]]())
+        let plain = Dictionary(try file.entries(subjects.map(\.key), in: collection).map { ($0.key, $0) }) { $1 }
         for subject in subjects {
             let list = subject.listKey
             if hashKeys[list] == nil { hashKeys[list] = try ErasedUnsubscriptions.hashKeys(ofList: list, in: file) }
-            var latest = try file.entry(subject.key, in: collection)
+            var latest = plain[subject.key]
             for hashKey in hashKeys[list] ?? [] {
                 let key = ErasedUnsubscriptions.key(of: subject, hashKey: hashKey)
                 guard let erased = try file.entry(key, in: ErasedUnsubscriptions.collection),
@@ -55,15 +61,51 @@ package struct Unsubscriptions: Sendable {
     package func change(adding added: [Entry] = [], removing removed: [Unsubscription] = []) async throws(DatabaseError)
         -> RecordOutcome
     {
-        let values = added.map { ($0.subject.key, Array($0.at.rfc3339.utf8)) } + removed.map { ($0.key, []) }
-        let entries = values.map { StoreEntry(collection: Unsubscriptions.collection, key: $0, value: $1) }
+        let isRevocable = { (entry: Entry) in writesOrigins && entry.optOut.origin == .neverSubscribed }
+        try await writeBackdated(added.filter(isRevocable).map { ($0, $1) })
+        let entries = added.filter { !isRevocable($0) }.map(stored) + removed.map { stored($0, nil) }
         return try await store.write(entries, within: RelayHandle.timeout).get() ? .done : .unanswered
     }
 
+    /// Removes those entries whose origin is `neverSubscribed`, on this node.
+    package func optIn(_ subjects: [Unsubscription]) async throws(DatabaseError) {
+        try await writeBackdated(subjects.map { ($0, nil) })
+    }
+
+    /// Dates each entry just after the one that it replaces. It then loses against every unsubscribe that this node has not seen
+    /// yet, such as a concurrent one, or one in a backup.
+    private func writeBackdated(_ changes: [(Unsubscription, OptOut?)]) async throws(DatabaseError) {
+        guard !changes.isEmpty else { return }
+        let found = try await store.read { file throws(DatabaseError) in
+            try Unsubscriptions.entries(of: changes.map(\.0), in: file)
+        }.get()
+        let previous = Dictionary(found.map { ($0.key, $0) }) { $1 }
+        try await store.merge(
+            changes.map(stored).compactMap { entry in
+                var (entry, old) = (entry, previous[entry.key])
+                if let optOut = OptOut(stored: old?.value ?? []), optOut.origin != .neverSubscribed { return nil }
+                entry.time = (old?.time ?? .epoch) + .milliseconds(1)
+                return entry
+            })
+    }
+
+    private func stored(_ subject: Unsubscription, _ optOut: OptOut?) -> StoreEntry {
+        StoreEntry(
+            collection: Unsubscriptions.collection, key: subject.key,
+            value: optOut?.stored(withOrigin: writesOrigins) ?? [])
+    }
+
     private static func entry(_ stored: StoreEntry) -> Entry? {
-        guard let subject = Unsubscription(key: stored.key), let time = WallTime(rfc3339: stored.value) else {
+        guard let subject = Unsubscription(key: stored.key), let optOut = OptOut(stored: stored.value) else {
             return nil
         }
-        return (subject, time)
+        return (subject, optOut)
+    }
+}
+
+extension NodeHost {
+    /// Nil before cluster version 2.
+    var unsubscriptions: Unsubscriptions? {
+        store.map { Unsubscriptions(store: $0.store, writesOrigins: borrow { $0.mayWrite(3) }) }
     }
 }

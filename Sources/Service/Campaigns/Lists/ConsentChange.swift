@@ -1,0 +1,46 @@
+internal import Node
+internal import Primitives
+internal import Relay
+internal import SQLiteDatabase
+
+/// The opt-outs and opt-ins among the contacts of one request.
+struct ConsentChange {
+    private let list: ListID
+    private var subjects: Set<Unsubscription> = []
+    private var optOuts: [Unsubscription: OptOut] = [:]
+    private var optIns: Set<Unsubscription> = []
+
+    init(_ list: ListID) { self.list = list }
+
+    /// If an address occurs twice, its opt-out wins.
+    mutating func add(_ address: String, _ optOut: OptOut?, hasOptedIn: Bool) {
+        let subject = Unsubscription(user: list.key, list: list.name, address: address)
+        subjects.insert(subject)
+        if let optOut { optOuts[subject] = optOut.following(optOuts[subject]) }
+        if hasOptedIn { optIns.insert(subject) }
+    }
+
+    /// The caller must wait for a majority afterwards.
+    func apply(to store: Unsubscriptions, dryRun: Bool, counting change: inout ContactsChange)
+        async throws(DatabaseError)
+    {
+        func scopes(_ subject: Unsubscription) -> [Unsubscription] {
+            var everyList = subject
+            everyList.list = MailingList.all
+            return [subject, everyList]
+        }
+        if !dryRun { try await store.reveal(subjects.map(\.address), user: list.key, list: list.name) }
+        let present = try await store.find(subjects.flatMap(scopes))
+        let new = optOuts.filter { $1.following(present[$0]) != present[$0] }.map { (subject: $0, optOut: $1) }
+        let excluded = subjects.filter { optOuts[$0] == nil }
+            .map { (subject: $0, entries: scopes($0).filter { present[$0] != nil }) }.filter { !$0.entries.isEmpty }
+        let ended = excluded.filter {
+            optIns.contains($0.subject) && $0.entries.allSatisfy { present[$0]?.origin == .neverSubscribed }
+        }
+        (change.unsubscribed, change.neverSubscribed) = (new.count, new.count { $0.optOut.origin == .neverSubscribed })
+        (change.optedIn, change.stillUnsubscribed) = (ended.count, excluded.count - ended.count)
+        guard !dryRun else { return }
+        if !new.isEmpty { _ = try await store.change(adding: new) }
+        try await store.optIn(ended.flatMap(\.entries))
+    }
+}

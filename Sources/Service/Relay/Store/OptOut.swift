@@ -1,0 +1,43 @@
+package import Primitives
+
+/// When and how an address came to be excluded from a list's mail (`store.md`, 'Unsubscribes').
+package struct OptOut: Hashable, Sendable {
+    package enum Origin: String, CaseIterable, Sendable {
+        /// The recipient used the unsubscribe page, or the button of the mailbox provider.
+        case recipient
+        case complaint
+        case `operator`
+        /// An API key's request.
+        case application
+        case `import`
+        /// The address has not opted in. This is the only origin that a later opt-in ends.
+        case neverSubscribed = "never-subscribed"
+        /// Recorded before cluster version 3.
+        case unknown
+
+        package static let expectation = "expected one of " + allCases.map(\.rawValue).joined(separator: ", ")
+
+        fileprivate var rank: Int { self == .neverSubscribed ? 0 : self == .complaint ? 2 : 1 }
+    }
+
+    package var origin: Origin
+    package var at: WallTime
+
+    package init(_ origin: Origin, at: WallTime) { (self.origin, self.at) = (origin, at) }
+
+    /// The opt-out to keep if this one follows `stored`: the first, unless this one is harder to undo.
+    package func following(_ stored: OptOut?) -> OptOut {
+        guard let stored, stored.origin.rank >= origin.rank else { return self }
+        return stored
+    }
+
+    /// Nil for a removal marker.
+    init?(stored value: [UInt8]) {
+        let parts = value.split(separator: 0x09)
+        guard let time = parts.first.flatMap({ WallTime(rfc3339: $0) }) else { return nil }
+        let origin = parts.dropFirst().first.flatMap { Origin(rawValue: String(decoding: $0, as: UTF8.self)) }
+        self.init(origin ?? .unknown, at: time)
+    }
+
+    func stored(withOrigin: Bool) -> [UInt8] { Array((at.rfc3339 + (withOrigin ? "\t" + origin.rawValue : "")).utf8) }
+}

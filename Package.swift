@@ -232,7 +232,7 @@ let testTargets: [Target] = [
         dependencies: names(
             """
             MailAPI Configuration Store Node Cluster Journal SMTP Primitives MailHistory Routing MailEvents Tracking
-            Authentication Templates PostfixImport Contacts
+            Authentication Templates PostfixImport Contacts ListFiles
             """),
         path: "Tests/Fuzzing", exclude: ["Corpora", "words.txt"], swiftSettings: strict),
     tests("FuzzingTests", "Fuzzing Primitives"),

@@ -41,6 +41,8 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
     case template
     /// A segment's filter, and a stored contact.
     case filter
+    /// A file of contacts, unsubscribes or suppressions.
+    case table
 
     /// Throws if an invariant is violated. Traps, endless loops and excessive memory use are detected by the fuzzer.
     package func run(_ bytes: [UInt8]) throws(Broken) {
@@ -67,6 +69,7 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
         case .postfix: try fuzzPostfixTable(bytes)
         case .template: try fuzzTemplate(bytes)
         case .filter: try fuzzFilter(bytes)
+        case .table: try fuzzImportedTable(bytes)
         }
     }
 }

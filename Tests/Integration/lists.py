@@ -65,7 +65,7 @@ def importing():
         service.run("list", "add", "news", ANN, "first_name=", "test=yes")
         equal(matched(service, 'not first_name exists and test = "yes"'), 1, "contacts after list add")
         equal(service.json("list", "remove", "news", ANN, "nobody@example.net")["removed"], 1, "removed contacts")
-        fails(service, "--email-column", "list", "import", "news", "-", stdin="name,contact\nAnn,a@example.net\n")
+        fails(service, "--email-column", "list", "import", "news", "-", stdin=f"work,home\n{ANN},{BOB}\n")
         fails(service, "two columns", "list", "import", "news", "-", stdin="email,a,A\na@example.net,1,2\n")
         fails(service, "line 3", "list", "import", "news", "-", stdin='email,a\na@example.net,1\nb@example.net,"2\n')
         fails(service, "line 2", "list", "import", "news", "-", stdin=f'email,a\n{ANN},"Ann\n{BOB},"Bob"\n')
@@ -95,14 +95,14 @@ def consent():
         cases = [
             ("UNSUB_TIME", "2026-01-02 03:04:05", True), ("UNSUB_TIME", "", False), ("Opt Out", "yes", True),
             ("Accepts Email Marketing", "no", True), ("Subscribed", "f", True), ("Subscribed", "unsubscribed", True),
-            ("Subscribed", "t", False), ("Status", "opted out", True), ("Status", "gold", False),
-            ("Status", "pending", None), ("unsubscribed", "maybe", None),
+            ("Subscribed", "t", False), ("Status", "opted out", True), ("Status", "pending", True),
             *(("unsubscribed", no, False) for no in ("f", "FALSCH", "NULL", "0.0", "-")),
         ]
         for number, (heading, value, expected) in enumerate(cases):
-            result = load(service, f"email,{heading}\nc{number}@example.net,{value}\n", status=int(expected is None))
+            result = load(service, f"email,{heading}\nc{number}@example.net,{value}\n")
             counts = (result["added"], result["unsubscribed"])
-            equal(counts, (expected is not None, bool(expected)), f"added and unsubscribed for {heading} = {value}")
+            equal(counts, (1, expected), f"added and unsubscribed for {heading} = {value}")
+        fails(service, "true or false", "list", "add", "news", ANN, "unsubscribed=maybe")
         equal(service.json("list", "add", "news", ANN, "status=unsubscribed")["unsubscribed"], 1, "list add")
         equal(load(service, f"\u200b{ANN}\n")["unchanged"], 1, "the same address after a zero-width space")
         fails(service, "one named news", "list", "add", "News", ANN)

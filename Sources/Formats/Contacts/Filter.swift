@@ -42,6 +42,8 @@ package struct Filter: Sendable {
     enum Test: Equatable, Sendable {
         case exists
         case text(Order, [UInt8])
+        /// Compares the date with which a value begins.
+        case day(Order, [UInt8])
         case number(Order, Double)
         case time(Order, WallTime)
         case within(Duration)

@@ -104,6 +104,9 @@ package struct FilterMatcher {
         case .exists: return true
         case .text(let order, let other):
             return order.holds(text == other ? 0 : order == .equal || text.lexicographicallyPrecedes(other) ? -1 : 1, 0)
+        case .day(let order, let day):
+            guard WallTime(date: text) != nil else { return nil }
+            return order.holds(text.starts(with: day) ? 0 : text.lexicographicallyPrecedes(day) ? -1 : 1, 0)
         case .number(let order, let other): return Double(decimal: text).map { order.holds($0, other) }
         case .time, .within: return WallTime(date: text).map { holds(test, for: $0) }
         case .contains(let part): return part.occurs(in: text)

@@ -1,4 +1,4 @@
-internal import Primitives
+package import Primitives
 
 /// A recursive-descent parser. `not` binds more tightly than `and`, and `and` more tightly than `or`.
 struct FilterParser {
@@ -132,6 +132,16 @@ struct FilterParser {
         if next.kind == .text, order != .equal, Double(decimal: next.text.utf8) != nil {
             throw next.error(expected: "the number without quotes")
         }
+        if next.kind == .text, let time = WallTime(date: Array(next.text.utf8)) {
+            let date = try text()
+            return date.count == 10 ? .day(order, date) : .time(order, time)
+        }
+        let numbers = next.text.utf8.split(whereSeparator: "./-".utf8.contains)
+        if order != .equal, numbers.count == 3, numbers.contains(where: { $0.count == 4 }),
+            numbers.allSatisfy({ Double(decimal: $0) != nil })
+        {
+            throw next.error(expected: "a date such as \"2026-12-01\"")
+        }
         guard next.kind == .word else { return .text(order, try text()) }
         let word = next.text.lowercased()
         guard Double(decimal: word.utf8) != nil || word == "true" || word == "false" else {
@@ -174,7 +184,7 @@ extension Double {
 extension WallTime {
     /// Parses RFC 3339, and the variants that databases write: with a space, without seconds, or with a zone such as
     /// `+01`, `+0100` or `UTC`. A value without a zone, or without a time, is in UTC.
-    init?(date text: [UInt8]) {
+    package init?(date text: [UInt8]) {
         guard text.count >= 10 else { return nil }
         let clock = text.dropFirst(11).prefix { (0x30...0x3a).contains($0) || $0 == 0x2e }
         guard text.count == 10 || " t".utf8.contains(text[10].lowercased) && !clock.isEmpty else { return nil }

@@ -2,6 +2,9 @@ internal import CommandSupport
 
 /// A list's contacts as CSV. The header needs the names of all attributes, so the rows wait in memory, as text.
 package struct ContactExport {
+    /// It has a space, so no attribute can have this name.
+    static let originHeading = "unsubscribe origin"
+
     private var names: [String] = []
     /// The index in `names` of each attribute, by its name in lower case.
     private var positions: [String: Int] = [:]
@@ -9,18 +12,20 @@ package struct ContactExport {
 
     package init() {}
 
-    package mutating func add(_ email: String, unsubscribed: String?, attributes: [String: String]) {
+    package mutating func add(_ email: String, unsubscribed: String?, origin: String?, attributes: [String: String]) {
         for name in attributes.keys.sorted() where positions[name.lowercased()] == nil {
             positions[name.lowercased()] = names.count
             names.append(name)
         }
         var values = names.map { _ in "" }
         for (name, value) in attributes { positions[name.lowercased()].map { values[$0] = value } }
-        rows.append((([email, unsubscribed ?? ""] + values).map(CSV.field).joined(separator: ","), values.count))
+        rows.append(
+            (([email, unsubscribed ?? "", origin ?? ""] + values).map(CSV.field).joined(separator: ","), values.count))
     }
 
     package var csv: [UInt8] {
-        var output = Array(((["email", "unsubscribed"] + names).joined(separator: ",") + "\n").utf8)
+        var output = Array(
+            ((["email", "unsubscribed", Self.originHeading] + names).joined(separator: ",") + "\n").utf8)
         for row in rows.sorted(by: { $0.text < $1.text }) {
             output += row.text.utf8
             output += repeatElement(0x2c, count: names.count - row.attributes) + [0x0a]

@@ -1,4 +1,3 @@
-internal import CommandSupport
 internal import Contacts
 package import Primitives
 
@@ -11,30 +10,16 @@ package struct ContactTable: Sendable {
         let range: Range<Int>
     }
 
-    private enum Column {
-        case address
-        case field(ContactField)
-    }
-
-    /// Headings of the address column, in order of preference. `address` is last because it may be a postal address.
-    private static let addressColumns = ["email", "emailaddress", "emailadresse", "mail", "recipient", "address"]
-
     /// Sorted by id, the order in which nodes store them fastest. Duplicates keep the order of the file.
     package private(set) var rows: [Row] = []
     private var json: [UInt8] = []
     package private(set) var refused: [(line: Int, text: String)] = []
     package private(set) var attributes: [String] = []
 
-    /// - Parameter addressColumn: The heading of the address column, if it is none of `addressColumns`.
-    package init(_ bytes: [UInt8], addressColumn: String?, key: String) throws(SeparatedTable.Malformed) {
-        let wanted = addressColumn.map { [SeparatedTable.name($0)] } ?? ContactTable.addressColumns
-        var table = try SeparatedTable(bytes, batch: 10_000) { $0.contains(where: wanted.contains) }
-        let columns = try columns(of: table, addressColumns: wanted, isHeaderRequired: addressColumn != nil)
-        while true {
-            for row in table.rows { add(row, columns, key: key) }
-            if table.isAtEnd { break }
-            try table.readNext()
-        }
+    /// - Parameter withOrigins: Whether the node accepts the origins of opt-outs.
+    package init(_ file: ImportFile, key: String, withOrigins: Bool) throws {
+        let names = try attributeNames(of: file)
+        try file.forEachRow { add($0, names, key: key, withOrigin: withOrigins) }
         rows.sort { $0.id < $1.id }
     }
 
@@ -43,9 +28,13 @@ package struct ContactTable: Sendable {
         var (batches, rest) = ([ArraySlice<Row>](), rows[...])
         while !rest.isEmpty {
             var size = 0
-            let batch = rest.prefix(maximumCount).prefix { row in
+            var batch = rest.prefix(maximumCount).prefix { row in
                 size += row.range.count
                 return size <= 1 << 20
+            }
+            // Keep a contact's rows together, because an opt-out wins only among those of one request.
+            if let next = rest.dropFirst(batch.count).first, let last = batch.lastIndex(where: { $0.id != next.id }) {
+                batch = batch[...last]
             }
             batches.append(batch)
             rest = rest.dropFirst(batch.count)
@@ -57,61 +46,47 @@ package struct ContactTable: Sendable {
         .list(rows.map { .literal(String(decoding: json[$0.range], as: UTF8.self)) })
     }
 
-    private mutating func columns(of table: SeparatedTable, addressColumns: [String], isHeaderRequired: Bool)
-        throws(SeparatedTable.Malformed) -> [Column]
-    {
-        guard let header = table.header else {
-            guard let first = table.rows.first,
-                isHeaderRequired || first.fields.count > 1 || !first.fields[0].contains(bytes: "@")
-            else { return [.address] }
-            throw .init(
-                line: first.line,
-                text: "expected a header with a column named \(addressColumns[0]); name another one with --email-column"
-            )
-        }
-        let position = addressColumns.lazy.compactMap(header.fields.firstIndex).first
-        var columns: [Column] = []
-        for (index, heading) in table.headings.enumerated() {
-            if index == position || header.fields[index] == "unsubscribed" {
-                columns.append(index == position ? .address : .field(ContactField("unsubscribed")))
-                continue
+    /// Nil for each column that is no attribute.
+    private mutating func attributeNames(of file: ImportFile) throws -> [String?] {
+        try file.columns.enumerated().map { index, column in
+            guard column.isAttribute else { return nil }
+            let heading = column.survey.heading.text
+            func failure(_ text: String) -> ImportFile.Malformed {
+                let advice = "to leave the column out, add \(ImportOptions.hint(heading, "ignore"))"
+                return .init(line: file.table.header?.line ?? 1, text: text, advice: [advice])
             }
             var name = Contact.attributeName(forHeading: heading)
             if name.isEmpty { name = "column_\(index + 1)" }
-            do { try Contact.check(attributeName: name) } catch {
-                throw .init(line: header.line, text: error.description)
+            do throws(ContactError) { try Contact.check(attributeName: name) } catch {
+                throw failure(error.description)
             }
             guard !attributes.contains(where: { $0.lowercased() == name.lowercased() }) else {
-                throw .init(line: header.line, text: "two columns are named \(name); rename one")
+                throw failure("two columns are named \(name); rename one")
+            }
+            guard attributes.count < Contact.maximumAttributes else {
+                throw failure("expected at most \(Contact.maximumAttributes) columns besides the address")
             }
             attributes.append(name)
-            columns.append(.field(ContactField(name)))
-            guard attributes.count <= Contact.maximumAttributes else {
-                throw .init(
-                    line: header.line, text: "expected at most \(Contact.maximumAttributes) columns besides the address"
-                )
-            }
+            return name
         }
-        return columns
     }
 
-    private mutating func add(_ row: SeparatedTable.Row, _ columns: [Column], key: String) {
-        guard row.fields.count <= columns.count else {
-            return refused.append((row.line, "expected \(columns.count) columns, got \(row.fields.count)"))
+    private mutating func add(_ row: ImportFile.Row, _ names: [String?], key: String, withOrigin: Bool) {
+        if let defect = row.defect { return refused.append((row.line, defect)) }
+        var contact = ContactRequest(
+            address: row.address, attributes: [], consent: row.consent ?? .unstated, origin: row.origin,
+            time: row.fields[.at])
+        // An empty cell leaves the stored value as it is.
+        for case (let name?, let value) in zip(names, row.cells) where !value.isEmpty {
+            contact.attributes.append((name, value))
         }
         // Checked here, because one huge row would fail its whole request.
-        guard row.fields.reduce(0, { $0 + $1.utf8.count }) <= Contact.maximumSize else {
+        guard contact.attributes.reduce(row.address.utf8.count, { $0 + $1.value.utf8.count }) <= Contact.maximumSize
+        else {
             return refused.append((row.line, "the row has more than \(Contact.maximumSize) bytes"))
         }
-        var (address, values) = ("", [(ContactField, String)]())
-        // An empty cell leaves the stored value as it is.
-        for (column, value) in zip(columns, row.fields) where !value.isEmpty {
-            if case .field(let field) = column { values.append((field, value)) } else { address = value }
-        }
         let start = json.count
-        do { json += try ContactField.contact(address, values).bytes } catch {
-            return refused.append((row.line, error.text))
-        }
-        rows.append(Row(line: row.line, id: Contact.id(of: address, key: key), range: start..<json.count))
+        json += contact.json(withOrigin: withOrigin).bytes
+        rows.append(Row(line: row.line, id: Contact.id(of: row.address, key: key), range: start..<json.count))
     }
 }

@@ -1,18 +1,22 @@
 internal import CommandSupport
 internal import Primitives
 
-/// Parses a table separated by commas, semicolons or tabs, with any line ends. Titles or comments may precede its
+/// Parses a table separated by commas, semicolons, tabs or `|`, with any line ends. Titles or comments may precede its
 /// header.
 package struct SeparatedTable {
     package struct Row: Equatable {
         /// The line on which the row starts, counted from 1.
         package var line: Int
         package var fields: [String]
+
+        fileprivate var width: Int { fields.count { !$0.isEmpty } }
     }
 
     package struct Malformed: Error {
         package var line: Int
         package var text: String
+        /// The possible remedies, if there are several.
+        package var advice: [String] = []
     }
 
     /// The column names in lower case, with only their letters and digits; nil if no row is a header.
@@ -21,6 +25,8 @@ package struct SeparatedTable {
     private(set) var headings: [String] = []
     /// The current batch of data rows, without blank rows.
     package private(set) var rows: [Row] = []
+    /// Why the text may be garbled.
+    private(set) var warning: String?
     private let text: [UInt8]
     private let separator: UInt8
     private let batch: Int
@@ -28,32 +34,43 @@ package struct SeparatedTable {
     private var cursor = (index: 0, line: 1)
 
     /// The number of leading non-blank rows that are searched for the header.
-    private static let searched = 10
+    private static let searched = 30
+    private static let maximumColumns = 2000
 
     /// - Parameter batch: The number of rows to read at a time.
-    package init(_ bytes: [UInt8], batch: Int = .max, isHeader: ([String]) -> Bool) throws(Malformed) {
-        guard !bytes.starts(with: [0x50, 0x4b, 0x03, 0x04]) else {
+    /// - Parameter hasAddresses: Whether the rows have mail addresses. The header is then also recognised by preceding them.
+    package init(
+        _ bytes: [UInt8], encoding: String? = nil, batch: Int = .max, hasAddresses: Bool = false,
+        isHeader: ([String]) -> Bool
+    ) throws(Malformed) {
+        guard !bytes.starts(with: [0x50, 0x4b, 0x03, 0x04]), !bytes.starts(with: [0xd0, 0xcf, 0x11, 0xe0]) else {
             throw Malformed(line: 1, text: "this is a workbook or a ZIP archive; save or unpack it as CSV")
         }
         var text: [UInt8]
-        do throws(TextEncoding.Unknown) { text = try TextEncoding.utf8(bytes) } catch {
-            throw Malformed(line: error.line, text: error.text)
+        do throws(TextEncoding.Unknown) { (text, warning) = try TextEncoding.decode(bytes, as: encoding) } catch {
+            throw Malformed(line: error.line, text: error.text, advice: hasAddresses ? [TextEncoding.advice] : [])
         }
-        var separators: [UInt8] = [UInt8(ascii: ","), UInt8(ascii: ";"), UInt8(ascii: "\t")]
+        var separators = Array(",;\t|".utf8)
         let isNamed = text.starts(with: "sep=".utf8) && text.count > 5
         if isNamed {
             separators = [text[4]]
             // Leave the `sep=` line empty instead of removing it, to keep the line numbers.
             text.removeSubrange(..<5)
         }
-        var best: (separator: UInt8, index: Int, names: [String])?
+        var best: (separator: UInt8, index: Int, names: [String], score: Int)?
         for separator in separators {
             var start = (index: 0, line: 1)
             let beginning = SeparatedTable.rows(text, separator, from: &start, limit: SeparatedTable.searched).rows
-            for (index, row) in beginning.enumerated() {
-                let names = row.fields.map(SeparatedTable.name)
-                guard isHeader(names), names.count > best?.names.count ?? 0 else { continue }
-                best = (separator, index, names)
+            let data = beginning.filter { hasAddresses && $0.fields.contains(where: SeparatedTable.isAddress) }
+            for (index, row) in beginning.enumerated() where !data.contains(row) {
+                let (names, width) = (row.fields.map(SeparatedTable.name), row.width)
+                let precedesData =
+                    !row.fields[0].hasPrefix(bytes: "# ") && !row.fields.contains { $0.contains(bytes: "@") }
+                    && data.first { $0.fields.count >= width }?.line ?? 0 > row.line
+                    && (width > 1 || !row.fields[0].contains(where: "#.".contains) && data.allSatisfy { $0.width == 1 })
+                // A known heading wins, unless it is alone in its row, like a title.
+                let score = isHeader(names) ? (width > 1 ? 1 << 40 : 1) + 2 * width : precedesData ? 2 * width : 0
+                if score > best?.score ?? 0 { best = (separator, index, names, score) }
             }
         }
         self.text = text
@@ -62,17 +79,42 @@ package struct SeparatedTable {
         if var best {
             let top = SeparatedTable.rows(text, separator, from: &cursor, limit: best.index + 1)
             if let line = top.unfinished { throw SeparatedTable.unclosedQuote(line) }
-            while best.names.count > 1, best.names.last == "" { best.names.removeLast() }
+            while best.names.count > 1, top.rows[best.index].fields[best.names.count - 1].isEmpty {
+                best.names.removeLast()
+            }
+            guard best.names.count <= SeparatedTable.maximumColumns else {
+                throw Malformed(
+                    line: top.rows[best.index].line, text: "expected at most \(SeparatedTable.maximumColumns) columns")
+            }
             header = Row(line: top.rows[best.index].line, fields: best.names)
             headings = Array(top.rows[best.index].fields.prefix(best.names.count))
         }
         try readNext()
     }
 
-    package var isAtEnd: Bool { cursor.index >= text.count }
+    init(headings: [String], rows: [Row]) {
+        (text, separator, batch) = ([], 0, 0)
+        (header, self.headings, self.rows) = (Row(line: 1, fields: headings.map(SeparatedTable.name)), headings, rows)
+    }
+
+    /// Visits the rows of this batch and all later ones.
+    func forEachRow(_ visit: (Row) throws -> Void) throws {
+        var table = self
+        while true {
+            try table.rows.forEach(visit)
+            guard table.cursor.index < text.count else { return }
+            try table.readNext()
+        }
+    }
+
+    /// Whether a cell looks like one address or `@domain`. The node validates it.
+    static func isAddress(_ cell: String) -> Bool {
+        cell.utf8.drop { $0 != 0x40 }.contains(0x2e)
+            && !cell.utf8.contains { $0 <= 0x20 || $0 == 0x2c || $0 == 0x3a || $0 == 0x3b || $0 == 0x7c }
+    }
 
     /// Replaces `rows` with the next batch.
-    package mutating func readNext() throws(Malformed) {
+    private mutating func readNext() throws(Malformed) {
         let (all, unfinished) = SeparatedTable.rows(text, separator, from: &cursor, limit: batch)
         if let unfinished { throw SeparatedTable.unclosedQuote(unfinished) }
         guard let width = header?.fields.count else {

@@ -1,3 +1,4 @@
+internal import Primitives
 internal import SMTP
 
 /// Detects and converts the encoding of a text file: UTF-8 with or without a byte order mark, UTF-16, or Windows-1252.
@@ -8,19 +9,42 @@ package enum TextEncoding {
         package var text: String
     }
 
+    static let advice =
+        "name the file's encoding with --encoding, such as windows-1250, windows-1251, macintosh or cp932"
+
     /// Converts the text to UTF-8 without a byte order mark.
-    package static func utf8(_ bytes: [UInt8]) throws(Unknown) -> [UInt8] {
-        if bytes.starts(with: [0xef, 0xbb, 0xbf]) { return try utf8(Array(bytes.dropFirst(3))) }
-        if let isLittleEndian = utf16(bytes) {
-            let hasMark = bytes.starts(with: [0xff, 0xfe]) || bytes.starts(with: [0xfe, 0xff])
-            let units = stride(from: hasMark ? 2 : 0, to: bytes.count - 1, by: 2).map { index in
-                let (first, second) = (UInt16(bytes[index]), UInt16(bytes[index + 1]))
-                return isLittleEndian ? second << 8 | first : first << 8 | second
-            }
-            return Array(String(decoding: units, as: UTF16.self).utf8)
+    package static func utf8(_ bytes: [UInt8]) throws(Unknown) -> [UInt8] { try decode(bytes, as: nil).text }
+
+    /// Like `utf8`, with a warning if the result may be garbled.
+    ///
+    /// - Parameter encoding: A name that iconv knows, or nil to detect the encoding.
+    static func decode(_ bytes: [UInt8], as encoding: String?) throws(Unknown) -> (text: [UInt8], warning: String?) {
+        let mark: [UInt8] = [0xef, 0xbb, 0xbf]
+        let isUTF32 = bytes.starts(with: [0xff, 0xfe, 0, 0]) || bytes.starts(with: [0, 0, 0xfe, 0xff])
+        let encoding = encoding ?? (isUTF32 ? "UTF-32" : utf16(bytes).map { $0 ? "UTF-16LE" : "UTF-16BE" })
+        var text = bytes
+        if let encoding { text = try convert(bytes, from: encoding) }
+        if text.starts(with: mark) { text.removeFirst(3) }
+        if text.allSatisfy({ $0 < 0x80 && $0 != 0x1b }) { return (text, nil) }
+        guard String(validating: text, as: UTF8.self) != nil else { return try windows1252(text) }
+        // The traces of a lossy conversion, of UTF-8 that was read as Windows-1252, and of ISO-2022.
+        let traces = ["\u{fffd}", "Ã©", "Ã¼", "Ã¶", "Ã¤", "Ã¡", "Ã±", "Ã³", "â€", "\u{1b}$"]
+        if let start = traces.compactMap({ BytePattern($0).firstRange(in: text)?.lowerBound }).min() {
+            return (text, "line \(text[..<start].count { $0 == 0x0a } + 1) looks garbled; check the file's encoding")
         }
-        if bytes.allSatisfy({ $0 < 0x80 }) || String(validating: bytes, as: UTF8.self) != nil { return bytes }
-        return try windows1252(bytes)
+        let isMislabelled = text.count > bytes.count && String(validating: bytes, as: UTF8.self) != nil
+        return (text, isMislabelled ? "the file looks like UTF-8, but is read as \(encoding ?? "")" : nil)
+    }
+
+    private static func convert(_ bytes: [UInt8], from encoding: String) throws(Unknown) -> [UInt8] {
+        // A suffix such as `//IGNORE` would let iconv drop text.
+        guard !encoding.isEmpty, !encoding.contains("/"), Charset.convert([0, 0, 0, 0], from: encoding) != nil else {
+            throw Unknown(line: 1, text: "the encoding \(encoding) is unknown; see iconv --list")
+        }
+        if let text = bytes.isEmpty ? [] : Charset.convert(bytes, from: encoding) { return text }
+        let index = bytes.split(separator: 0x0a, omittingEmptySubsequences: false)
+            .firstIndex { !$0.isEmpty && Charset.convert(Array($0), from: encoding) == nil }
+        throw Unknown(line: (index ?? 0) + 1, text: "the text is not valid in the encoding \(encoding)")
     }
 
     /// Returns true for little-endian UTF-16, false for big-endian, and nil for other encodings. Without a byte order
@@ -37,8 +61,8 @@ package enum TextEncoding {
     }
 
     /// Decodes Windows-1252. Its accents are isolated, so three non-ASCII bytes in a row suggest another alphabet or broken UTF-8.
-    private static func windows1252(_ bytes: [UInt8]) throws(Unknown) -> [UInt8] {
-        var lines: [[UInt8]] = []
+    private static func windows1252(_ bytes: [UInt8]) throws(Unknown) -> (text: [UInt8], warning: String?) {
+        var (lines, words) = ([[UInt8]](), [String]())
         for line in bytes.split(separator: 0x0a, omittingEmptySubsequences: false) {
             // A file may mix UTF-8 and Windows-1252 lines, so keep those that are valid UTF-8.
             if String(validating: line, as: UTF8.self) != nil {
@@ -52,7 +76,15 @@ package enum TextEncoding {
                     line: lines.count + 1, text: "the text is neither UTF-8 nor Windows-1252; save the file as UTF-8")
             }
             lines.append(text)
+            for word in text.split(whereSeparator: { $0 < 0x41 })
+            where words.count < 5 && word.contains(where: { $0 >= 0x80 }) {
+                let word = String(String(decoding: word, as: UTF8.self).prefix(30))
+                if !words.contains(word) { words.append(word) }
+            }
         }
-        return Array(lines.joined(separator: [0x0a]))
+        // Other single-byte encodings decode without an error too, so only the user can tell.
+        let warning =
+            "the file is not UTF-8, and is read as Windows-1252: \(words.joined(separator: ", ")). If that is wrong, "
+        return (Array(lines.joined(separator: [0x0a])), warning + advice)
     }
 }

@@ -1,43 +1,171 @@
+internal import Contacts
 internal import Primitives
 
-/// Parses dates in common written formats, provided that they are unambiguous.
-package enum WrittenDate {
-    package struct Ambiguous: Error { var text: String }
+/// A date, with an optional time, as people and spreadsheets write it.
+struct WrittenDate {
+    enum Order: String, CaseIterable { case dmy, mdy, ymd }
 
-    /// Converts dates such as `2027/03/01`, `1 March 2027`, `1.3.2027` and `13/3/2027` to YYYY-MM-DD, and Unix times to
-    /// RFC 3339. Other text is returned unchanged, for the caller to validate.
-    package static func standard(_ text: String) throws(Ambiguous) -> String {
-        if (9...10).contains(text.utf8.count), let seconds = Int64(text), seconds > 0 {
-            return WallTime(milliseconds: seconds * 1000).rfc3339
+    private static let months = [
+        "january januar jänner janvier enero gennaio janeiro januari",
+        "february februar février febrero febbraio fevereiro februari", "march märz mrz mars marzo março maart mrt",
+        "april avril abril aprile", "may mai mayo maggio maio mei", "june juni juin junio giugno junho",
+        "july juli juillet julio luglio julho", "august août agosto augustus",
+        "september septembre septiembre settembre setembro", "october oktober octobre octubre ottobre outubro",
+        "november novembre noviembre novembro", "december dezember décembre diciembre dicembre dezembro",
+    ].map { $0.split(separator: " ") }
+    private static let filler: Words = """
+        st nd rd th er of at de t 年 月 日 년 월 일 mon tue wed thu fri sat sun monday tuesday wednesday thursday friday
+        saturday sunday
+        """
+    private static let zones = [
+        "gmt": "z", "est": "-05", "edt": "-04", "cst": "-06", "cdt": "-05", "mst": "-07", "mdt": "-06", "pst": "-08",
+        "pdt": "-07", "cet": "+01", "cest": "+02",
+    ]
+    /// A year of two digits is at most this one.
+    private static let latestYear = 2039
+
+    /// The date in ISO 8601, for each order in which it is valid. A date that shows its order is the same in all three.
+    private(set) var readings: [Order: String] = [:]
+    private(set) var hasShortYear = false
+    private(set) var hasDots = false
+
+    /// - Parameter allowingNumbers: Whether Unix times and `20261231` count.
+    init?(_ text: String, allowingNumbers: Bool = false) {
+        guard (6...60).contains(text.utf8.count) else { return nil }
+        if let number = Int64(text) {
+            guard allowingNumbers, number > 0 else { return nil }
+            switch text.utf8.count {
+            case 8: self.init("\(text.prefix(4))-\(text.dropFirst(4).prefix(2))-\(text.suffix(2))")
+            case 9, 10: self.init(iso: WallTime(milliseconds: number * 1000).rfc3339)
+            case 13: self.init(iso: WallTime(milliseconds: number).rfc3339)
+            default: return nil
+            }
+            return
         }
-        // `2026-11-24 12:04:31`, as databases write it.
-        let parts = text.split(separator: " ")
-        if parts.count == 2, text.utf8.count == 19, parts[0].utf8.count == 10, parts[1].contains(":") {
-            return "\(parts[0].replacing("/", with: "-"))T\(parts[1]).000Z"
+        // Most cells end here: a date has at least two numbers.
+        guard text.utf8.drop(while: { !$0.isDigit }).drop(while: \.isDigit).contains(where: \.isDigit) else {
+            return nil
         }
-        let words = text.lowercased().split { " ,-/.".contains($0) }.map(String.init)
-        guard words.count == 3 else { return text }
-        if let month = CivilTime.month(named: words[1].prefix(3)) {
-            return date(words[2], month, words[0]) ?? text
-        }
-        if let month = CivilTime.month(named: words[0].prefix(3)) {
-            return date(words[2], month, words[1]) ?? text
-        }
-        guard let first = Int(words[0]), let second = Int(words[1]) else { return text }
-        if words[0].count == 4 { return date(words[0], second, words[2]) ?? text }
-        // With dots the day is first; with slashes it depends on the country.
-        if text.contains(".") || first > 12 || first == second { return date(words[2], second, words[0]) ?? text }
-        guard let other = date(words[2], first, words[1]) else { return text }
-        if second > 12 { return other }
-        throw Ambiguous(
-            text: "\(text) may be \(date(words[2], second, words[0]) ?? "") or \(other); write it as YYYY-MM-DD")
+        if WallTime(date: Array(text.utf8)) != nil { self.init(iso: text) } else { self.init(spelt: text.lowercased()) }
     }
 
-    private static func date(_ year: String, _ month: Int, _ day: String) -> String? {
-        guard year.utf8.count == 4, Int(year) != nil, (1...12).contains(month), let day = Int(day),
-            (1...31).contains(day)
-        else { return nil }
-        func two(_ number: Int) -> String { number < 10 ? "0\(number)" : "\(number)" }
-        return "\(year)-\(two(month))-\(two(day))"
+    private init(iso: String) { readings = [.dmy: iso, .mdy: iso, .ymd: iso] }
+
+    private init?(spelt text: String) {
+        var (date, clock) = (text[...], "")
+        if let colon = text.firstIndex(of: ":") {
+            date = text[..<colon]
+            while date.last?.isNumber == true { date.removeLast() }
+            guard let time = Self.clock(text[date.endIndex...]) else { return nil }
+            clock = time
+        }
+        guard date.allSatisfy({ $0.isLetter || $0.isNumber || $0.isWhitespace || ",-./".contains($0) }) else {
+            return nil
+        }
+        var parts = date.split { !$0.isNumber }.map(String.init)
+        let names = date.split { !$0.isLetter }.filter { !Self.filler.has(String($0)) }
+        guard names.count <= 1, parts.count + names.count == 3 else { return nil }
+        var shown: Order? = parts[0].count == 4 ? .ymd : nil
+        hasShortYear = !parts.contains { $0.count == 4 }
+        if let name = names.first {
+            guard name.count >= 3, let month = Self.months.firstIndex(where: { $0.contains { $0.hasPrefix(name) } })
+            else { return nil }
+            parts.insert("\(month + 1)", at: 1)
+            shown = shown ?? .dmy
+        } else {
+            hasDots = date.contains(".")
+            // Such as the version 1.2.10.
+            if hasShortYear, !date.contains("/"), parts.contains(where: { $0.count != 2 }) { return nil }
+        }
+        for order in Order.allCases { readings[order] = Self.iso(parts, shown ?? order, clock) }
+        if readings.isEmpty { return nil }
+    }
+
+    private static func iso(_ parts: [String], _ order: Order, _ clock: String) -> String? {
+        let (year, month, day) = order == .ymd ? (0, 1, 2) : order == .dmy ? (2, 1, 0) : (2, 0, 1)
+        guard var number = Int(parts[year]) else { return nil }
+        if parts[year].count == 2 { number += number + 2000 > latestYear ? 1900 : 2000 }
+        let text = "\(number)-\(padded(parts[month]))-\(padded(parts[day]))\(clock)"
+        return (1800...2200).contains(number) && WallTime(date: Array(text.utf8)) != nil ? text : nil
+    }
+
+    /// Converts `3:04 pm est` to ` 15:04-05`. `iso` validates the result.
+    private static func clock(_ text: Substring) -> String? {
+        let digits = text.prefix { $0.isNumber || $0 == ":" || $0 == "." }
+        var zone = text[digits.endIndex...].filter { !$0.isWhitespace && $0 != "." }
+        guard var hour = Int(digits.prefix(while: \.isNumber)) else { return nil }
+        if zone.hasPrefix("am") || zone.hasPrefix("pm") {
+            hour = hour % 12 + (zone.hasPrefix("pm") ? 12 : 0)
+            zone.removeFirst(2)
+        }
+        // The offset suffices in `+0100 CET` and `GMT+0100`.
+        if zone.contains(where: \.isNumber) { zone.removeAll(where: \.isLetter) }
+        return " \(padded("\(hour)"))\(digits.drop(while: \.isNumber))\((zones[zone] ?? zone).uppercased())"
+    }
+
+    private static func padded(_ number: String) -> String { number.count == 1 ? "0" + number : number }
+}
+
+extension UInt8 {
+    fileprivate var isDigit: Bool { self >= 0x30 && self <= 0x39 }
+}
+
+/// Finds the order of day, month and year that fits all dates of a column.
+struct DateSurvey {
+    private typealias Cell = (line: Int, text: String)
+
+    private(set) var count = 0
+    /// The number of values such as `NULL`.
+    private(set) var placeholders = 0
+    /// The first value that is no date.
+    private(set) var unreadable: (line: Int, text: String)?
+    private var misfits: [WrittenDate.Order: Cell] = [:]
+    private var ambiguous, shortYear: Cell?
+    private var hasOnlyDots = true
+
+    mutating func add(_ text: String, line: Int) {
+        guard let date = WrittenDate(text) else {
+            if ["-", "NULL", "null", "N/A", "n/a", "\\N"].contains(text) { return placeholders += 1 }
+            if unreadable == nil, WrittenDate(text, allowingNumbers: true) == nil, Duration(text: text) == nil {
+                unreadable = (line, text)
+            }
+            return
+        }
+        count += 1
+        for order in WrittenDate.Order.allCases where date.readings[order] == nil && misfits[order] == nil {
+            misfits[order] = (line, text)
+        }
+        if date.hasShortYear, shortYear == nil { shortYear = (line, text) }
+        guard date.readings.values.contains(where: { $0 != date.readings.values.first }) else { return }
+        (ambiguous, hasOnlyDots) = (ambiguous ?? (line, text), hasOnlyDots && date.hasDots)
+    }
+
+    /// Nil if no date needs an order.
+    func order(given: WrittenDate.Order?, heading: String) throws(SeparatedTable.Malformed) -> WrittenDate.Order? {
+        func failure(_ cell: Cell, _ text: String) -> SeparatedTable.Malformed {
+            .init(
+                line: cell.line,
+                text: "\(heading): the date \(cell.text) \(text); or leave the column as it is with "
+                    + ImportOptions.hint(heading, "text"))
+        }
+        if let given {
+            guard let cell = misfits[given] else { return given }
+            throw failure(cell, "is not in the order \(given); correct it or the option")
+        }
+        if let shortYear {
+            throw failure(
+                shortYear, "has a year of two digits; to read it as 1940 to 2039, add --date-order dmy, mdy or ymd")
+        }
+        switch (misfits[.dmy], misfits[.mdy], ambiguous) {
+        case (nil, _?, _): return .dmy
+        case (_?, nil, _): return .mdy
+        case (_, _, nil): return nil
+        case (let one?, let other?, let cell?):
+            throw failure(
+                cell, "is ambiguous, as the column has both \(one.text) and \(other.text); write them as YYYY-MM-DD")
+        case (nil, nil, let cell?):
+            if hasOnlyDots { return .dmy }
+            throw failure(cell, "may begin with the day or the month; add --date-order dmy or --date-order mdy")
+        }
     }
 }

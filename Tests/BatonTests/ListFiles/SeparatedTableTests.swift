@@ -10,8 +10,8 @@ struct SeparatedTableTests {
 
     private func check(_ bytes: [UInt8], _ comment: Comment) throws {
         let list = try SuppressionList(bytes)
-        #expect(list.entries.map(\.entry.address) == ["ann@example.net", "bob@example.net"], comment)
-        #expect(list.entries.map(\.entry.reason) == ["Grüße", "x"], comment)
+        #expect(list.entries.map(\.address) == ["ann@example.net", "bob@example.net"], comment)
+        #expect(list.entries.map(\.reason) == ["Grüße", "x"], comment)
         #expect(list.bad.isEmpty, comment)
     }
 
@@ -30,6 +30,7 @@ struct SeparatedTableTests {
         for (form, comment) in [
             (plain.replacing("\n", with: "\r\n"), "CRLF"), (plain.replacing("\n", with: "\r"), "CR"),
             (plain.replacing(",", with: ";"), "semicolons"), (plain.replacing(",", with: "\t"), "tabs"),
+            ("Export,\n" + plain.replacing("address", with: "Courriel"), "an unknown heading below a title"),
             ("sep=;\n" + plain.replacing(",", with: ";"), "a named separator"),
             ("Suppressed addresses\n# of 2026\n\n" + plain, "a title and a comment"),
             (plain.replacing("address,reason", with: " E-Mail , REASON "), "names written otherwise"),
@@ -44,36 +45,24 @@ struct SeparatedTableTests {
     @Test("what is in no known encoding is refused with its line and a remedy")
     func unknownEncoding() {
         let cyrillic = Array("address,reason\na@b,".utf8) + [0xcf, 0xf0, 0xe8, 0xe2, 0xe5, 0xf2, 0x0a]
-        let error = #expect(throws: SuppressionList.Malformed.self) { try SuppressionList(cyrillic) }
-        #expect(error?.text == "line 2: the text is neither UTF-8 nor Windows-1252; save the file as UTF-8")
+        let error = #expect(throws: ImportFile.Malformed.self) { try SuppressionList(cyrillic) }
+        #expect(error?.line == 2 && error?.text == "the text is neither UTF-8 nor Windows-1252; save the file as UTF-8")
     }
 
     @Test("lists of other services are read as they are")
     func services() throws {
         let sendGrid = try SuppressionList(Array("email,reason,created\nann@example.net,550 gone,1764504007\n".utf8))
-        #expect(sendGrid.entries.first?.entry.at == "2025-11-30T12:00:07.000Z")
+        #expect(sendGrid.entries.first?.at == "2025-11-30T12:00:07.000Z")
         let json = #"[{"created": 1764504007, "email": "ann@example.net", "reason": "550 gone", "status": "5.1.1"}]"#
-        #expect(try SuppressionList(Array(json.utf8)).entries.first?.entry == sendGrid.entries.first?.entry)
+        var fromJSON = try SuppressionList(Array(json.utf8)).entries.first
+        fromJSON?.line += 1
+        #expect(fromJSON == sendGrid.entries.first)
         let ses = """
             {"SuppressedDestinationSummaries": [{"EmailAddress": "ann@example.net", "Reason": "COMPLAINT",
             "LastUpdateTime": "2026-04-10T21:03:05.366000+00:00"}], "NextToken": null}
             """
-        let entry = try #require(try SuppressionList(Array(ses.utf8)).entries.first).entry
+        let entry = try #require(try SuppressionList(Array(ses.utf8)).entries.first)
         #expect(entry.address == "ann@example.net" && entry.cause == "complaint" && entry.reason == nil)
-    }
-
-    @Test(
-        "a date with one meaning is read, one with two is refused with both",
-        arguments: [
-            ("2027/03/01", "2027-03-01"), ("1 March 2027", "2027-03-01"), ("Mar 1, 2027", "2027-03-01"),
-            ("1.3.2027", "2027-03-01"), ("13/3/2027", "2027-03-13"), ("3/13/2027", "2027-03-13"),
-            ("2026-11-24 12:04:31", "2026-11-24T12:04:31.000Z"), ("90d", "90d"), ("soon", "soon"),
-            ("2027-03-01", "2027-03-01"),
-        ])
-    func dates(_ text: String, _ standard: String) throws {
-        #expect(try WrittenDate.standard(text) == standard)
-        let error = #expect(throws: WrittenDate.Ambiguous.self) { try WrittenDate.standard("03/04/2027") }
-        #expect(error?.text == "03/04/2027 may be 2027-04-03 or 2027-03-04; write it as YYYY-MM-DD")
     }
 
     @Test("no exported field begins a formula, and it comes back as it was")
@@ -82,7 +71,7 @@ struct SeparatedTableTests {
             let field = CSV.field(text)
             #expect(!"=+-@".contains(field.first ?? " "))
             let list = try SuppressionList(Array("address,reason\na@b,\(field)\n".utf8))
-            #expect(list.entries.first?.entry.reason == text)
+            #expect(list.entries.first?.reason == text)
         }
     }
 

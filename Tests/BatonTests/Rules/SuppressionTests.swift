@@ -13,7 +13,7 @@ struct SuppressionTests {
     @Test("one address a line needs no header")
     func plain() throws {
         let list = try list("ann@example.net\n\n  bob@example.net\r\n@example.org")
-        #expect(list.entries.map(\.entry.address) == ["ann@example.net", "bob@example.net", "@example.org"])
+        #expect(list.entries.map(\.address) == ["ann@example.net", "bob@example.net", "@example.org"])
         #expect(list.entries.map(\.line) == [1, 3, 4])
     }
 
@@ -22,19 +22,19 @@ struct SuppressionTests {
         let list = try list(
             "\u{feff}Reason,Email,until,colour\n\"no, \"\"thanks\"\"\nplease\",ann@example.net,2027-01-01,red\n"
                 + ",bob@example.net,,\nbad,row\n")
-        #expect(list.entries.map(\.entry.address) == ["ann@example.net", "bob@example.net"])
-        #expect(list.entries[0].entry.reason == "no, \"thanks\"\nplease")
-        #expect(list.entries[0].entry.until == "2027-01-01" && list.entries[1].entry.until == nil)
+        #expect(list.entries.map(\.address) == ["ann@example.net", "bob@example.net"])
+        #expect(list.entries[0].reason == "no, \"thanks\"\nplease")
+        #expect(list.entries[0].until == "2027-01-01T00:00:00.000Z" && list.entries[1].until == nil)
         #expect(list.entries.map(\.line) == [2, 4])
-        #expect(list.bad == [.init(line: 5, address: "row", text: "expected 4 columns, got 2")])
+        #expect(list.bad == ["5: expected 4 columns, got 2"])
     }
 
     @Test("what is no list is refused in words")
     func malformed() {
-        let noColumn = #expect(throws: SuppressionList.Malformed.self) { try list("name,colour\nann,red\n") }
+        let noColumn = #expect(throws: ImportFile.Malformed.self) { try list("name,colour\nann,red\n") }
         #expect(noColumn?.text.contains("a column named address") == true)
-        let noEnd = #expect(throws: SuppressionList.Malformed.self) { try list("address\n\"ann@example.net\n") }
-        #expect(noEnd?.text == "line 2: a quoted field has no closing quote")
+        let noEnd = #expect(throws: ImportFile.Malformed.self) { try list("address\n\"ann@example.net\n") }
+        #expect(noEnd?.line == 2 && noEnd?.text == "a quoted field has no closing quote")
     }
 
     @Test("what export writes, import reads")
@@ -45,7 +45,7 @@ struct SuppressionTests {
             """
         let entry = try JSONDecoder().decode(SuppressionAnswer.self, from: Data(json.utf8))
         let text = "address,cause,reason,by,upstream,at,until\n" + SuppressionText.csv(entry) + "\n"
-        let read = try #require(try list(text).entries.first).entry
+        let read = try #require(try list(text).entries.first)
         #expect(read.address == entry.address && read.cause == entry.cause && read.reason == entry.reason)
         #expect(read.upstream == entry.upstream && read.at == entry.at && read.until == entry.until)
     }

@@ -31,7 +31,7 @@ let unsubscribeCommands = [
     ) { try change("unsubscribes/remove", $0) },
     CommandSpec(
         ["unsubscribes", "import"], "adds unsubscribes from a CSV file", arguments: "FILE",
-        options: changeOptions + AdminClient.options,
+        options: changeOptions + importFileOptions + AdminClient.options,
         examples: ["baton unsubscribes import sendgrid.csv --user shop --list '*'"], run: importTable),
     CommandSpec(
         ["unsubscribes", "export"], "prints the unsubscribes as CSV",
@@ -64,8 +64,12 @@ private func list(_ arguments: Arguments) async throws -> Int32 {
         return limit - entries.count
     }
     last?.unsubscribes = entries
-    var table = TextTable([("SINCE", .left), ("USER", .left), ("LIST", .left), ("ADDRESS", .left)])
-    for entry in entries { table.add([String(entry.at?.prefix(10) ?? ""), entry.user, entry.list, entry.address]) }
+    var table = TextTable([("SINCE", .left), ("USER", .left), ("LIST", .left), ("ADDRESS", .left), ("ORIGIN", .left)])
+    for entry in entries {
+        table.add([
+            String(entry.at?.prefix(10) ?? ""), entry.user, entry.list, entry.address, entry.origin ?? "unknown",
+        ])
+    }
     try arguments.output(last) {
         Output.line(entries.isEmpty ? "no unsubscribe matches" : table.lines.joined(separator: "\n"))
         if last?.next != nil { Output.line("there may be more: raise --limit, or run baton unsubscribes export") }
@@ -74,10 +78,10 @@ private func list(_ arguments: Arguments) async throws -> Int32 {
 }
 
 private func export(_ arguments: Arguments) async throws -> Int32 {
-    var lines = ["address,user,list,at"]
+    var lines = ["address,user,list,at,origin"]
     try forEachPage(arguments, first: 10_000) { page in
         lines += page.unsubscribes.map {
-            [$0.address, $0.user, $0.list, $0.at ?? ""].map(CSV.field).joined(separator: ",")
+            [$0.address, $0.user, $0.list, $0.at ?? "", $0.origin ?? "unknown"].map(CSV.field).joined(separator: ",")
         }
         Output.export(Array(lines.map { $0 + "\n" }.joined().utf8))
         lines = []
@@ -98,6 +102,9 @@ private struct Summary: Encodable {
     var changed = 0
     var unchanged = 0
     var refused: [Refused] = []
+    /// Only for imports: the rows without an opt-out, and how the file was read.
+    var leftOut: Int?
+    var columns: [ImportFile.Mapping]?
 
     mutating func send(_ rows: [(line: Int, entry: Entry)], to path: String, _ client: AdminClient) throws {
         guard !rows.isEmpty else { return }
@@ -147,53 +154,33 @@ private func warnIfMisspelt(user: String, list: String, _ client: AdminClient) {
 }
 
 private func importTable(_ arguments: Arguments) async throws -> Int32 {
-    let file = try arguments.plain(1...1, "one file, or - for standard input")[0]
-    let bytes = try FileContent.require(file)
-    let client = try AdminClient(arguments)
-    let addressNames = SuppressionList.addressColumns
-    var summary = Summary(dryRun: arguments.has("dry-run"))
-    func forEachBatch(_ visit: (SeparatedTable) throws -> Void) throws {
-        do {
-            var table = try SeparatedTable(bytes, batch: UnsubscribesRequest.maximumCount) {
-                $0.contains(where: addressNames.contains)
-            }
-            try visit(table)
-            while !table.isAtEnd {
-                try table.readNext()
-                try visit(table)
-            }
-        } catch let error as SeparatedTable.Malformed {
-            throw CommandFailure("\(file): line \(error.line): \(error.text)")
+    let path = try arguments.plain(1...1, "one file, or - for standard input")[0]
+    let (file, client) = (try ImportFile(path: path, of: .unsubscribes, arguments), try AdminClient(arguments))
+    for field in [ImportFile.Field.user, .list] {
+        guard let value = arguments.text(field.rawValue) else {
+            if file.has(field) { continue }
+            throw UsageError("\(path) has no column named \(field): add --\(field)")
         }
+        guard let heading = file.column(field, contradicting: value) else { continue }
+        ImportFile.warn(
+            "--\(field) \(value.shellQuoted) applies to all rows, although the column \(heading) has other values")
     }
-    // The first pass finds a malformed file before anything is changed.
-    try forEachBatch { table in
-        for name in ["user", "list"] where !arguments.has(name) && table.header?.fields.contains(name) != true {
-            throw UsageError("\(file) has no column named \(name): add --\(name)")
-        }
-    }
-    try forEachBatch { table in
-        let names = table.header?.fields ?? ["address"]
-        var rows: [(line: Int, entry: Entry)] = []
-        for row in table.rows {
-            func field(_ wanted: [String]) -> String? {
-                zip(names, row.fields).first { wanted.contains($0.0) && !$0.1.isEmpty }?.1
-            }
-            var entry = Entry(
-                address: field(addressNames) ?? "", user: field(["user"]) ?? arguments.text("user") ?? "",
-                list: field(["list"]) ?? arguments.text("list") ?? "")
-            // An unclear date is dropped, so that the unsubscribe is still imported.
-            entry.at = field(["at", "created", "createdat"]).flatMap { try? WrittenDate.standard($0) }
-            if entry.time == nil { entry.at = nil }
-            if row.fields.count == names.count {
-                rows.append((row.line, entry))
-            } else {
-                summary.refused.append(
-                    .init(line: row.line, text: "expected \(names.count) columns, got \(row.fields.count)"))
-            }
-        }
+    var summary = Summary(dryRun: arguments.has("dry-run"), columns: file.mapping)
+    var (rows, leftOut) = ([(line: Int, entry: Entry)](), 0)
+    try file.forEachRow { row in
+        if let defect = row.defect { return summary.refused.append(.init(line: row.line, text: defect)) }
+        guard row.consent ?? .unsubscribed >= .neverSubscribed else { return leftOut += 1 }
+        let entry = Entry(
+            address: row.address, user: arguments.text("user") ?? row.fields[.user] ?? "",
+            list: arguments.text("list") ?? row.fields[.list] ?? "", at: row.fields[.at], origin: row.origin)
+        rows.append((row.line, entry))
+        guard rows.count == UnsubscribesRequest.maximumCount else { return }
         try summary.send(rows, to: "unsubscribes", client)
+        rows = []
     }
+    try summary.send(rows, to: "unsubscribes", client)
+    summary.leftOut = leftOut
+    ImportFile.warn(ofSubscribers: leftOut)
     if let user = arguments.text("user"), let list = arguments.text("list") {
         warnIfMisspelt(user: user, list: list, client)
     }

@@ -15,7 +15,9 @@ private struct ListChange: Encodable {
     var key: String?
     var created = false
     var added = 0, updated = 0, removed = 0, unchanged = 0, unsubscribed = 0
+    var neverSubscribed = 0, optedIn = 0, stillUnsubscribed = 0
     var refused: [Refused] = []
+    var columns: [ImportFile.Mapping]?
 
     init(_ arguments: Arguments) { (dryRun, key) = (arguments.has("dry-run"), arguments.text("key")) }
 
@@ -30,6 +32,14 @@ private struct ListChange: Encodable {
         return try client.decode(client.ask("POST", path, body: JSON.members(members).bytes))
     }
 
+    /// An empty dry run, which shows the list's key and whether the node knows the origins of opt-outs.
+    func probe(_ path: String, _ client: AdminClient) throws -> (key: String, hasOrigins: Bool) {
+        var request = self
+        request.dryRun = true
+        let response = try request.post(.list([]), as: "contacts", to: path, client)
+        return (response.key, response.optedIn != nil)
+    }
+
     /// - Parameter lines: The line of each item in its file.
     mutating func add(_ change: ContactsChange, lines: [Int]) {
         (key, created) = (change.key, created || change.created)
@@ -38,6 +48,9 @@ private struct ListChange: Encodable {
         removed += change.removed
         unchanged += change.unchanged
         unsubscribed += change.unsubscribed
+        neverSubscribed += change.neverSubscribed ?? 0
+        optedIn += change.optedIn ?? 0
+        stillUnsubscribed += change.stillUnsubscribed ?? 0
         refused += change.refused.map { Refused(line: lines[$0.index], text: $0.text) }
     }
 
@@ -49,8 +62,11 @@ private struct ListChange: Encodable {
             return refused.isEmpty ? 0 : 1
         }
         for entry in sorted.refused { Output.error((withLines ? "line \(entry.line): " : "") + printable(entry.text)) }
-        let parts =
-            counts + [(unsubscribed, "unsubscribed"), (refused.count, "skipped")].filter { $0.0 > 0 }
+        let others = [
+            (unsubscribed - neverSubscribed, "unsubscribed"), (neverSubscribed, "never subscribed"),
+            (optedIn, "opted in"), (stillUnsubscribed, "still unsubscribed"), (refused.count, "skipped"),
+        ]
+        let parts = counts + others.filter { $0.0 > 0 }
         let text =
             "\(name)\(created ? " (a new list of the key \(key ?? ""))" : ""): "
             + parts.map { "\(grouped($0)) \($1)" }.joined(separator: " · ")
@@ -62,21 +78,20 @@ private struct ListChange: Encodable {
 func importContacts(_ arguments: Arguments) async throws -> Int32 {
     let words = try arguments.plain(2...2, "the list's name and a file")
     let (path, client) = (try listPath(words[0], "/contacts"), try AdminClient(arguments))
-    let bytes = try FileContent.require(words[1])
-    // Contact ids depend on the list's key, so fetch the key with an empty dry run.
-    var probe = ListChange(arguments)
-    probe.dryRun = true
-    let key = try probe.post(.list([]), as: "contacts", to: path, client).key
+    var change = ListChange(arguments)
+    let (key, hasOrigins) = try change.probe(path, client)
     let table: ContactTable
-    do { table = try ContactTable(bytes, addressColumn: arguments.text("email-column"), key: key) } catch {
-        throw CommandFailure("\(words[1]): line \(error.line): \(printable(error.text))")
+    do {
+        let file = try ImportFile(path: words[1], of: .contacts, arguments)
+        (table, change.columns) = (try ContactTable(file, key: key, withOrigins: hasOrigins), file.mapping)
+    } catch let error as ImportFile.Malformed {
+        throw CommandFailure(error, in: words[1])
     }
     guard !table.rows.isEmpty || !table.refused.isEmpty else { throw CommandFailure("\(words[1]) has no contacts") }
     guard table.rows.count <= ContactsChange.maximumInList else {
         throw CommandFailure(
             "\(words[1]) has more than \(grouped(ContactsChange.maximumInList)) contacts; split it into several lists")
     }
-    var change = ListChange(arguments)
     (change.key, change.refused) = (key, table.refused.map { .init(line: $0.line, text: $0.text) })
     try await upload(table, to: path, client, &change)
     let status = try change.report(
@@ -120,16 +135,17 @@ private func upload(_ table: ContactTable, to path: String, _ client: AdminClien
 
 func addContact(_ arguments: Arguments) async throws -> Int32 {
     let words = try arguments.plain(2...Int.max, "the list's name, an address, and attributes such as country=DE")
-    let attributes = try words.dropFirst(2).map { word -> (ContactField, String) in
+    let attributes = try words.dropFirst(2).map { word -> (name: String, value: String) in
         guard let (name, value) = word.split(atFirst: "=") else {
             throw UsageError("expected ATTRIBUTE=VALUE, got \(word)")
         }
-        return (ContactField(name), value)
+        return (name, value)
     }
     var change = ListChange(arguments)
-    let contact = try ContactField.contact(words[1], attributes)
+    let contact = try ContactRequest(words[1], attributes)
     let (path, client) = (try listPath(words[0], "/contacts"), try AdminClient(arguments))
-    change.add(try change.post(.list([contact]), as: "contacts", to: path, client), lines: [1])
+    let json = contact.json(withOrigin: try change.probe(path, client).hasOrigins)
+    change.add(try change.post(.list([json]), as: "contacts", to: path, client), lines: [1])
     return try change.report(
         words[0], counts: change.additions, withLines: false, arguments)
 }

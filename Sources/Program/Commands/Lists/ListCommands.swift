@@ -10,10 +10,7 @@ private let dryRunOption = OptionSpec("dry-run", nil, "shows the result without 
 let listCommands = [
     CommandSpec(
         ["list", "import"], "adds contacts from a CSV file to a list", arguments: "NAME FILE",
-        options: [
-            newListOption, OptionSpec("email-column", "NAME", "the column with the addresses (default: email)"),
-            dryRunOption,
-        ] + AdminClient.options,
+        options: [newListOption, dryRunOption] + importFileOptions + AdminClient.options,
         examples: ["baton list import news contacts.csv --key shop"], run: importContacts),
     CommandSpec(
         ["list", "add"], "adds a contact, or changes its attributes",
@@ -80,12 +77,12 @@ private func show(_ arguments: Arguments) async throws -> Int32 {
         guard let contact = answer.contacts.first else {
             throw CommandFailure("\(words[1]) is not on the list \(words[0])")
         }
-        let times = [
+        let facts = [
             ("added", contact.added), ("opened", contact.opened), ("clicked", contact.clicked),
-            ("unsubscribed", contact.unsubscribed),
+            ("unsubscribed", contact.unsubscribed), ("unsubscribe origin", contact.origin),
         ]
         var table = TextTable([("email", .left), (printable(contact.email), .left)])
-        for case (let name, let time?) in times { table.add([name, time]) }
+        for case (let name, let value?) in facts { table.add([name, value]) }
         for (name, value) in contact.attributes.sorted(by: <) { table.add([name, value]) }
         try arguments.output(answer) { Output.write(table.text) }
         return 0
@@ -115,7 +112,9 @@ private func export(_ arguments: Arguments) async throws -> Int32 {
         let page: ContactsAnswer = try client.get(
             listPath(name, "/contacts", ["after": after, "limit": "2000"], arguments))
         for contact in page.contacts {
-            export.add(contact.email, unsubscribed: contact.unsubscribed, attributes: contact.attributes)
+            export.add(
+                contact.email, unsubscribed: contact.unsubscribed, origin: contact.origin,
+                attributes: contact.attributes)
         }
         next = page.next
     }

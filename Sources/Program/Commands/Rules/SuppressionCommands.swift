@@ -44,7 +44,7 @@ let suppressionCommands = [
             OptionSpec("until", "90d", "the expiry for lines that have none (default: never)"),
             OptionSpec("dry-run", nil, "shows what would be done, and changes nothing"),
             OptionSpec("yes", nil, "skips the confirmation"),
-        ] + AdminClient.options,
+        ] + importFileOptions + AdminClient.options,
         examples: [
             "baton suppressions import list.csv --reason 'old system'", "baton suppressions import - --yes < list",
         ], run: importList),
@@ -168,36 +168,43 @@ private func remove(_ arguments: Arguments) async throws -> Int32 {
 }
 
 private func importList(_ arguments: Arguments) async throws -> Int32 {
-    let file = try arguments.plain(1...1, "one file, or - for standard input")[0]
-    let bytes = try FileContent.require(file)
-    func forEachBatch(_ visit: (SuppressionList) throws -> Void) throws {
-        do {
-            var list = try SuppressionList(bytes, batch: SuppressionText.batch)
-            repeat { try visit(list) } while try list.readNext()
-        } catch let error as SuppressionList.Malformed {
-            throw CommandFailure("\(file): \(error.text)")
+    let path = try arguments.plain(1...1, "one file, or - for standard input")[0]
+    let file = try ImportFile(path: path, of: .suppressions, arguments)
+    for field in [ImportFile.Field.reason, .until] {
+        guard let value = arguments.text(field.rawValue), let heading = file.column(field, contradicting: value) else {
+            continue
         }
+        let hint = ImportOptions.hint(heading, "ignore")
+        ImportFile.warn("--\(field) applies only where the column \(heading) is empty; for all rows, add \(hint)")
     }
-    // The first pass finds a malformed file before anything is changed.
-    var (total, samples) = (0, [String]())
-    try forEachBatch { list in
-        total += list.entries.count
-        samples += list.entries.prefix(3 - samples.count).map(\.entry.address)
+    var (total, leftOut, samples) = (0, 0, [String]())
+    try file.forEachRow { row in
+        guard row.defect == nil else { return }
+        guard SuppressionEntry(row) != nil else { return leftOut += 1 }
+        total += 1
+        if samples.count < 3 { samples.append(row.address) }
+    }
+    ImportFile.warn(ofSubscribers: leftOut)
+    if file.mapping.contains(where: { $0.consent != nil }) {
+        ImportFile.warn(
+            "a suppression also stops password resets; to stop only list mail, use baton unsubscribes import")
     }
     let client = try AdminClient(arguments)
     guard try confirmChange("import", total, samples, arguments) else { return 1 }
     var batches = Batches("/api/v1/suppressions", client, arguments, total: total)
-    var run: [(line: Int, entry: SuppressionList.Entry)] = []
+    (batches.result.leftOut, batches.result.columns) = (leftOut, file.mapping)
+    var run: [SuppressionEntry] = []
     func sendRun() throws {
-        run = SuppressionList.sorted(run)
-        try batches.send(run.lazy.map { .init($0.entry) }, lines: run.map(\.line))
+        run = SuppressionEntry.sorted(run)
+        try batches.send(run.lazy.map { .init($0) }, lines: run.map(\.line))
         run = []
     }
-    try forEachBatch { list in
-        batches.result.refused += list.bad.map {
-            ChangeTotals.Refused(line: $0.line, address: $0.address, text: $0.text)
+    try file.forEachRow { row in
+        if let defect = row.defect {
+            batches.result.refused.append(.init(line: row.line, address: row.address, text: defect))
+        } else if let entry = SuppressionEntry(row) {
+            run.append(entry)
         }
-        run += list.entries
         if run.count >= SuppressionText.sortedAtOnce { try sendRun() }
     }
     try sendRun()
@@ -205,7 +212,7 @@ private func importList(_ arguments: Arguments) async throws -> Int32 {
 }
 
 extension SuppressionsRequest.Entry {
-    fileprivate init(_ entry: SuppressionList.Entry) {
+    fileprivate init(_ entry: SuppressionEntry) {
         self.init(address: entry.address)
         (reason, cause, until, upstream, at) = (entry.reason, entry.cause, entry.until, entry.upstream, entry.at)
     }
@@ -238,6 +245,9 @@ private struct ChangeTotals: Codable {
     var changed = 0
     var removed = 0
     var refused: [Refused] = []
+    /// Only for imports: the rows without an opt-out, and how the file was read.
+    var leftOut: Int?
+    var columns: [ImportFile.Mapping]?
 }
 
 /// Sends a long list in several requests, each committed by a majority of nodes. If one fails, the earlier ones stay in effect.

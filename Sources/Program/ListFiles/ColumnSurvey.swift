@@ -1,0 +1,91 @@
+internal import Primitives
+
+/// What the first pass over a file learns about one column, and what that suggests.
+struct ColumnSurvey {
+    private static let sampleSize = 500
+
+    let heading: Heading
+    private(set) var filled = 0, blank = 0, addresses = 0
+    /// The first distinct values.
+    private(set) var sample: [String] = []
+    private(set) var dates = DateSurvey()
+    private var seen: Set<String> = []
+
+    init(_ heading: String) { self.heading = Heading(heading) }
+
+    mutating func add(_ value: String, line: Int) {
+        guard !value.isEmpty else { return blank += 1 }
+        filled += 1
+        if seen.count < Self.sampleSize, seen.insert(value).inserted { sample.append(value) }
+        if SeparatedTable.isAddress(value) { addresses += 1 } else { dates.add(value, line: line) }
+    }
+
+    var hasAddresses: Bool { addresses > 0 && addresses * 2 >= filled }
+    var hasDates: Bool { dates.count > 0 && dates.count * 2 >= filled - dates.placeholders }
+
+    private var words: Set<String> { Set(sample.map { ConsentRule.word(String($0.prefix(200))) }).subtracting([""]) }
+
+    private var isUnrelated: Bool {
+        // Substack's columns about payment and digests.
+        if ["activesubscription", "preferdigests"].contains(heading.name) { return true }
+        if Words.otherChannels.hasAny(of: heading.words) {
+            return !("mail newsletter" as Words).occurs(in: heading.name)
+        }
+        // A list of bounces has the reply's code as its status.
+        return heading.name == "status"
+            && sample.allSatisfy { $0.utf8.count > 2 && "45".utf8.contains($0.utf8.first ?? 0) }
+    }
+
+    /// The rule for a column that is known by its heading, or has only values such as `subscribed` and `unsubscribed`.
+    var consentRule: ConsentRule? {
+        guard !isUnrelated else { return nil }
+        if let rule = ConsentRule(heading) { return rule }
+        let (rule, words) = (ConsentRule(.status), Array(words))
+        let isStatus =
+            (words.contains("unsubscribed") || Words.neverSubscribed.hasAny(of: words))
+            && !Words.yes.hasAny(of: words) && !Words.no.hasAny(of: words)
+        return isStatus && sample.allSatisfy { rule.consent($0) != nil } ? rule : nil
+    }
+
+    /// Whether a column without a rule might be about consent.
+    ///
+    /// - Parameter isConsentKnown: Whether another column has a rule. This one may then give its time or reason.
+    func mayExpressConsent(isConsentKnown: Bool) -> Bool {
+        let (name, words) = (heading.name, Array(words))
+        guard !words.isEmpty, !isUnrelated, !hasAddresses else { return false }
+        let isHarmless = Words.harmless.hasAny(of: heading.words) && !Words.mailStems.occurs(in: name)
+        let isAboutConsent = Words.consentStems.occurs(in: name) || Words.leavingStems.occurs(in: name)
+        let isDetail = Words.details.hasAny(of: heading.words) || isConsentKnown && heading.words.contains("reason")
+        // Yes and no reveal a switch whatever the heading's language. A constant such as 1 or x does not.
+        let answers = words.count {
+            Words.yes.has($0) || Words.no.has($0) || $0.count == 1 && $0.allSatisfy(\.isSymbol)
+        }
+        let spelt = words.filter { Int($0) == nil && name != "state" }
+        if answers == words.count || words.count < 8 && Words.yes.hasAny(of: spelt) && Words.no.hasAny(of: spelt) {
+            if isDetail, words.allSatisfy({ Int($0) != nil }) { return false }
+            return isAboutConsent || !isHarmless && (words.count > 1 || blank > 0 || words[0].utf8.count > 1)
+        }
+        if isDetail {
+            let isLink = heading.words.contains(where: ["url", "link", "token"].contains)
+            return !isConsentKnown && !isLink && Words.leavingStems.occurs(in: name)
+        }
+        if hasDates, !Words.leavingStems.occurs(in: name) {
+            // Mailchimp leaves OPTIN_TIME empty for subscribers who were imported.
+            if name == "optintime" || isConsentKnown && Words.updates.hasAny(of: heading.words) { return false }
+            if Words.optInHeadings.has(heading.core) || ["subscribed", "subscription"].contains(heading.core) {
+                return blank > 0 && !isConsentKnown
+            }
+        }
+        if isAboutConsent || Words.unsubscribed.hasAny(of: words) && words.count < 20 { return true }
+        if Words.subscribed.hasAny(of: words) || Words.leavingStems.occurs(in: words.joined(separator: " ")) {
+            return true
+        }
+        guard !isHarmless, !hasDates, words.count < 20 else { return false }
+        if Words.statusStems.occurs(in: name) || Words.ended.hasAny(of: words) || Words.pending.hasAny(of: words) {
+            return true
+        }
+        // Two recurring values may be yes and no in a language that the vocabulary lacks.
+        return words.count + min(blank, 1) == 2 && filled > words.count
+            && !(name + words.joined()).allSatisfy(\.isASCII)
+    }
+}

@@ -1,0 +1,128 @@
+internal import Primitives
+
+/// What a cell says about mailing its contact. The greatest value among a row's cells applies.
+package enum Consent: Comparable, CaseIterable, Sendable {
+    /// Neither an opt-in nor an opt-out. The contact gets mail unless it opted out earlier.
+    case unstated
+    case subscribed, neverSubscribed, unsubscribed
+
+    package var name: String {
+        switch self {
+        case .unstated: "not opted out"
+        case .subscribed: "subscribed"
+        case .neverSubscribed: "never-subscribed"
+        case .unsubscribed: "unsubscribed"
+        }
+    }
+}
+
+/// How to read the cells of one column that is about consent.
+struct ConsentRule {
+    enum Kind: String {
+        case optIn = "opt-in"
+        case optOut = "opt-out"
+        case status
+        /// Any text is the reason for an opt-out.
+        case reason = "opt-out-reason"
+    }
+
+    let kind: Kind
+    /// What "no" means in an opt-in column.
+    private var refusal = Consent.neverSubscribed
+    /// What "active" means. Under a bare `Status` it may describe a customer's account, which is no opt-in.
+    private var active = Consent.subscribed
+    private var blank: Consent? = .unstated
+    /// The meanings that the user has given, by `word`.
+    private var meanings: [String: Consent] = [:]
+
+    init(_ kind: Kind) { self.kind = kind }
+
+    /// Nil unless every word of the heading is understood, because one more could reverse its meaning.
+    init?(_ heading: Heading) {
+        switch heading.name {
+        case "emaildisabled", "cleantime", "deletedat", "invalidemailaddress", "emailaddressquarantined": kind = .optOut
+        case _ where heading.name.hasPrefix("optedoutofemail"): kind = .optOut
+        case "emailsuppressions", "suppressionreason", "emailhardbouncereason": kind = .reason
+        case "newsletter", "marketing", "emailmarketing": kind = .optIn
+        case "marketingcontactstatus":
+            (kind, meanings) = (.status, ["marketingcontact": .unstated, "nonmarketingcontact": .neverSubscribed])
+        case _ where Words.optOutHeadings.has(heading.core): kind = .optOut
+        case _ where Words.time.hasAny(of: heading.words): return nil
+        case _ where heading.core == "subscribed": (kind, refusal) = (.optIn, .unsubscribed)
+        case _ where Words.optInHeadings.has(heading.core): kind = .optIn
+        case _ where Words.statusHeadings.has(heading.core):
+            (kind, active) = (.status, heading.words.count == 1 ? .unstated : .subscribed)
+        default: return nil
+        }
+    }
+
+    /// Settles what depends on the column's other values: a blank among ticks means no, but among noes it is unclear.
+    mutating func adapt(to values: [String], meanings given: [String: Consent]) {
+        meanings.merge(given) { $1 }
+        if kind == .optIn || kind == .status, values.contains(where: { consent($0) == .subscribed }) {
+            blank = .neverSubscribed
+        } else if kind == .optIn {
+            blank = nil
+        }
+        if Words.unsubscribed.hasAny(of: values.map(Self.word)) { active = .subscribed }
+    }
+
+    /// Nil if the value is not understood.
+    func consent(_ value: String) -> Consent? {
+        let word = Self.word(value)
+        if let meaning = meanings[word] { return meaning }
+        if word.isEmpty { return blank }
+        if kind == .reason { return Words.no.has(word) ? .unstated : .unsubscribed }
+        let isYes: Bool
+        switch word {
+        case Words.unsubscribed: return .unsubscribed
+        case Words.neverSubscribed: return .neverSubscribed
+        case Words.subscribed: return .subscribed
+        case Words.active where kind != .optOut: return active
+        case Words.ended where kind != .optOut: return .unsubscribed
+        case Words.pending where kind != .optOut: return .neverSubscribed
+        // Services number their statuses differently.
+        case _ where kind == .status && word.allSatisfy(\.isNumber): return nil
+        case Words.yes: isYes = true
+        case Words.no: isYes = false
+        case _ where kind == .status: return nil
+        case _ where WrittenDate(value, allowingNumbers: true) != nil: isYes = true
+        default:
+            // Brevo and Klaviyo list channels: `['email_marketing', 'sms_marketing']`.
+            let channels = Heading(value).words.filter { !["marketing", "transactional", "web"].contains($0) }
+            guard !channels.isEmpty, channels.allSatisfy({ $0 == "email" || Words.otherChannels.has($0) }) else {
+                return nil
+            }
+            isYes = channels.contains("email")
+        }
+        if kind == .optOut { return isYes ? .unsubscribed : .unstated }
+        return isYes ? active : refusal
+    }
+
+    /// A value without case and punctuation; empty if it stands for no value. Symbols stay, so that a tick is not a blank.
+    static func word(_ value: String) -> String {
+        if ["", "-", "[]", "\\N"].contains(value) || value.hasPrefix("0000-00-00") { return "" }
+        if let number = Double(value), number.isFinite { return number == 0 ? "0" : number == 1 ? "1" : value }
+        let name = SeparatedTable.name(value)
+        if name.isEmpty { return String(value.unicodeScalars.filter { !$0.properties.isVariationSelector }) }
+        return Words.empty.has(name) ? "" : name
+    }
+}
+
+/// A column's heading, split into words.
+struct Heading {
+    let text: String
+    /// In lower case, with only its letters and digits.
+    let name: String
+    let words: [String]
+    /// `name` without the words that add nothing: `Unsubscribed from all email` becomes `unsubscribed`.
+    let core: String
+
+    init(_ text: String) {
+        let spaced = zip(" " + text, text).map { $0.isLowercase && $1.isUppercase ? " \($1)" : "\($1)" }.joined()
+        words = spaced.lowercased().replacing(bytes: "whats app", with: "whatsapp")
+            .split { !$0.isLetter && !$0.isNumber }.map(String.init)
+        (self.text, name) = (text, words.joined())
+        core = words.filter { !Words.filler.has($0) && !Words.time.has($0) }.joined()
+    }
+}

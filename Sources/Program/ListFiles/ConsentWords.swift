@@ -1,0 +1,96 @@
+internal import Primitives
+
+/// A set of words or stems, written as `SeparatedTable.name` spells them: in lower case, without spaces and punctuation.
+struct Words: ExpressibleByStringLiteral {
+    private let all: Set<String>
+
+    init(stringLiteral text: String) { all = Set(text.split(whereSeparator: \.isWhitespace).map(String.init)) }
+
+    func has(_ word: String) -> Bool { all.contains(word) }
+    func hasAny(of words: [String]) -> Bool { words.contains(where: all.contains) }
+
+    func occurs(in text: String) -> Bool { all.contains { text.contains(bytes: $0) } }
+
+    static func ~= (words: Words, word: String) -> Bool { words.has(word) }
+}
+
+/// The vocabulary of consent in other services' exports and in spreadsheets (`importing.md`, 'Consent').
+extension Words {
+    // MARK: Values
+
+    static let yes: Words = """
+        true t yes y 1 on x checked ✓ ✔ ✅ ☑ wahr ja j oui vrai sí si sì verdadero vero sim verdadeiro waar sant kyllä tak
+        prawda ano áno igen da evet ya jah jā taip ναι да так истина כן نعم بله हाँ ใช่ có はい 是 예 네
+        """
+    static let no: Words = """
+        false f no n 0 off unchecked ☐ falsch nein non faux falso não nao nee onwaar nej nei falskt ei nie fałsz ne nem nu
+        hayır tidak nē όχι нет ні не ложь לא لا خیر नहीं ไม่ không いいえ 否 아니요 아니오
+        """
+    static let empty: Words = "null none na nan nil"
+    static let subscribed: Words = """
+        subscribed optedin optin angemeldet abonniert abonné abonnée suscrito iscritto inscrito ingeschreven
+        """
+    static let unsubscribed: Words = """
+        unsubscribed unsubscribe unsub optedout optout cleaned bounced hardbounce hardbounced complained complaint spam
+        junk blocklisted blacklisted suppressed undeliverable donotemail donotmail donotcontact abgemeldet ausgetragen
+        désabonné désabonnée désinscrit désinscrite desuscrito disiscritto descadastrado uitgeschreven afgemeld
+        """
+    static let neverSubscribed: Words = "neversubscribed nonsubscribed notsubscribed"
+    /// The next three are states of orders and accounts too, so they count only under a heading about consent.
+    static let active: Words = """
+        active confirmed enabled cold regular premium gifted trialed churning churned unpaid pastdue aktiv actif activo
+        attivo ativo actief
+        """
+    static let ended: Words = "cancelled canceled inactive blocked removed deleted archived invalid bounce inaktiv"
+    static let pending: Words = "pending unconfirmed unactivated validating needsattention paused transactional"
+
+    // MARK: Headings
+
+    /// Words that do not change the meaning of a heading.
+    static let filler: Words = "e email emails mail marketing newsletter newsletters is has to from of for all hs"
+    static let time: Words = "at on date time timestamp since am"
+    static let updates: Words = "first last updated changed"
+    static let optOutHeadings: Words = """
+        unsubscribed unsubscribe unsubscription unsub optout optedout donot donotcontact blacklisted blocklisted
+        suppressed abgemeldet désabonné désinscrit
+        """
+    static let optInHeadings: Words = "accepts optin optedin consent consented permission einwilligung consentement"
+    static let statusHeadings: Words = """
+        status subscriptionstatus subscriberstatus subscribertype consentstatus optinstatus statut
+        """
+    static let otherChannels: Words = "sms whatsapp push phone call calls fax text cookie cookies"
+    /// Words of columns that describe a consent without stating it, such as `OPTIN_IP`.
+    static let details: Words = "ip url link token id source method campaign country tier name count rate"
+    /// Words of yes-or-no columns and statuses that are about something else.
+    static let harmless: Words = """
+        is has vip test tax paid premium free plan tier trial customer member staff employee admin wholesale business
+        company b2b student loyalty order orders purchases payment shipping lead marital total count number n id score
+        rating points age children visits opens clicks opened clicked sent activity country cc language locale city
+        note notes remarks comment comments
+        region gender sex name size gmtoff dstoff kunde stammkunde land stadt ort anrede pays país ville город пол 性別 性别
+        """
+    /// Stems that make a yes-or-no column suspect in spite of a harmless word.
+    static let mailStems: Words = """
+        mail contact kontakt market news promo offer send receiv activ abled valid confirm verif delet remov agree accept
+        allow left cancel stop ban mute exclu dnc dnd paus archiv reach
+        """
+    static let statusStems: Words =
+        "status statut stato estado état stav tila állapot durum статус состояние ステータス 状态 狀態 상태"
+    /// Stems that suggest an opt-out, in a heading or a value.
+    static let leavingStems: Words = """
+        unsub optout optedout donotmail donotemail donotcontact donotsend nonewsletter nomarketing blacklist blocklist
+        abgemeld abmeld abbestell widerruf widerspr keinewerbung keinnewsletter désabonn desabonn désinscri desinscri
+        desuscri dadodebaja disiscri descadastr uitgeschr afgemeld afmeld avmeld avregistr avprenum wypisan rezygnac odhlá
+        leiratkoz dezabon odjav отпис відпис απεγγρ 配信停止 配信解除 購読解除 退订 退訂 取消订阅 取消訂閱 수신거부
+        """
+    /// Stems that suggest consent, in a heading.
+    static let consentStems: Words = """
+        subscri optin optedin consen permiss newsletter marketing mailinglist mailable suppress bounce complain spam
+        blocked quarantin donot gdpr dsgvo rgpd rodo lgpd kvkk einwillig einverst zustimm erlaub werbung sperr angemeld
+        abon infolettre suscri boletín boletin publici baja iscri inscri privacy toestemming nieuwsbrief samtyck samtyk
+        nyhetsbrev nyhedsbrev prenumer suostum uutiskirje markkinointi uudiskir nõusol zgod subskryp souhlas súhlas odběr
+        hírlevél hozzájárul feliratkoz consimț pretplat privola izin izni onay bülten langganan persetujuan đăngký đồngý
+        nhậntin подпис підпис соглас згод рассыл розсил абонам συγκατάθ συναίν εγγραφ הסכמ דיוור מנוי اشتراك مشترك موافق
+        اشتراک सदस्यता सहमति ยินยอม ข่าวสาร 配信 購読 メルマガ 同意 受信 订阅 訂閱 수신 구독 동의
+        """
+}

@@ -1,0 +1,40 @@
+package import CommandSupport
+internal import Contacts
+package import Primitives
+
+/// A contact as `POST /api/v1/lists/NAME/contacts` takes it.
+package struct ContactRequest {
+    let address: String
+    var attributes: [(name: String, value: String)]
+    var consent = Consent.unstated
+    var origin: String
+    var time: String?
+
+    /// - Parameter withOrigin: False for nodes before 0.3.0, which reject `origin` and `optIn`.
+    package func json(withOrigin: Bool) -> JSON {
+        let isExcluded = consent >= .neverSubscribed
+        return .object([
+            "email": .text(address), "attributes": .members(attributes.map { ($0, .text($1)) }),
+            "unsubscribed": isExcluded ? time.map(JSON.text) ?? .literal("true") : .absent,
+            "origin": withOrigin && isExcluded ? .text(origin) : .absent,
+            "optIn": withOrigin && consent == .subscribed ? .literal("true") : .absent,
+        ])
+    }
+}
+
+extension ContactRequest {
+    /// A contact from the command line. Throws if it is unclear whether the contact may be mailed.
+    package init(_ address: String, _ values: [(name: String, value: String)]) throws(CommandFailure) {
+        self.init(address: address, attributes: values.filter { $0.name != "unsubscribed" }, origin: "operator")
+        for (name, value) in values {
+            guard let rule = ConsentRule(Heading(name)) else { continue }
+            guard let stated = rule.consent(value) ?? (name.lowercased() == "status" ? .unstated : nil) else {
+                throw CommandFailure(
+                    "\(name) is \"\(value.prefix(100))\", so the contact may not want mail; write true or false")
+            }
+            consent = max(consent, stated)
+            if stated == .unsubscribed { time = time ?? WallTime(date: Array(value.utf8))?.rfc3339 }
+        }
+        if consent == .neverSubscribed { origin = consent.name }
+    }
+}

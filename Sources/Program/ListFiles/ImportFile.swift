@@ -1,0 +1,120 @@
+internal import Contacts
+internal import Primitives
+
+/// The reader of contacts, unsubscribes and suppressions (`importing.md`). It examines the whole file when it is created, and
+/// throws `Malformed` if the meaning of a column is in doubt.
+package struct ImportFile {
+    package typealias Malformed = SeparatedTable.Malformed
+
+    package enum Content: CaseIterable, Sendable { case contacts, unsubscribes, suppressions }
+
+    /// A column with a fixed meaning.
+    package enum Field: String { case address, user, list, at, origin, cause, reason, upstream, until }
+
+    package struct Row {
+        package let line: Int
+        /// Why the row must be skipped.
+        package fileprivate(set) var defect: String?
+        /// Nil if the file has no column about consent.
+        package fileprivate(set) var consent: Consent?
+        /// Times are in RFC 3339, and `at` is absent if it is unreadable.
+        package fileprivate(set) var fields: [Field: String] = [:]
+        /// Dates are in ISO 8601.
+        var cells: [String]
+
+        package var address: String { fields[.address] ?? "" }
+        /// The origin of the row's opt-out.
+        package var origin: String { consent == .neverSubscribed ? "never-subscribed" : fields[.origin] ?? "import" }
+    }
+
+    /// How a column is read, for the user.
+    package struct Mapping: Codable, Sendable {
+        package var heading, use: String
+        /// The number of cells that are not empty.
+        package var values: Int
+        /// The number of cells with each kind of consent.
+        package var consent: [String: Int]?
+    }
+
+    let table: SeparatedTable
+    private(set) var columns: [ImportColumn]
+
+    package init(_ bytes: [UInt8], of content: Content, _ options: ImportOptions = ImportOptions()) throws {
+        let wanted = options.addressColumn.map { [SeparatedTable.name($0)] } ?? ImportColumn.addressHeadings
+        if content == .suppressions, let json = try SeparatedTable(json: bytes) {
+            table = json
+        } else {
+            table = try SeparatedTable(bytes, encoding: options.encoding, batch: 5000, hasAddresses: true) {
+                $0.contains(where: wanted.contains)
+            }
+        }
+        if table.header == nil, let first = table.rows.first, first.fields.count > 1 || !first.fields[0].contains("@") {
+            throw Malformed(
+                line: first.line,
+                text: "expected a header with a column named address or email, or one address per line; "
+                    + "columns must be separated by commas, semicolons, tabs or |")
+        }
+        var surveys = (table.header == nil ? ["address"] : table.headings).enumerated().map {
+            ColumnSurvey($1.isEmpty ? "column_\($0 + 1)" : $1)
+        }
+        try table.forEachRow { row in
+            guard row.fields.count <= surveys.count else { return }
+            for (index, cell) in row.fields.enumerated() { surveys[index].add(cell, line: row.line) }
+        }
+        columns = try ImportColumn.choose(surveys, of: content, options, line: table.header?.line ?? 1)
+        try countConsent()
+    }
+
+    package var mapping: [Mapping] { columns.map(\.mapping) }
+    package var warnings: [String] {
+        ([table.rows.isEmpty ? "the file has no rows" : table.warning] + columns.map(\.warning)).compactMap(\.self)
+    }
+
+    package func has(_ field: Field) -> Bool { columns.contains { $0.field == field } }
+
+    /// The heading of the field's column, if that has other values than this one.
+    package func column(_ field: Field, contradicting value: String) -> String? {
+        columns.first { $0.field == field && $0.survey.sample.contains { $0 != value } }?.survey.heading.text
+    }
+
+    package func forEachRow(_ visit: (Row) throws -> Void) throws { try table.forEachRow { try visit(read($0)) } }
+
+    private mutating func countConsent() throws {
+        let indices = columns.indices.filter { columns[$0].rule != nil }
+        guard !indices.isEmpty, let address = columns.firstIndex(where: { $0.field == .address }) else { return }
+        try table.forEachRow { row in
+            // A row without an address, such as a total, is skipped later.
+            guard isComplete(row), row.fields[address].contains(bytes: "@") else { return }
+            for index in indices { try columns[index].count(row.fields[index], line: row.line) }
+        }
+    }
+
+    /// Empty cells at the end may be left out, unless they would state consent.
+    private func isComplete(_ row: SeparatedTable.Row) -> Bool {
+        row.fields.count == columns.count
+            || row.fields.count < columns.count && row.fields.contains(where: SeparatedTable.isAddress)
+                && columns[row.fields.count...].allSatisfy { $0.rule == nil && $0.field != .address }
+    }
+
+    private func read(_ source: SeparatedTable.Row) -> Row {
+        var row = Row(line: source.line, cells: source.fields)
+        if !isComplete(source) { row.defect = "expected \(columns.count) columns, got \(source.fields.count)" }
+        var optedOutAt: String?
+        for (index, cell) in zip(columns.indices, source.fields) {
+            let date = columns[index].date(cell)
+            var time: String? { date.flatMap { WallTime(date: Array($0.utf8)) }?.rfc3339 }
+            if let date { row.cells[index] = date }
+            if let field = columns[index].field, !cell.isEmpty {
+                row.fields[field] = field == .at ? time : time ?? cell
+            }
+            guard let consent = columns[index].consent(cell) else { continue }
+            row.consent = max(row.consent ?? consent, consent)
+            if consent == .unsubscribed { optedOutAt = optedOutAt ?? time }
+        }
+        if let optedOutAt { row.fields[.at] = optedOutAt }
+        if row.defect == nil, !row.address.contains(bytes: "@"), columns.contains(where: { $0.rule != nil }) {
+            row.defect = "expected an address, got \"\(row.address.prefix(100))\""
+        }
+        return row
+    }
+}

@@ -1,0 +1,74 @@
+import Primitives
+import Testing
+
+@testable import ListFiles
+
+/// The rows of a file, as `suppressions import` reads them.
+struct SuppressionList {
+    var entries: [SuppressionEntry] = []
+    var bad: [String] = []
+
+    init(_ bytes: [UInt8]) throws {
+        try ImportFile(bytes, of: .suppressions).forEachRow { row in
+            if let defect = row.defect { return bad.append("\(row.line): \(defect)") }
+            if let entry = SuppressionEntry(row) { entries.append(entry) }
+        }
+    }
+}
+
+@Suite("The columns of imported files")
+struct ImportFileTests {
+    private func read(_ values: [String], heading: String = "ordered", order: String? = nil) throws -> [String] {
+        let text = "email;\(heading)\n" + values.map { "ann@example.net;\($0)\n" }.joined()
+        var cells: [String] = []
+        try ImportFile(Array(text.utf8), of: .contacts, ImportOptions(columns: [], values: [], dateOrder: order))
+            .forEachRow { cells.append($0.cells[1]) }
+        return cells
+    }
+
+    @Test(
+        "a date with one meaning is converted, and other text is kept",
+        arguments: [
+            ("2027/03/01", "2027-03-01"), ("1 March 2027", "2027-03-01"), ("Mar 1st, 2027", "2027-03-01"),
+            ("1.3.2027", "2027-03-01"), ("1. März 2027", "2027-03-01"), ("2027年3月1日", "2027-03-01"),
+            ("3/13/2027 12:05 AM", "2027-03-13 00:05"), ("Tue, 24 Nov 2026 12:04:31 GMT", "2026-11-24 12:04:31Z"),
+            ("2024-01-02 03:04:05 +0100 CET", "2024-01-02 03:04:05+0100"), ("1.2.10", "1.2.10"),
+            ("1764504007", "1764504007"), ("31.2.2027", "31.2.2027"),
+        ])
+    func dates(_ text: String, _ expected: String) throws { #expect(try read([text]) == [expected]) }
+
+    @Test("a column of dates is read correctly or not at all", arguments: ["dmy", "mdy"])
+    func seededDates(_ order: String) throws {
+        var random = SeededRandom(seed: 1)
+        for _ in 0..<200 {
+            let times = (0..<2).map { _ in WallTime(milliseconds: .random(in: 0..<2_000_000_000_000, using: &random)) }
+            let days = times.map(\.civil)
+            let cells = days.map {
+                (order == "dmy" ? "\($0.day)/\($0.month)" : "\($0.month)/\($0.day)") + "/\($0.year)"
+            }
+            let expected = times.map { String($0.rfc3339.prefix(10)) }
+            let isClear = days.contains { $0.day > 12 } || days.allSatisfy { $0.day == $0.month }
+            #expect((try? read(cells)) == (isClear ? expected : nil))
+            #expect(try read(cells, order: order) == expected)
+        }
+    }
+
+    @Test("mixed orders and short years are not guessed")
+    func unclearDates() throws {
+        #expect(throws: ImportFile.Malformed.self) { try read(["13/1/2026", "1/13/2026", "1/2/2026"]) }
+        #expect(throws: ImportFile.Malformed.self) { try read(["24/03/19"]) }
+        #expect(try read(["24/03/19", "1/2/55"], order: "dmy") == ["2019-03-24", "1955-02-01"])
+    }
+
+    @Test(
+        "ordinary columns need no option",
+        arguments: [
+            ("vip", ["true", "false"]), ("orders", ["0", "1"]), ("Country", ["NO", "SI"]), ("Gender", ["f", "m"]),
+            ("Order status", ["paid", "cancelled"]), ("Prénom", ["Zoé", "Léa"]), ("SMS consent", ["yes", "no"]),
+            ("unsubscribe_url", ["https://example.com/unsubscribe"]), ("State", ["ON", "NE", "NY"]),
+            ("Remarks", ["checked"]), ("Source", ["email", "newsletter"]), ("Last name", ["Junk", "Unsworth"]),
+        ])
+    func ordinary(_ heading: String, _ values: [String]) throws {
+        #expect(try read(values, heading: heading) == values)
+    }
+}

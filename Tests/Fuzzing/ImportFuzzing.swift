@@ -1,0 +1,16 @@
+internal import ListFiles
+
+/// A file that the reader accepts must be readable to its end, because an import changes things while it reads.
+func fuzzImportedTable(_ bytes: [UInt8]) throws(Broken) {
+    for content in ImportFile.Content.allCases {
+        guard let file = try? ImportFile(bytes, of: content) else { continue }
+        let hasConsent = file.mapping.contains { $0.consent != nil }
+        var isDecided = true
+        do {
+            try file.forEachRow { if $0.defect == nil, hasConsent, $0.consent == nil { isDecided = false } }
+        } catch {
+            throw Broken("an accepted file fails later: \(error)")
+        }
+        try expect(isDecided, "a row has no consent, although the file has a column for it")
+    }
+}

@@ -26,6 +26,9 @@ func fuzzTrackedBody(_ bytes: [UInt8]) throws(Broken) {
         try expect(link.target.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7f }, "a target cannot be a Location")
         try expect(link.target.lowercased().hasPrefix("http"), "a target is no HTTP URL")
     }
+    try expect(HTMLText(bytes).text.utf8.allSatisfy { $0 >= 0x20 || $0 == 0x0a }, "the text has a control character")
+    let page = UnsubscribePage.question.html(title: nil, sender: "", languages: String(decoding: bytes, as: UTF8.self))
+    try expect(page.contains(bytes: "<button"), "the page has no button")
     plan.opens = true
     plan.unsubscribe = UnsubscribeLinks(list: "news", placeholders: ["pm:unsubscribe", "%asm_x%"], footer: .init())
     for type in ["html", "plain"] { try expect(!apply(plan, type: type).isEmpty, "the body is gone") }

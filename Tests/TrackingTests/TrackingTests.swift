@@ -18,6 +18,33 @@ struct TrackingTests {
         return String(decoding: EditableMessage(result).bodies[0].content.dropLast(2), as: UTF8.self)
     }
 
+    private let footer =
+        "<p align=\"center\"><a style=\"color:#222222;background-color:#ffffff;padding:4px 8px;font:14px sans-serif\" "
+        + "href=\"https://t/u/l\">Unsubscribe</a></p>"
+
+    @Test("the derived text has what a reader sees, and each link's target")
+    func derivedText() {
+        let html = """
+            <!DOCTYPE html><title>T</title><style>p{}</style><!--[if mso]><xml>96</xml><![endif]--><h1>A &amp;
+            B&hellip;</h1>1 < 2<br><a href="http://a/?x&amp;y">go</a><ul><li><a href=http://b>http://b</a><li><img alt=Logo>
+            """
+        #expect(HTMLText(Array(html.utf8)).text == "A & B…\n\n1 < 2\ngo ( http://a/?x&y )\n\n- http://b\n- Logo")
+    }
+
+    @Test("every document gets an unsubscribe link that a reader sees", arguments: 0..<500 as Range<UInt64>)
+    func visibleLink(seed: UInt64) {
+        let pieces = [
+            "<!--", "-->", "<!--[if mso]>", "<style>", "</style>", "<plaintext>", "<a href='", "<img alt='", "'>", "<",
+            "</",
+            "<body>", "</body>", " [leave] ", "&amp", "text",
+        ]
+        var random = SeededRandom(seed: seed)
+        let html = tracked((0..<8).compactMap { _ in pieces.randomElement(using: &random) }.joined()) {
+            $0.unsubscribe = UnsubscribeLinks(list: "l", placeholders: ["[leave]"], footer: .init())
+        }
+        #expect(HTMLText(Array(html.utf8)).text.contains(bytes: "https://t/u/l"), "\(html)")
+    }
+
     @Test("character references are decoded once, and a link with an unknown one is left alone")
     func references() {
         #expect(targets("<a href='http://a/?x=1&amp;amp;y=&#50;&copy=3'>") == ["http://a/?x=1&amp;y=2&copy=3"])
@@ -92,7 +119,7 @@ struct TrackingTests {
         let expected = page(
             link: "https://t/c/http://a/",
             pixel: "<img src=\"https://t/o/\" width=\"1\" height=\"1\" alt=\"\" style=\"border:0\">",
-            footer: "<p><a href=\"https://t/u/l\">Unsubscribe</a></p>")
+            footer: footer)
         let isExpected = EditableMessage(result).bodies[0].content.elementsEqual(expected.utf8)
         #expect(isExpected)
     }

@@ -1,6 +1,6 @@
 /// Finds the tags of an HTML document in one pass, as the tokenizer of the HTML Standard does (§13.2.5).
 ///
-/// It works on bytes, so any charset that extends ASCII will do. Unlike a browser, it also reads Outlook's conditional comments,
+/// It works on bytes, so any charset that extends ASCII will do. Unlike a browser, it can read Outlook's conditional comments,
 /// which hold the links of buttons.
 package struct HTMLScanner: Sequence, IteratorProtocol {
     package struct Attribute {
@@ -15,6 +15,8 @@ package struct HTMLScanner: Sequence, IteratorProtocol {
         package let name: String
         package let attributes: [Attribute]
         package let range: Range<Int>
+
+        subscript(attribute: String) -> Range<Int>? { attributes.first { $0.name == attribute }?.value }
     }
 
     /// Elements whose content is text, even if it looks like markup.
@@ -24,32 +26,41 @@ package struct HTMLScanner: Sequence, IteratorProtocol {
     private static let maximumAttributes = 100
 
     private let html: [UInt8]
+    private let readsConditionalComments: Bool
     private var position = 0
     /// The last place seen so far at which the document can be divided: before markup, or after a line of text.
     private(set) var lastBreak = 0
 
-    package init(_ html: [UInt8]) { self.html = html }
+    package init(_ html: [UInt8], readsConditionalComments: Bool = true) {
+        (self.html, self.readsConditionalComments) = (html, readsConditionalComments)
+    }
 
-    package mutating func next() -> Tag? {
-        while skipToMarkup() {
+    package mutating func next() -> Tag? { next { _ in } }
+
+    /// - Parameter text: Gets the text before the tag, without comments, scripts and styles.
+    mutating func next(text: (Range<Int>) -> Void) -> Tag? {
+        while skipToMarkup(text) {
             let start = position
             position += 1
             let isEndTag = consume("/")
             if position < html.count, (0x61...0x7a).contains(html[position] | 0x20) {
                 return readTag(from: start, isEndTag: isEndTag)
-            } else if !isEndTag, consume("!--"), !matches("[if") {
+            } else if !isEndTag, consume("!--"), !(readsConditionalComments && matches("[if")) {
                 skipComment()
             } else if position > start + 1 || matches("!") || matches("?") {
-                skip { $0 == ">" }
+                if skip(until: { $0 == ">" }) { position += 1 }
+            } else {
+                text(start..<position)
             }
         }
         return nil
     }
 
-    private mutating func skipToMarkup() -> Bool {
+    private mutating func skipToMarkup(_ text: (Range<Int>) -> Void) -> Bool {
         let start = position
         let isFound = skip { $0 == "<" }
         lastBreak = isFound ? position : html[start...].lastIndex(of: 0x0a).map { $0 + 1 } ?? lastBreak
+        text(start..<position)
         return isFound
     }
 

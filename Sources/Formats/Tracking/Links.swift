@@ -14,11 +14,14 @@ package struct Link: Hashable, Sendable {
         "data-baton-no-track": nil, "clicktracking": "off", "disable-tracking": "true", "data-pm-no-track": nil,
         "ses:no-track": nil,
     ]
-    /// The named character references that occur in URLs, apart from `legacyReferences`.
+    /// The named character references that are common in URLs and text, apart from `legacyReferences`.
     private static let references: [String: Unicode.Scalar] = [
         "apos": "'", "num": "#", "equals": "=", "sol": "/",
         "quest": "?", "colon": ":", "percnt": "%", "plus": "+", "comma": ",", "period": ".", "lowbar": "_",
-        "commat": "@",
+        "commat": "@", "ndash": "–", "mdash": "—", "lsquo": "‘", "rsquo": "’", "sbquo": "‚", "ldquo": "“", "rdquo": "”",
+        "bdquo": "„", "lsaquo": "‹", "rsaquo": "›", "hellip": "…", "bull": "•", "euro": "€", "trade": "™", "larr": "←",
+        "rarr": "→", "oelig": "œ", "scaron": "š", "ensp": "\u{2002}", "emsp": "\u{2003}", "thinsp": "\u{2009}",
+        "zwnj": "\u{200c}", "zwj": "\u{200d}",
     ]
 
     /// The references that also work without a semicolon: those of U+00A0 to U+00FF in order, and a few more.
@@ -63,7 +66,7 @@ package struct Link: Hashable, Sendable {
     /// The link of an `a` or `area` element, or of a VML shape.
     package init?(of tag: HTMLScanner.Tag, in html: [UInt8], isUTF8: Bool) {
         guard tag.name == "a" || tag.name == "area" || tag.name.hasPrefix("v:") && tag.name != "v:imagedata",
-            tag.name != "v:fill", let href = tag.attributes.first(where: { $0.name == "href" })?.value,
+            tag.name != "v:fill", let href = tag["href"],
             href.count <= 2 * Link.maximumLength, let url = Link.decoded(html[href])
         else { return nil }
         for attribute in tag.attributes {
@@ -96,15 +99,17 @@ package struct Link: Hashable, Sendable {
     }
 
     /// Decodes the character references of an attribute value (HTML Standard, §13.2.5.72); nil if one is unknown here.
-    private static func decoded(_ value: ArraySlice<UInt8>) -> [UInt8]? {
+    static func decoded(_ value: ArraySlice<UInt8>, keepingUnknown: Bool = false) -> [UInt8]? {
         var (result, rest) = ([UInt8](), value)
         while let byte = rest.popFirst() {
             guard byte == 0x26 else {
                 result.append(byte)
                 continue
             }
-            guard let scalar = rest.first == 0x23 ? numericReference(&rest) : namedReference(&rest) else { return nil }
-            result += scalar.utf8
+            let start = rest.startIndex - 1
+            let scalar = rest.first == 0x23 ? numericReference(&rest) : namedReference(&rest)
+            guard scalar != nil || keepingUnknown else { return nil }
+            if let scalar { result += scalar.utf8 } else { result += value[start..<rest.startIndex] }
         }
         return result
     }

@@ -32,7 +32,6 @@ package struct TrackingPlan: Sendable {
     ) {
         let editable = EditableMessage(message)
         let removed = unsubscribe?.replacesHeader == true ? UnsubscribeLinks.fieldNames : []
-        guard !editable.isProtected else { return editable.write(removing: removed, to: output) { _, _ in false } }
         var fields = ""
         if let messageID, !editable.has(field: "message-id") { fields += "Message-ID: \(messageID)\r\n" }
         if let unsubscribe, unsubscribe.replacesHeader || !UnsubscribeLinks.fieldNames.contains(where: editable.has) {
@@ -41,7 +40,9 @@ package struct TrackingPlan: Sendable {
             fields += "List-Unsubscribe-Post: List-Unsubscribe=One-Click\r\n"
         }
         output(Array(fields.utf8))
-        editable.write(removing: removed, to: output) { edit($0, origin: origin, link, $1) }
+        var plan = editable.isProtected ? TrackingPlan() : self
+        if unsubscribe?.isComposed == true { plan.unsubscribe = unsubscribe }
+        editable.write(removing: removed, to: output) { plan.edit($0, origin: origin, link, $1) }
     }
 
     package func apply(to message: [UInt8], messageID: String?, origin: String, link: LinkMaker) -> [UInt8] {
@@ -87,8 +88,7 @@ package struct TrackingPlan: Sendable {
         var hasPlaceholder = false
         body.forEachSection { content, number, _ in
             last = number
-            hasPlaceholder =
-                hasPlaceholder || unsubscribe?.placeholders.contains { content.place(of: $0) != nil } == true
+            hasPlaceholder = hasPlaceholder || unsubscribe?.hasLink(in: content, isHTML: body.isHTML) == true
             guard body.isHTML else { return }
             if tagged == nil, pixelTag.flatMap(content.place) != nil { tagged = number }
             for tag in HTMLScanner(content) {
@@ -144,7 +144,9 @@ extension [UInt8] {
         // Anything before the doctype would put browsers into quirks mode.
         let hasDoctype = drop { $0 <= 0x20 || $0 >= 0x80 }.starts(with: "<!doctype".utf8) { lowercase($0) == $1 }
         var afterHead = hasDoctype ? firstIndex(of: 0x3e).map { $0 + 1 } ?? 0 : 0
-        for tag in HTMLScanner(self) {
+        // The scanner stops before the extra `<`, or before a comment, tag or style that is never closed.
+        var scanner = HTMLScanner(self + [0x3c], readsConditionalComments: false)
+        while let tag = scanner.next() {
             switch tag.name {
             case "html", "/head": if start == nil { afterHead = tag.range.upperBound }
             case "body": start = start ?? tag.range.upperBound
@@ -153,6 +155,6 @@ extension [UInt8] {
             default: break
             }
         }
-        return Swift.min(start ?? afterHead, end ?? count)..<(end ?? count)
+        return Swift.min(start ?? afterHead, end ?? scanner.lastBreak)..<(end ?? scanner.lastBreak)
     }
 }

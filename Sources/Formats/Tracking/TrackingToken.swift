@@ -17,16 +17,19 @@ package struct TrackingToken: Hashable, Sendable {
     package var recipient: String
     /// The target of a click, or the list to unsubscribe from.
     package var detail: String
+    /// The name that the unsubscribe page shows. Empty in other links, and in those of earlier versions.
+    package var sender = ""
 
     package init(_ kind: Kind, message: MessageID, user: String, recipient: String, detail: String) {
         (self.kind, self.message, self.user, self.recipient, self.detail) = (kind, message, user, recipient, detail)
     }
 
-    /// Links in delivered mail depend on this layout, so it never changes.
+    /// Links in delivered mail depend on this layout, so it can grow only at its end.
     fileprivate var encoded: [UInt8] {
         var writer = ByteWriter()
         writer.write(message.ulid)
         for text in [kind.rawValue, user, recipient, detail] { writer.writeString(text) }
+        if !sender.isEmpty { writer.writeString(sender) }
         return writer.bytes
     }
 
@@ -36,6 +39,7 @@ package struct TrackingToken: Hashable, Sendable {
         guard let kind = Kind(rawValue: try reader.readText()) else { throw MalformedBytes("unknown kind of link") }
         self.kind = kind
         (user, recipient, detail) = try (reader.readText(), reader.readText(), reader.readText())
+        if !reader.isAtEnd { sender = try reader.readText() }
     }
 }
 

@@ -18,8 +18,10 @@ package struct UnsubscribeLinks: Sendable {
     /// The placeholders' names, without the braces or angle brackets and the spaces around them.
     package var placeholders: [String]
     package var footer: Footer?
-    /// Whether the message's own `List-Unsubscribe` field has a placeholder, so that Baton replaces the field.
+    /// Whether the message's own `List-Unsubscribe` field has a placeholder or no link, so that Baton replaces it.
     package var replacesHeader = false
+    /// Whether Baton composed the message, so that text that looks like OpenPGP must not keep the links out of it.
+    package var isComposed = false
     private var linksLeft = UnsubscribeLinks.maximumLinks
 
     package init(list: String, placeholders: [String], footer: Footer?) {
@@ -28,18 +30,32 @@ package struct UnsubscribeLinks: Sendable {
 
     /// Inserts the links into one section of a body. Call it for each section in turn.
     ///
-    /// - Parameter isEnd: Whether to add the footer to this section, unless the section has a placeholder.
+    /// - Parameter isEnd: Whether to add the footer to this section, unless `hasLink`.
     mutating func apply(to body: [UInt8], isHTML: Bool, isUTF8: Bool, isEnd: Bool, _ link: TrackingPlan.LinkMaker)
         -> [UInt8]
     {
+        let filled = fill(body, isHTML: isHTML, link)
+        guard isEnd, let footer, !hasLink(in: body, isHTML: isHTML) else { return filled }
+        let end = isHTML ? filled.htmlBody.upperBound : filled.count
+        return filled.applying([(end..<end, footer.text(isHTML: isHTML, isUTF8: isUTF8, link(.unsubscribe, list)))])
+    }
+
+    /// Whether a placeholder is where a reader can use it, unlike one in a comment.
+    func hasLink(in body: [UInt8], isHTML: Bool) -> Bool {
+        guard !placeholders.isEmpty else { return false }
+        var (usable, scanner) = (isHTML ? [] : body, HTMLScanner(body, readsConditionalComments: false))
+        while isHTML, let tag = scanner.next(text: { usable += body[$0] }) {
+            // An application's own placeholder may look like a tag.
+            let isPlaceholder = placeholders.contains { $0.utf8.elementsEqual(body[tag.range]) }
+            usable += [0x20] + body[isPlaceholder ? tag.range : tag.name == "a" ? tag["href"] ?? 0..<0 : 0..<0]
+        }
+        return placeholders.contains { usable.place(of: $0) != nil }
+    }
+
+    private mutating func fill(_ body: [UInt8], isHTML: Bool, _ link: TrackingPlan.LinkMaker) -> [UInt8] {
         let patterns = placeholders.map(BytePattern.init)
         // The next occurrence of each placeholder. A list of all of them could be many times as large as the body.
         var upcoming = patterns.map { $0.firstRange(in: body) }
-        guard upcoming.contains(where: { $0 != nil }) else {
-            guard isEnd, let footer else { return body }
-            let end = isHTML ? body.htmlBody.upperBound : body.count
-            return body.applying([(end..<end, footer.text(isHTML: isHTML, isUTF8: isUTF8, link(.unsubscribe, list)))])
-        }
         var (result, position, tags) = ([UInt8](), 0, HTMLScanner(isHTML ? body : []))
         var tag = tags.next()
         while let index = upcoming.indices.min(by: {
@@ -87,13 +103,18 @@ package struct UnsubscribeLinks: Sendable {
 }
 
 extension UnsubscribeLinks.Footer {
+    /// The link sets both of its colours, because the message's background may have any.
+    private static let style = "color:#222222;background-color:#ffffff;padding:4px 8px;font:14px sans-serif"
+
     fileprivate func text(isHTML: Bool, isUTF8: Bool, _ url: String) -> String {
-        let standard = isHTML ? "<p><% Unsubscribe %></p>" : "Unsubscribe: <% %>"
         // Use the application's footer only if the body's charset can represent it: the body is UTF-8, or the footer is ASCII.
-        let own = (isHTML ? html : text).flatMap { isUTF8 || $0.utf8.allSatisfy { $0 < 0x80 } ? $0 : nil } ?? standard
+        let own = (isHTML ? html : text).flatMap { isUTF8 || $0.utf8.allSatisfy { $0 < 0x80 } ? $0 : nil } ?? ""
         let halves = own.split(bytes: "<%", maxSplits: 1, omittingEmptySubsequences: false)
         let rest = halves.last?.split(bytes: "%>", maxSplits: 1, omittingEmptySubsequences: false) ?? []
-        guard halves.count == 2, rest.count == 2 else { return Self().text(isHTML: isHTML, isUTF8: isUTF8, url) }
+        guard halves.count == 2, rest.count == 2 else {
+            guard isHTML else { return "\r\nUnsubscribe: \(url)\r\n" }
+            return "<p align=\"center\"><a style=\"\(Self.style)\" href=\"\(url)\">Unsubscribe</a></p>"
+        }
         let words = rest[0].trimmingScalars { $0 == " " }
         let link = isHTML ? "<a href=\"\(url)\">\(words.isEmpty ? "Unsubscribe" : words)</a>" : url
         let lines = (halves[0] + link + rest[1]).replacing(bytes: "\r\n", with: "\n").replacing(

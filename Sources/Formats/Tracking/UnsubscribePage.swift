@@ -1,47 +1,51 @@
 internal import Primitives
 
-/// The pages behind an unsubscribe link. They show no address, because links get forwarded.
+/// The pages behind an unsubscribe link. They show no recipient's address, because links get forwarded.
 package enum UnsubscribePage {
     case question, unsubscribed, resubscribed, unavailable
 
-    /// The body of the request that the "Undo" button sends.
-    package static let undo = "undo=1"
+    /// What a POST asks for. Any body but those of the page's buttons unsubscribes from the link's list, because mailbox providers
+    /// encode RFC 8058's body in several ways.
+    package static func choice(in body: [UInt8]) -> (isUndo: Bool, isForAll: Bool) {
+        let text = String(decoding: body, as: UTF8.self)
+        return (text == "undo=1" || text == "undo=all", text == "leave=all" || text == "undo=all")
+    }
 
-    package func html(list: String) -> String {
-        let mail =
-            switch list {
-            case MailingList.all: "all mailing lists of this sender"
-            case "default": "this mailing list"
-            default: "the mailing list <strong>\(list.xmlEscaped)</strong>"
-            }
-        let (title, text, button) =
+    /// - Parameters:
+    ///   - title: The list's public title; nil for all lists of the sender.
+    ///   - languages: The request's `Accept-Language`.
+    package func html(title: String?, sender: String, languages: String) -> String {
+        let words = PageWords.best(for: languages)
+        func button(_ name: String, _ text: String, isForAll: Bool) -> String {
+            "<button name=\"\(name)\" value=\"\(isForAll ? "all" : "1")\">\(text)</button>"
+        }
+        let leaveAll = title == nil ? "" : button("leave", words.leaveAll, isForAll: true)
+        let leave = button("leave", words.leave, isForAll: title == nil) + leaveAll
+        let (heading, buttons) =
             switch self {
-            case .question: ("Unsubscribe", "Do you want to unsubscribe from \(mail)?", "<button>Unsubscribe</button>")
-            case .unsubscribed:
-                (
-                    "You are unsubscribed", "You will get no more mail from \(mail).",
-                    "<button name=\"undo\" value=\"1\">Undo</button>"
-                )
-            case .resubscribed:
-                ("You are subscribed again", "You will get mail from \(mail) again.", "<button>Unsubscribe</button>")
-            case .unavailable:
-                ("Please try again", "Your request could not be confirmed. Reload this page in a minute.", "")
+            case .question: (words.leave, leave)
+            case .unsubscribed: (words.left, button("undo", words.undo, isForAll: title == nil) + leaveAll)
+            case .resubscribed: (words.back, leave)
+            case .unavailable: (words.retry, "")
             }
+        let facts = [(words.sender, sender), (words.list, title ?? words.allLists)].filter { !$1.isEmpty }
         return """
             <!DOCTYPE html>
-            <html lang="en">
+            <html lang="\(words.language)">
             <meta charset="utf-8">
             <meta name="viewport" content="width=device-width, initial-scale=1">
             <meta name="color-scheme" content="light dark">
-            <title>\(title)</title>
+            <title>\(heading)</title>
             <style>
             body { font: 1.125rem/1.5 system-ui, sans-serif; max-width: 32rem; margin: 4rem auto; padding: 0 1rem }
-            button { font: inherit; padding: 0.6rem 1.2rem }
+            dd { font-weight: bold; margin: 0 0 1rem; overflow-wrap: anywhere }
+            button { font: inherit; padding: 0.6rem 1.2rem; margin: 0 1rem 1rem 0 }
             </style>
             <main>
-            <h1>\(title)</h1>
-            <p>\(text)</p>
-            <form method="post">\(button)</form>
+            <h1>\(heading)</h1>
+            <dl>\(facts.map { "<dt>\($0)</dt><dd><bdi>\($1.xmlEscaped)</bdi></dd>" }.joined())</dl>
+            <form method="post">\(buttons)</form>
+            <small>\(words.note)</small>
             </main>
             </html>
 

@@ -102,6 +102,10 @@ struct MessageCopy: Sendable {
         mail.removedFields = request.removedFields + order.removedFields
         if request.bypass.bounces { mail.bypassed.insert(.bounce) }
         if request.bypass.complaints { mail.bypassed.insert(.complaint) }
+        // Mail that names a list can never bypass an unsubscribe.
+        guard request.list == MailingList.all else { return }
+        if request.bypass.unsubscribes { mail.bypassedConsent = [.given, .unsubscribed] }
+        if request.bypass.complaints { mail.bypassedConsent.insert(.complained) }
     }
 
     /// Copies the request id and `Message-ID` from earlier copies. `accepted` returns the result of the copy at an index.
@@ -126,7 +130,11 @@ struct MessageCopy: Sendable {
         }
         func link(_ kind: TrackingToken.Kind, _ detail: String) -> String {
             let recipient = mail.envelope.recipients[0].description
-            let token = TrackingToken(kind, message: id, user: mail.key.name, recipient: recipient, detail: detail)
+            var token = TrackingToken(kind, message: id, user: mail.key.name, recipient: recipient, detail: detail)
+            if kind == .unsubscribe, let from = request.from {
+                let domain = from.address.domainKey.truncated(toBytes: 64)
+                token.sender = from.name.isEmpty ? domain : "\(from.name.truncated(toBytes: 64)) (\(domain))"
+            }
             return context.url + context.keys.path(for: token)
         }
         return Result { () throws(RequestError) in

@@ -76,6 +76,7 @@ struct SendingAPI: HTTPService {
             let outcome = try await sender.send(order)
             rejections.add(outcome.results)
             var response = HTTPResponse(api.answer(outcome.results, to: order.call, request))
+            response.headers += outcome.skippedRecipients
             if outcome.results.contains(where: { $0.messageID != nil }) {
                 response.whenLost = {
                     Task(executorPreference: TaskPool.shared) { await sender.responseWasLost(outcome) }

@@ -26,6 +26,7 @@ package protocol NodeGateway: AnyObject {
     /// The store keys to look up for this address; nearly always none.
     func suppressionKeys(of address: Address) -> [String]
     func lookUpSuppressions(_ keys: [String]) async -> StoredSuppressions
+    func consent(of address: Address, toList list: String, user: String) async -> ListConsent
 
     // The queue.
     func allotMessageID() -> MessageID

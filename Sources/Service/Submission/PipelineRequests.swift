@@ -13,7 +13,7 @@ package import Tracking
 package struct RequestedMailAnswer: Sendable {
     package var answer: SubmissionAnswer
     package var messageID = ""
-    /// The recipients on the suppression list, in order.
+    /// The recipients who are suppressed or unsubscribed.
     package var suppressed: [Address] = []
     /// A producer's message that passed all checks. It is not queued yet.
     package var produced: Submission?
@@ -22,8 +22,9 @@ package struct RequestedMailAnswer: Sendable {
 /// The result of the checks that an SMTP session makes at MAIL and RCPT.
 package struct EnvelopeCheck: Sendable {
     package var refusal: Reply?
-    /// In the order of the envelope.
+    /// The suppressed recipients in the order of the envelope, and then the unsubscribed ones.
     package var suppressed: [(address: Address, reply: Reply)] = []
+    var bypassesList = false
 }
 
 package struct TrackingContext: Sendable {
@@ -80,6 +81,11 @@ extension Pipeline {
         }
     }
 
+    /// Whether mail from this author gets a DKIM signature.
+    package func signs(_ author: String) async -> Bool {
+        await loop.perform { !self.signer.keys.keys(for: author).isEmpty }
+    }
+
     /// How long until the key's quota allows another message; nil if it does now.
     package func quotaDelay(of key: SendingKey) async -> Duration? {
         await loop.perform {
@@ -110,6 +116,17 @@ extension Pipeline {
         }
         if mail.needsUnsuppressedRecipient, result.suppressed.count == mail.envelope.recipients.count {
             result.refusal = result.suppressed.first?.reply
+        }
+        // A producer has checked its recipients' consent already.
+        guard !mail.isProduced, let list = mail.stored.first(where: { $0.field == .list })?.value else { return result }
+        let suppressed = Set(result.suppressed.map(\.address))
+        for address in mail.envelope.recipients where !suppressed.contains(address) {
+            let consent = await node.consent(of: address, toList: list, user: mail.key.name)
+            if mail.bypassedConsent.contains(consent) {
+                result.bypassesList = true
+            } else if consent != .given {
+                result.suppressed.append((address, Unsubscription.refusal))
+            }
         }
         return result
     }
@@ -170,14 +187,17 @@ extension Pipeline {
     }
 
     private func receive(_ mail: RequestedMail, startingWith first: [UInt8]) async -> RequestedMailAnswer {
-        let mail = await markingRetry(mail)
+        var mail = await markingRetry(mail)
         let checked = await check(mail)
+        if checked.bypassesList { mail.stored.removeAll { $0.field == .list } }
+        // Each try checks the unsubscribes again, and decides.
+        let bounced = checked.suppressed.filter { $0.reply != Unsubscription.refusal }
         var answer =
             if let refusal = checked.refusal {
                 RequestedMailAnswer(answer: .refused(refusal))
             } else {
                 await receive(
-                    mail, startingWith: first, suppressed: Dictionary(checked.suppressed.map { ($0, $1) }) { $1 })
+                    mail, startingWith: first, suppressed: Dictionary(bounced.map { ($0, $1) }) { $1 })
             }
         answer.suppressed = checked.suppressed.map(\.address)
         return answer

@@ -3,6 +3,9 @@ package import Node
 package import Primitives
 package import SMTP
 
+/// Whether a recipient wants a list's mail.
+package enum ListConsent: Sendable { case given, unsubscribed, complained }
+
 /// A message that an application submitted over HTTP.
 package struct RequestedMail: Sendable {
     /// How a retry is recognised (`protocol.md`, 'Repeated messages').
@@ -29,6 +32,8 @@ package struct RequestedMail: Sendable {
     package var removedFields: [String] = []
     /// Suppressions with these causes are ignored, if this key's mail caused them.
     package var bypassed: Set<Suppression.Cause> = []
+    /// With a recipient in one of these states, the message is queued without its list, so that no unsubscribe stops it.
+    package var bypassedConsent: Set<ListConsent> = []
     /// Rejects the message if all recipients are suppressed. Otherwise it is accepted, and they bounce.
     package var needsUnsuppressedRecipient = false
     /// For mail that arrived over SMTP: the session's `Received` field.

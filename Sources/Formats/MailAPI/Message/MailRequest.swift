@@ -8,6 +8,7 @@ package struct MailRequest: Sendable {
     package struct Bypass: Sendable {
         package var bounces = false
         package var complaints = false
+        package var unsubscribes = false
     }
 
     /// The prefix of a generated `batch_id`, which groups the copies of one request.

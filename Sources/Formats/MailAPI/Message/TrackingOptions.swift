@@ -87,13 +87,26 @@ extension MailRequest {
         plan.unsubscribe = list.map {
             UnsubscribeLinks(list: $0, placeholders: Set(found.map(\.name)).sorted(), footer: tracking.footer)
         }
-        plan.unsubscribe?.replacesHeader = found.contains { $0.field.lowercased() == "list-unsubscribe" }
+        let own = list == nil ? [] : fields(named: "list-unsubscribe")
+        let hasOwnLink = own.contains { value in
+            ["http://", "https://", "mailto:"].contains(where: value.contains(bytes:))
+        }
+        plan.unsubscribe?.replacesHeader = !hasOwnLink || found.contains { $0.field.lowercased() == "list-unsubscribe" }
+        plan.unsubscribe?.isComposed = !hasRawContent
         guard !plan.isEmpty else { return }
         if let raw {
             let message = EditableMessage(RawHeader.repaired(raw.message.file.prefix(1 << 20)))
             if message.isProtected {
                 if let first = found.first { throw first.error("a signed or encrypted message cannot be changed") }
-                return
+                guard let list = tracking.list, !hasOwnLink else { return }
+                guard !fields(named: "dkim-signature").contains(where: { $0.contains(bytes: "list-unsubscribe") })
+                else {
+                    throw RequestError(
+                        .malformed, list.field,
+                        "the message's DKIM signature forbids adding List-Unsubscribe; add it before signing, or let baton sign"
+                    )
+                }
+                (plan.opens, plan.clicksInHTML, plan.clicksInText) = (false, false, false)
             }
             // Only the first MiB was examined, so a longer message may still have an HTML body.
             if raw.message.count <= 1 << 20, !message.bodies.contains(where: \.isHTML) { plan.opens = false }
@@ -101,6 +114,13 @@ extension MailRequest {
             plan.opens = false
         }
         if !plan.isEmpty { self.plan = plan }
+    }
+
+    /// The values of a header field, in lower case.
+    private func fields(named name: String) -> [String] {
+        (headers.filter { $0.name.lowercased() == name } + (raw?.header.fields { $0 == name } ?? [])).map {
+            $0.value.lowercased()
+        }
     }
 
     private struct PlaceholderUse {

@@ -60,6 +60,9 @@ struct BatonAPI: MailAPI {
             try mail.tracking.setList(list, fields.path("list"))
             mail.unsubscribePlaceholders = [TrackingOptions.placeholder]
         }
+        if try fields.boolean("bypassUnsubscribes") == true {
+            mail.bypass = .init(complaints: true, unsubscribes: true)
+        }
         mail.requiresTLS = try fields.boolean("requireTls") ?? false
         if fields.value("raw") != nil { try mail.setRaw(fields.file("raw")) }
         for var file in try fields.objects("attachments") {

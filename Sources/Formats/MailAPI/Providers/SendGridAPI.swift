@@ -109,10 +109,11 @@ struct SendGridAPI: MailAPI {
         let bypassesAll = try enabled("bypass_list_management", in: &settings) != nil
         mail.bypass.bounces = try enabled("bypass_bounce_management", in: &settings) != nil || bypassesAll
         mail.bypass.complaints = try enabled("bypass_spam_management", in: &settings) != nil || bypassesAll
+        mail.bypass.unsubscribes = try enabled("bypass_unsubscribe_management", in: &settings) != nil || bypassesAll
         if var copy = try enabled("bcc", in: &settings) {
             mail.bcc.append(try Mailbox(address: copy.text("email") ?? "", copy.path("email")))
         }
-        settings.ignore("spam_check", "bypass_unsubscribe_management")
+        settings.ignore("spam_check")
         try settings.end()
     }
 

@@ -70,12 +70,13 @@ struct SendGridHeader: Sendable {
             try SendGridAPI.readClicks(&settings, into: &mail)
         }
         if var copy = try enabled("bcc") { mail.bcc += try copy.mailboxes("email") }
-        if try enabled("bypass_list_management") != nil { mail.bypass = .init(bounces: true, complaints: true) }
+        if try enabled("bypass_list_management") != nil {
+            mail.bypass = .init(bounces: true, complaints: true, unsubscribes: true)
+        }
         if try enabled("bypass_bounce_management") != nil { mail.bypass.bounces = true }
         if try enabled("bypass_spam_management") != nil { mail.bypass.complaints = true }
-        filters.ignore(
-            "ganalytics", "spamcheck", "dkim", "domainkeys", "gravatar",
-            "bypass_unsubscribe_management")
+        if try enabled("bypass_unsubscribe_management") != nil { mail.bypass.unsubscribes = true }
+        filters.ignore("ganalytics", "spamcheck", "dkim", "domainkeys", "gravatar")
         try filters.end()
     }
 

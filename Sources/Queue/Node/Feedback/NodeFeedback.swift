@@ -16,6 +16,8 @@ package struct FeedbackEvent: Hashable, Sendable {
     package var text: [UInt8]
     /// The host that gave the reply, which identifies the domain's provider; nil if the report names none.
     package var remoteHost: String?
+    /// The complaint is already recorded as an unsubscribe, so it causes no suppression.
+    package var endsListMail = false
     /// The SMTP user or API key that submitted the message; empty if there is none or it is unknown.
     package var user = ""
     /// The upstream itself calls the bounce hard.
@@ -98,9 +100,11 @@ extension Node {
         case .complained:
             // A complaint concerns the message and its sender, so it does not affect the upstream's reputation.
             let words = event.text.isEmpty ? "" : ": " + String(decoding: event.text, as: UTF8.self)
-            suppress(
-                event.recipient, cause: .complaint, reason: "the recipient complained\(words)",
-                upstream: event.upstream, user: event.user, now, &effects)
+            if !event.endsListMail {
+                suppress(
+                    event.recipient, cause: .complaint, reason: "the recipient complained\(words)",
+                    upstream: event.upstream, user: event.user, now, &effects)
+            }
         }
     }
 }

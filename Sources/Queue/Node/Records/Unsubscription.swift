@@ -31,6 +31,10 @@ package struct Unsubscription: Hashable, Sendable {
     }
 }
 
+extension StoredSuppressions {
+    package var values: [[UInt8]] { records.values.map(\.value) }
+}
+
 extension Node {
     /// The keys to look up before list mail goes to this recipient; nearly always none.
     mutating func unsubscriptionKeys(of position: Int, _ key: MessageKey, includingErased: Bool = true) -> [String] {
@@ -38,8 +42,14 @@ extension Node {
         // Unsubscribe links name the recipient as it was submitted, which an alias may have replaced.
         let original = queue[key].options.recipient(position).originalAddress
         let addresses = [queue[key].recipients[position].address, original].compactMap { $0?.description }
-        let user = queue[key].userName
-        return [list, MailingList.all]
+        return unsubscriptionKeys(
+            of: addresses, list: list, user: queue[key].userName, includingErased: includingErased)
+    }
+
+    package mutating func unsubscriptionKeys(
+        of addresses: [String], list: String, user: String, includingErased: Bool = true
+    ) -> [String] {
+        [list, MailingList.all]
             .flatMap { list in addresses.map { Unsubscription(user: user, list: list, address: $0) } }
             .filter {
                 shared.suppressions.index.mayContain(Unsubscription.prefix + $0.key)

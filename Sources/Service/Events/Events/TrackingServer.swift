@@ -114,17 +114,18 @@ private final class TrackingService: HTTPService {
             var response = HTTPResponse.text("", status: 302)
             response.headers.append(("Location", token.detail))
             return response
-        case (.unsubscribe, "GET"): return page(.question, token)
+        case (.unsubscribe, "GET"): return await page(.question, token, request)
         case (.unsubscribe, "POST"): return await unsubscribe(token, request, events)
         default: return .text("Expected GET.\n", status: 405)
         }
     }
 
-    /// Every POST except the page's "Undo" unsubscribes, because mailbox providers encode RFC 8058's body in several ways.
-    private func unsubscribe(_ token: TrackingToken, _ request: HTTPRequest, _ events: EventServices) async
+    private func unsubscribe(_ link: TrackingToken, _ request: HTTPRequest, _ events: EventServices) async
         -> HTTPResponse
     {
-        let isUndo = request.body.elementsEqual(UnsubscribePage.undo.utf8)
+        let (isUndo, isForAll) = UnsubscribePage.choice(in: request.body)
+        var token = link
+        if isForAll { token.detail = MailingList.all }
         let subject = Unsubscription(user: token.user, list: token.detail, address: token.recipient)
         do throws(DatabaseError) {
             let isCurrent = await services.catchUp()
@@ -136,17 +137,30 @@ private final class TrackingService: HTTPService {
                 adding: mustWrite && !isUndo ? [(subject, optOut)] : [],
                 removing: mustWrite && isUndo ? [subject] : [])
             if isChange { record(isUndo ? .resubscribed : .unsubscribed, token, request, in: events.log) }
-            return outcome == .done ? page(isUndo ? .resubscribed : .unsubscribed, token) : page(.unavailable, token)
+            guard outcome == .done, isUndo else {
+                return await page(outcome == .done ? .unsubscribed : .unavailable, token, request)
+            }
+            // The list's mail resumes only if the recipient has left neither that list nor all lists.
+            token.detail = isForAll ? link.detail : MailingList.all
+            let other = Unsubscription(user: token.user, list: token.detail, address: token.recipient)
+            let isSubscribed = try await events.unsubscriptions.find([other]).isEmpty
+            return await page(isSubscribed ? .resubscribed : .unsubscribed, isSubscribed ? link : token, request)
         } catch {
             // The store logs its failure, and `status` shows it.
-            return page(.unavailable, token)
+            return await page(.unavailable, token, request)
         }
     }
 
-    private func page(_ page: UnsubscribePage, _ token: TrackingToken) -> HTTPResponse {
-        HTTPResponse(
-            status: page == .unavailable ? 503 : 200, contentType: "text/html; charset=utf-8",
-            body: Array(page.html(list: token.detail).utf8))
+    private func page(_ page: UnsubscribePage, _ token: TrackingToken, _ request: HTTPRequest) async -> HTTPResponse {
+        // The page must work even if the store fails, which `status` shows.
+        let title = (try? await services.title(ofList: token.detail, key: token.user)) ?? token.detail
+        let html = page.html(
+            title: token.detail == MailingList.all ? nil : title, sender: token.sender,
+            languages: request.header("Accept-Language") ?? "")
+        var response = HTTPResponse(
+            status: page == .unavailable ? 503 : 200, contentType: "text/html; charset=utf-8", body: Array(html.utf8))
+        response.headers.append(("Vary", "Accept-Language"))
+        return response
     }
 
     private func record(_ kind: MailEvent.Kind, _ token: TrackingToken, _ request: HTTPRequest, in log: EventLog) {

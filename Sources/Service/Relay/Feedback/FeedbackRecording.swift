@@ -32,6 +32,7 @@ struct MatchedReport: Sendable {
             // Any recipient can forge a mailed report, so the node must not learn mail hosts from it.
             remoteHost: record.remoteHost.isEmpty || record.source == "report" ? nil : record.remoteHost)
         (lesson.isHardBounce, lesson.user, lesson.sentAt) = (record.isHardBounce, user, sent?.at)
+        lesson.endsListMail = endsListMail
         return lesson
     }
 

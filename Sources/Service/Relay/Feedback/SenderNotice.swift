@@ -73,7 +73,10 @@ extension FeedbackDesk {
                     }
                 },
                 log: { record in host.log.log("feedback", .info, record.fields) },
-                publish: { [me] in await host.record($0, on: me) },
+                publish: { [me] reports in
+                    if let failure = await host.unsubscribeComplainants(of: reports) { return failure }
+                    return await host.record(reports, on: me)
+                },
                 settle: { claims in
                     await withUnsafeContinuation { continuation in
                         loop.spawn { _ in continuation.resume(returning: await host.settle(claims)) }

@@ -1,0 +1,36 @@
+package import NodeServices
+internal import Primitives
+internal import Store
+
+/// The public titles of lists, by API key and list name. Like an unsubscribe, a title needs no list of contacts: a message can name any list.
+private let titles = "list-titles"
+
+extension NodeServices {
+    package func title(ofList name: String, key: String) async throws(ServiceError) -> String? {
+        try await relay.store()?.bytes("\(key)\t\(name)", in: titles).map { String(decoding: $0, as: UTF8.self) }
+    }
+}
+
+extension CampaignService {
+    private static let maximumTitles = 1000
+
+    /// An empty title removes it.
+    func setTitle(_ title: String, of name: String, key: String?) async throws(ServiceError) -> DoneAnswer {
+        for (field, text) in [("title", title), ("list", name), ("key", key ?? "")]
+        where text.utf8.count > 200 || text.utf8.contains(where: { $0 < 0x20 || $0 == 0x7f }) {
+            throw ServiceError("\(field): expected at most 200 bytes without control characters")
+        }
+        let lists = try await listStore()
+        let owner =
+            if let owner = try owner(key) { owner } else { try await existingList(name, key: nil, lists).id.key }
+        let entry = StoreEntry(collection: titles, key: "\(owner)\t\(name)", value: Array(title.utf8))
+        guard
+            try await lists.store.entries(in: titles, prefix: owner + "\t").count(where: { $0.key != entry.key })
+                < Self.maximumTitles
+        else {
+            throw ServiceError("a key can have at most \(Self.maximumTitles) titles; remove one first", .conflict)
+        }
+        try await confirm(try await lists.store.save([entry]), as: .init("\(name) of \(owner)"))
+        return DoneAnswer(text: "the unsubscribe page of \(name) of \(owner) shows \"\(title.isEmpty ? name : title)\"")
+    }
+}

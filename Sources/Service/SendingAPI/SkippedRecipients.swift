@@ -1,0 +1,18 @@
+internal import MailAPI
+internal import Primitives
+
+extension MailSender.Outcome {
+    /// Proxies reject a response whose header exceeds 4 KiB.
+    private static let maximumNamedBytes = 2000
+
+    /// Response headers that name the recipients who get no mail. Most providers' response bodies have no place for them.
+    var skippedRecipients: [(name: String, value: String)] {
+        let all = results.flatMap { (try? $0.get().suppressed) ?? [] }
+        guard !all.isEmpty else { return [] }
+        var named = ""
+        for address in all where named.utf8.count < Self.maximumNamedBytes {
+            named += (named.isEmpty ? "" : ", ") + address.percentEncoded.replacing(bytes: "%40", with: "@")
+        }
+        return [("X-Baton-Suppressed", named), ("X-Baton-Suppressed-Count", String(all.count))]
+    }
+}

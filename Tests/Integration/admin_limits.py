@@ -304,6 +304,7 @@ def bodies():
                 "contacts": [{"email": ann, "attributes": {"b": "1"}, "unsubscribed": "false"}],
             },
             "lists/{name}/contacts/remove": {"emails": ["bob@example.net"]},
+            "lists/{name}/title": {"key": "shop", "title": "News"},
             "lists/{name}/segments": {"name": "s", "filter": "a = 1"},
             "lists/{name}/segments/remove": {"name": "s"},
             "broadcasts": {**draft, "again": True, "expectedContacts": 1},

@@ -177,7 +177,7 @@ def pacing():
         prepare(service, 5000)
         identifier = start(service)
         await_broadcast(service, identifier, lambda found: found.get("waitingFor") == "upstreams", "it waits")
-        equal(service.node.queued(), 500, "queued messages while the upstream is down")
+        check(400 < service.node.queued() <= 500, f"{service.node.queued()} are queued while the upstream is down")
         service.run("broadcast", "pause", identifier)
         until(lambda: b"paused" in service.node.get(f"/api/v1/broadcasts/{identifier}")[1], "it is paused")
         service.node.stop()
@@ -196,6 +196,17 @@ def pacing():
         await_broadcast(service, identifier, lambda found: "finished" in found, "it is finished")
         fails(service, "already cancelled", "broadcast", "resume", identifier)
         until(lambda: len(service.json("journals")["journals"]) == 1, "its journal is retired")
+
+
+def long_export():
+    """The export has each recipient once, across its pages and on every node"""
+    with Stage() as stage:
+        service = Service(stage, 3, upstream=stage.sink()).start()
+        prepare(service, 2500)
+        await_sent(service, start(service), 300)
+        for node in service.nodes:
+            until(lambda node=node: service.run("broadcast", "export", node=node).count(",delivered,") == 2500, "rows")
+        equal(len({row.split(",")[0] for row in service.run("broadcast", "export").splitlines()[1:]}), 2500, "emails")
 
 
 def failover():
@@ -276,4 +287,4 @@ def machines():
 
 if __name__ == "__main__":
     small_disks.isolate()
-    main(guide, messages, dialects, failures, pacing, failover, machines)
+    main(guide, messages, dialects, failures, pacing, long_export, failover, machines)

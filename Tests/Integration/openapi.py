@@ -29,7 +29,7 @@ UNTRACKED = {
     "text": "hello", "html": '<img src="cid:logo">', "headers": {"X-Order": "42", "X-Items": 3},
     "attachments": [{"name": "logo.png", "type": "image/png", "content": "eA==", "contentId": "logo"}],
     "labels": {"order": 42, "paid": True, "shop": "north"}, "sendAt": in_days(-1), "priority": "high",
-    "requireTls": False, "test": False,
+    "requireTls": False, "bypassUnsubscribes": False, "test": False,
 }
 # Tracking makes a message for each recipient.
 EVERY_FIELD = UNTRACKED | {"tags": ["order"], "trackOpens": True, "trackClicks": True, "list": "news"}
@@ -194,6 +194,7 @@ def broadcasts(client):
                 {"email": "bob@example.net", "unsubscribed": True}]
     client.call(f"{news}/contacts", 200, {"contacts": contacts}, method="post")
     client.call(f"{news}/segments", 200, {"name": "buyers", "filter": "orders > 0"})
+    client.call(f"{news}/title", 200, {"title": "Weekly offers"})
     for path in "/api/v1/lists", news, f"{news}/contacts", f"{news}/preview":
         client.call(path, 200)
     text = write_file(client.node.stage, "issue.txt", "Hello {{name}}")
@@ -206,6 +207,7 @@ def broadcasts(client):
     identifier = client.call("/api/v1/broadcasts", 200, send, method="post")["id"]
     for path in "/api/v1/broadcasts", one, *(f"{one}/{word}" for word in ("report", "pause", "resume", "cancel")):
         client.call(path, 200, message_id=identifier)
+    client.call(f"{one}/recipients", 200, message_id=identifier)
     client.call(f"{news}/segments/remove", 200, {"name": "buyers"})
     client.call(f"{news}/contacts/remove", 200, {"emails": ["ann@example.net"]})
     client.call(f"{news}/remove", 200)

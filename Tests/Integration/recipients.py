@@ -205,4 +205,5 @@ def mistakes():
             check(done.returncode != 0 and text in done.stdout + done.stderr, f"{recipients!s:.80}: {done}")
 
 
-main(aliases, archive, allow_list, redirect, rewrite, mistakes)
+if __name__ == "__main__":
+    main(aliases, archive, allow_list, redirect, rewrite, mistakes)

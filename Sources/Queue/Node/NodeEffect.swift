@@ -81,10 +81,15 @@ package final class Transaction: Sendable {
         self.recipients = recipients
     }
 
-    /// A copy of the transaction with another reverse-path.
+    /// A copy of the transaction with a tagged reverse-path. Failures are then reported to Baton, which needs them even if the
+    /// sender does not, and applies `NOTIFY=NEVER` itself.
     package func sent(by sender: Address) -> Transaction {
         var request = request
         request.reversePath = sender
+        for (index, options) in request.options.recipients.enumerated() where options.notify == [] {
+            request.options.set(
+                RecipientOptions(notify: .failure, originalRecipient: options.originalRecipient), of: index)
+        }
         return Transaction(
             request: request, message: message, attempt: attempt, content: content, recipients: recipients)
     }

@@ -15,7 +15,7 @@ extension CampaignAPI {
 
     private static var broadcastKeys: String {
         "list, segment, template, templateVersion, from, replyTo[], tags[], trackOpens, trackClicks, sendAt, again, "
-            + "expectedContacts"
+            + "restOf, expectedContacts"
     }
 
     private static var lists: [HTTPRoute<Self>] {
@@ -62,6 +62,12 @@ extension CampaignAPI {
                 return try await $0.campaigns($1).removeContacts(
                     addresses, from: $1.parameter, key: key, dryRun: dryRun)
             },
+            .post("lists/{name}/title", .operate, audit: "list title", takes: "title") {
+                let (key, title) = try $1.fields { fields throws(RequestError) in
+                    try (fields.nonEmptyText("key"), fields.text("title") ?? "")
+                }
+                return try await $0.campaigns($1).setTitle(title, of: $1.parameter, key: key)
+            },
             .post("lists/{name}/segments", .operate, audit: "segment add", takes: "name, filter") {
                 let (key, name, filter) = try $1.fields { fields throws(RequestError) in
                     try (fields.nonEmptyText("key"), fields.text("name") ?? "", fields.text("filter") ?? "")
@@ -88,6 +94,9 @@ extension CampaignAPI {
             },
             .get("broadcasts/{id}/report", .read, "baton broadcast report") {
                 try await $0.campaigns($1).broadcastReport($1.parameter)
+            },
+            .get("broadcasts/{id}/recipients", .operate, "baton broadcast export", takes: "before") {
+                try await $0.campaigns($1).recipients(ofBroadcast: $1.parameter, before: $1.value("before"))
             },
             .post("broadcasts", .operate, audit: "broadcast send", dryRun: .supported, takes: broadcastKeys) {
                 try await $0.campaigns($1).startBroadcast($1.broadcast(isTest: false))
@@ -156,6 +165,7 @@ extension BroadcastRequest {
         (from, replyTo, tags) = try (fields.text("from"), fields.texts("replyTo"), fields.texts("tags"))
         (trackOpens, trackClicks) = try (fields.boolean("trackOpens"), fields.boolean("trackClicks"))
         (sendAt, again) = try (fields.nonEmptyText("sendAt"), fields.boolean("again"))
+        restOf = try fields.nonEmptyText("restOf")
         (expectedContacts, by) = try (fields.integer("expectedContacts"), fields.text("by"))
         if isTest { to = try fields.texts("to") } else { dryRun = try fields.boolean("dryRun") }
     }

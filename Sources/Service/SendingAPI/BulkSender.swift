@@ -1,7 +1,8 @@
 internal import Crashes
+internal import EventLoop
 package import MailAPI
 package import Node
-package import Platform
+internal import Platform
 package import Primitives
 internal import SMTP
 package import Submission
@@ -29,6 +30,10 @@ package struct BulkSender: Sendable {
 
     /// A batch ends once its messages have this many bytes.
     private static let batchBytes = 1 << 20
+    /// It also ends after this time, so that a costly template delays neither a pause nor the key's other broadcasts.
+    private static let batchTime = Duration.milliseconds(500)
+    /// Separate from the threads of requests, which must not wait for a broadcast.
+    private static let threads = KeyThreads()
     /// The client address used in the `Received` header and for routing.
     private static let client = "127.0.0.1"
 
@@ -37,12 +42,9 @@ package struct BulkSender: Sendable {
     private let tracking: TrackingContext
     private let maximumSize: Int
     private let pipeline: Pipeline
-    private let thread: WorkThread
 
     /// Throws if unsubscribe links cannot be generated.
-    ///
-    /// - Parameter thread: Renders the messages.
-    package init(_ mail: BulkMail, key: SendingKey, maximumSize: Int, _ pipeline: Pipeline, _ thread: WorkThread)
+    package init(_ mail: BulkMail, key: SendingKey, maximumSize: Int, _ pipeline: Pipeline)
         async throws(RequestError)
     {
         guard let tracking = await pipeline.trackingContext() else {
@@ -52,7 +54,7 @@ package struct BulkSender: Sendable {
             throw RequestError(.notNow, "the key for unsubscribe links is not available yet; try again")
         }
         (self.mail, self.key, self.tracking, self.maximumSize) = (mail, key, tracking, maximumSize)
-        (self.pipeline, self.thread) = (pipeline, thread)
+        self.pipeline = pipeline
     }
 
     /// Prepares one batch of at least one recipient from the start of the list. The messages count against the key's limits.
@@ -61,7 +63,9 @@ package struct BulkSender: Sendable {
     package func prepare(_ recipients: [Recipient]) async throws(RequestError) -> [Outcome] {
         injectTrap(at: "rendering", ifNamedIn: recipients.map { Array($0.address.utf8) })
         let composed = await compose(recipients)
-        let mails = composed.compactMap { try? $0.get() }
+        var mails = composed.compactMap { try? $0.get() }
+        // Bounces appear in the broadcast's report, instead of in the author's mailbox.
+        for index in mails.indices { mails[index].envelope.options.set(RecipientOptions(notify: []), of: 0) }
         if let first = mails.first { try await checkSender(of: first, ignoringTransient: false) }
         var answers = await pipeline.prepare(mails)[...]
         var outcomes: [Outcome] = []
@@ -82,16 +86,20 @@ package struct BulkSender: Sendable {
         return outcomes
     }
 
-    /// Throws unless a message can be composed for one of these recipients, and the key may send it.
-    ///
-    /// - Returns: The template variables for which some of the recipients have no value.
-    package func check(_ recipients: [Recipient]) async throws(RequestError) -> [String] {
-        let composed = await compose(recipients)
-        if let first = composed.first(where: { (try? $0.get()) != nil }) ?? composed.first {
-            try await checkSender(of: first.get(), ignoringTransient: true)
+    /// Composes one message without sending it. Throws unless the key may send it.
+    package func rehearse(to recipient: Recipient) async throws(RequestError) -> (htmlBytes: Int, isSigned: Bool) {
+        let mail = try await compose([recipient])[0].get()
+        try await checkSender(of: mail, ignoringTransient: true)
+        let bytes = await BulkSender.threads.run(for: key.name) {
+            EditableMessage(Array(AnyIterator(mail.next).joined())).bodies.first(where: \.isHTML)?.content.count ?? 0
         }
-        // Ignore rendering errors here. Such a recipient is counted as failed when the broadcast reaches it.
-        return await thread.run { Set(recipients.flatMap { (try? mail.missingNames(in: $0.values)) ?? [] }).sorted() }
+        return (bytes, await pipeline.signs(mail.envelope.reversePath?.withASCIIDomain.domainKey ?? ""))
+    }
+
+    package func review(for recipient: Recipient) async -> Result<ContentReview, RequestError> {
+        await BulkSender.threads.run(for: key.name) {
+            Result { () throws(RequestError) in try mail.review(recipient.values) }
+        }
     }
 
     /// Queues a test message as ordinary mail, outside the broadcast.
@@ -115,7 +123,8 @@ package struct BulkSender: Sendable {
 
     private func compose(_ recipients: [Recipient]) async -> [Result<RequestedMail, RequestError>] {
         let ids = await pipeline.allotMessageIDs(recipients.count)
-        return await thread.run {
+        return await BulkSender.threads.run(for: key.name) {
+            let end = Clock.instant() + BulkSender.batchTime
             var (results, bytes) = ([Result<RequestedMail, RequestError>](), 0)
             for (recipient, id) in zip(recipients, ids) where bytes < BulkSender.batchBytes {
                 results.append(
@@ -128,6 +137,7 @@ package struct BulkSender: Sendable {
                         composed.identity = .produced
                         return composed
                     })
+                if Clock.instant() > end { break }
             }
             return results
         }

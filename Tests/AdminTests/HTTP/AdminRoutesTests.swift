@@ -27,6 +27,7 @@ struct AdminRoutesTests {
         #expect(
             names { $0.method == "GET" && $0.access == .role(.operate) } == [
                 "GET queue/{id}/raw", "GET queue/{id}/stored", "GET lists/{name}/contacts", "GET lists/{name}/preview",
+                "GET broadcasts/{id}/recipients",
             ])
         #expect(
             names { $0.dryRun == .supported } == [

@@ -30,12 +30,12 @@ enum BatonCalls {
     private static let forwarded =
         [
             "lists", "lists/*", "lists/*/contacts", "lists/*/preview", "broadcasts", "broadcasts/*",
-            "broadcasts/*/report",
+            "broadcasts/*/report", "broadcasts/*/recipients",
         ]
         .map { ("GET", $0) }
         + [
             "lists/*/remove", "lists/*/contacts", "lists/*/contacts/remove", "lists/*/segments",
-            "lists/*/segments/remove",
+            "lists/*/segments/remove", "lists/*/title",
             "broadcasts", "broadcasts/test", "broadcasts/*/pause", "broadcasts/*/resume", "broadcasts/*/cancel",
         ].map { ("POST", $0) }
 

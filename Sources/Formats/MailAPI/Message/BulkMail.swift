@@ -8,12 +8,17 @@ package struct BulkMail: Sendable {
     package var from: String
     package var replyTo: [String] = []
     package var list: String
+    /// The list's API key.
+    package var key = ""
+    /// Identifies the broadcast in `Feedback-ID`.
+    package var campaign = "test"
     package var tags: [String] = []
     /// The tracking switches; nil uses the configuration's default.
     package var trackOpens, trackClicks: Bool?
 
     private let name: String
     private let dialect: Dialect
+    private let placeholders: [String]
     private let library: TemplateLibrary
     /// Values for the unsubscribe placeholders. They override a contact's attributes, which may hold another provider's link.
     private let links: [(name: String, value: TemplateValue)]
@@ -25,6 +30,10 @@ package struct BulkMail: Sendable {
         (self.from, self.list, self.name, dialect) = (from, list, name, content.dialect)
         library = TemplateLibrary(isForBroadcast: true) { wanted, _ in wanted == name ? content : layout }
         links = [Dialect.baton, dialect].flatMap(\.unsubscribeNames).map { ($0.key.lowercased(), .text($0.value)) }
+        let own: [Dialect: [String]] = [
+            .mailgun: MailgunOptions.unsubscribePlaceholders, .sendgrid: SendGridAPI.unsubscribePlaceholders,
+        ]
+        placeholders = [TrackingOptions.placeholder] + (own[dialect] ?? []) + dialect.unsubscribeNames.values
     }
 
     /// Builds the message for one recipient. If the template has no unsubscribe placeholder, the link is added as a footer.
@@ -41,28 +50,36 @@ package struct BulkMail: Sendable {
         (mail.tracking.opens, mail.tracking.clicks) = (trackOpens, trackClicks.map { $0 ? .html : .none })
         try mail.tracking.setList(list, "list")
         mail.tracking.footer = .init()
-        if dialect == .mailgun { mail.unsubscribePlaceholders = MailgunOptions.unsubscribePlaceholders }
-        if dialect != .baton { mail.unsubscribePlaceholders.append(TrackingOptions.placeholder) }
+        (mail.unsubscribePlaceholders, mail.template.derivesText) = (placeholders, true)
+        mail.headers = listFields(domain: mail.from?.address.withASCIIDomain.domainKey ?? "")
         return try MailCall(mail, maximumMessageSize: maximumSize)
     }
 
-    /// The template variables that are printed but have no value in `values`.
-    package func missingNames(in values: [(name: String, value: TemplateValue)]) throws(RequestError) -> [String] {
-        try library.render(name, version: nil, values + links, field: "template").output.missing
+    /// `List-Id` (RFC 2919), `Precedence`, which stops automatic replies (RFC 3834 §2), and Gmail's `Feedback-ID`.
+    private func listFields(domain: String) -> [NamedValue] {
+        func digest(_ text: String) -> String { hexadecimal(Array(SHA256.hash(Array(text.utf8)).prefix(5))) }
+        let isAtom = list.unicodeScalars.allSatisfy { $0.isASCII && ($0.properties.isXIDContinue || $0 == "-") }
+        // Gmail wants 5 to 15 characters for the sender.
+        let (label, sender) = (isAtom ? list : digest(list), digest(key))
+        return [
+            ("List-Id", "<\(label).\(sender).\(domain)>"), ("Precedence", "bulk"),
+            ("Feedback-ID", "\(campaign):\(label):\(sender)"),
+        ]
+    }
+
+    /// Renders the template for one recipient, and looks for mistakes in the result.
+    package func review(_ values: [(name: String, value: TemplateValue)]) throws(RequestError) -> ContentReview {
+        ContentReview(
+            try library.render(name, version: nil, values + links, field: "template").output, placeholders: placeholders
+        )
     }
 
     /// The first merge tag of Mailchimp (`*|FNAME|*`) or Mailgun (`%recipient.name%`) in a template, which recipients
     /// would see unreplaced.
     package static func foreignTag(in content: TemplateContent) -> String? {
-        for source in TemplatePart.allCases.compactMap({ content[$0] }) {
-            for (opening, closing) in [("*|", "|*"), ("%recipient.", "%")] {
-                for rest in source.split(bytes: opening, omittingEmptySubsequences: false).dropFirst() {
-                    let name = rest.utf8.prefix(65).prefix { $0 > 0x20 && $0 != closing.utf8.first }
-                    guard !name.isEmpty, rest.utf8.dropFirst(name.count).starts(with: closing.utf8) else { continue }
-                    return opening + String(decoding: name, as: UTF8.self) + closing
-                }
-            }
-        }
-        return nil
+        let marks = [("*|", "|*"), ("%recipient.", "%")]
+        return TemplatePart.allCases.lazy.compactMap { content[$0] }.compactMap { source in
+            ContentReview.firstTag(in: source, between: marks) { !$0.contains { $0 <= 0x20 } }
+        }.first
     }
 }

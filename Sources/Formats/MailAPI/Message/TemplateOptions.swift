@@ -1,5 +1,6 @@
 internal import Primitives
 internal import Templates
+internal import Tracking
 
 /// A request's choice of a stored template, and the data to render it with.
 struct TemplateOptions: Sendable {
@@ -14,6 +15,8 @@ struct TemplateOptions: Sendable {
     var values: [(name: String, value: TemplateValue)] = []
     /// As at SendGrid, the template's subject and bodies win, and embed the request's at `<%subject%>` and `<%body%>`.
     var wrapsRequest = false
+    /// Whether a template without a text gets one from its HTML.
+    var derivesText = false
 
     /// Sets the template's name or ID, ignoring 0, which clients in typed languages send for no template.
     mutating func setName(_ name: String?, _ field: String) {
@@ -58,6 +61,9 @@ extension MailRequest {
         }
         text = try body(output.parts[.text], besides: text, library, field)
         html = try body(output.parts[.html], besides: html, library, field)
+        if template.derivesText, text?.lines.isBlank != false, let source = output.parts[.html] {
+            text = try body(HTMLText(Array(source.utf8)).text + "\n", besides: nil, library, field)
+        }
         unsubscribePlaceholders += dialect.unsubscribeNames.values.sorted()
         template = TemplateOptions()
     }

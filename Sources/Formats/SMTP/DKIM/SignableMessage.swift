@@ -28,7 +28,10 @@ package struct SignableMessage: Sendable {
         for (kind, name) in SignedFields.all.enumerated() where !key.unsignedFields.contains(name.description) {
             let present = fields.reversed().filter { $0.kind == kind }
             guard !present.isEmpty || kind < SignedFields.always.count else { continue }
-            names += Array(repeating: name, count: present.count + 1)
+            // Providers add a Feedback-ID of their own, and Amazon SES, for which Message-ID is left unsigned, replaces it.
+            let isFeedbackID = kind == SignedFields.feedbackID
+            if isFeedbackID, key.unsignedFields.contains("message-id") { continue }
+            names += Array(repeating: name, count: present.count + (isFeedbackID ? 0 : 1))
             for found in present {
                 input += found.field.text
                 input.append("\r\n")

@@ -10,11 +10,12 @@ package enum SignedFields {
         "sender", "date", "message-id", "mime-version", "content-type", "content-transfer-encoding", "in-reply-to",
         "references", "resent-date", "resent-from", "resent-sender", "resent-to", "resent-cc", "resent-message-id",
         "list-id", "list-help", "list-unsubscribe", "list-unsubscribe-post", "list-subscribe", "list-post",
-        "list-owner", "list-archive", "autocrypt",
+        "list-owner", "list-archive", "autocrypt", "feedback-id",
     ]
     static let all = always + whenPresent
     static let from = 0
     static let sender = always.count
+    static let feedbackID = all.count - 1
 
     /// In lower case.
     package static let names = all.map(\.description)

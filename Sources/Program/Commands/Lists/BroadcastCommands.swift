@@ -1,4 +1,5 @@
 internal import Campaigns
+internal import CommandSupport
 internal import EventLoop
 internal import Glibc
 internal import Primitives
@@ -11,6 +12,7 @@ let broadcastCommands = [
         options: [
             OptionSpec("list", "NAME", "the list"),
             OptionSpec("segment", "SEGMENT", "only the contacts that match this filter or saved segment"),
+            OptionSpec("rest-of", "ID", "only the contacts that this cancelled broadcast did not reach"),
             OptionSpec("template", "NAME", "the template"),
             OptionSpec("version", "N", "the template's version or tag (default: the newest)"),
             OptionSpec("from", "ADDRESS", "the sender (default: that of the list's last broadcast)"),
@@ -56,6 +58,10 @@ let broadcastCommands = [
             Output.line(BroadcastText.report($0))
         }
     },
+    CommandSpec(
+        ["broadcast", "export"], "prints who got, opened or clicked a broadcast, as CSV", arguments: "[ID]",
+        options: AdminClient.options.filter { $0.name != "json" },
+        examples: ["baton broadcast export \(exampleID) > results.csv"], run: export),
     control("pause", "stops a broadcast and its queued messages until it is resumed"),
     control("resume", "continues a paused broadcast"),
     control("cancel", "ends a broadcast permanently, and drops its queued messages"),
@@ -85,6 +91,28 @@ private func control(_ verb: String, _ summary: String) -> CommandSpec {
     }
 }
 
+private func export(_ arguments: Arguments) async throws -> Int32 {
+    let (client, path) = try (AdminClient(arguments), pathOrLatest(arguments))
+    let broadcast: BroadcastAnswer = try client.get(path)
+    var (next, lacking) = ("" as String?, broadcast.progress.queued)
+    var text = "email,id,state,opened,clicked,unsubscribed,complained\n"
+    while let query = next {
+        let page: BroadcastRecipients = try client.get(path + "/recipients" + query)
+        for one in page.recipients {
+            let flags = [one.opened, one.clicked, one.unsubscribed, one.complained].map(\.description)
+            text += ([one.email, one.id, one.state] + flags).map(CSV.field).joined(separator: ",") + "\n"
+        }
+        Output.export(Array(text.utf8))
+        (text, next, lacking) = ("", page.next.map { "?before=" + encoded($0) }, lacking - page.recipients.count)
+    }
+    if lacking > 0 {
+        BroadcastText.warn([
+            "the history lacks \(counted(lacking, "recipient")): too recent, erased, or older than history.retention"
+        ])
+    }
+    return 0
+}
+
 private func send(_ arguments: Arguments) async throws -> Int32 {
     var request = try request(arguments)
     let client = try AdminClient(arguments)
@@ -94,7 +122,7 @@ private func send(_ arguments: Arguments) async throws -> Int32 {
         }
         request.to = arguments.texts("test")
         return try client.show("/api/v1/broadcasts/test", posting: request, arguments) { (test: BroadcastTest) in
-            BroadcastText.warn(missing: test.missing)
+            BroadcastText.warn(test.warnings, missing: test.missing)
             for message in test.messages {
                 Output.line(
                     "a test to \(message.to) is queued as \(message.id), with the attributes of \(message.contact)")
@@ -133,7 +161,7 @@ private func request(_ arguments: Arguments) throws(UsageError) -> BroadcastRequ
     (request.from, request.replyTo, request.tags) = (
         arguments.text("from"), arguments.texts("reply-to"), arguments.texts("tag")
     )
-    (request.again, request.by) = (arguments.has("again"), invoker)
+    (request.again, request.restOf, request.by) = (arguments.has("again"), arguments.text("rest-of"), invoker)
     if let text = arguments.text("at") {
         // RFC 3339 requires seconds, which people omit.
         let withSeconds = text.prefix(16) + ":00" + text.dropFirst(16)

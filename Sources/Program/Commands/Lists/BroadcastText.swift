@@ -4,7 +4,9 @@ internal import Primitives
 /// Broadcasts as the commands print them.
 enum BroadcastText {
     static func warn(_ warnings: [String]? = nil, missing: [String]? = nil) {
-        let names = (missing ?? []).joined(separator: ", ")
+        // Earlier versions name the missing values only in `missing`.
+        let names = (missing ?? []).filter { name in warnings?.contains { $0.hasSuffix("no value for \(name)") } != true
+        }.joined(separator: ", ")
         for text in (warnings ?? []) + (names.isEmpty ? [] : ["some contacts have no value for \(names)"]) {
             Output.error("warning: \(printable(text))", level: .warning)
         }
@@ -45,6 +47,7 @@ enum BroadcastText {
         let rows: [(String, String?)] = [
             ("broadcast", one.id), ("state", one.state.rawValue + (one.finished.map { " at \(time($0))" } ?? "")),
             ("waiting", one.waitingFor), ("list", "\(one.list) of the key \(one.key)"), ("segment", one.filter),
+            ("rest of", one.restOf),
             ("template", "\(one.template), version \(one.templateVersion)"), ("from", one.from),
             ("start", time(one.sendAt ?? one.created)),
             (

@@ -30,6 +30,14 @@ let listCommands = [
         options: [listKeyOption] + AdminClient.options.filter { $0.name != "json" },
         examples: ["baton list export news > news.csv"], run: export),
     CommandSpec(
+        ["list", "title"], "sets the title that a list's unsubscribe page shows", arguments: "NAME TITLE",
+        options: [listKeyOption] + AdminClient.options, examples: ["baton list title news 'Weekly offers'"]
+    ) { arguments in
+        let words = try arguments.plain(2...2, "the list's name and its title in quotes")
+        return try AdminClient(arguments).perform(
+            listPath(words[0], "/title"), listRequest(["title": words[1]], arguments), arguments)
+    },
+    CommandSpec(
         ["list", "delete"], "deletes a list with its contacts and segments", arguments: "NAME",
         options: [listKeyOption, OptionSpec("yes", nil, "does not ask for confirmation")] + AdminClient.options,
         examples: ["baton list delete news"], run: delete),

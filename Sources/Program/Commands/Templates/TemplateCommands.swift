@@ -23,6 +23,7 @@ let templateCommands = [
         options: contentOptions + [
             keyOption, OptionSpec("id", "ID", "another name, such as its ID at a provider; may be repeated"),
             OptionSpec("tag", "TAG", "a name for this version"),
+            OptionSpec("replace", nil, "keeps nothing of the previous version's content"),
         ] + AdminClient.options,
         examples: [
             "baton template add welcome --subject 'Hello {{name}}' --html welcome.html",
@@ -56,8 +57,13 @@ private func addTemplate(_ arguments: Arguments) async throws -> Int32 {
     var request = templateRequest(arguments)
     request.name = try arguments.plain(1...1, "one name")[0]
     (request.content, request.tag) = (try content(arguments), arguments.text("tag"))
+    // The bodies are replaced together, so that an old text cannot contradict corrected HTML.
+    let settings = ["subject", "dialect", "layout", "defaults"].filter { !arguments.has($0) }
+    let bodies = arguments.has("text") || arguments.has("html") ? [] : ["text", "html"]
+    request.keep = arguments.has("replace") ? nil : settings + bodies
     if arguments.has("id") { request.ids = arguments.texts("id").filter { !$0.isEmpty } }
     return try AdminClient(arguments).show("/api/v1/templates", posting: request, arguments) { (saved: SavedTemplate) in
+        BroadcastText.warn(saved.warnings)
         let (name, version) = (saved.template.name, saved.template.version)
         let deleted = saved.deletedVersions.map { "; version \($0) is deleted to make room" }.joined()
         Output.line(
@@ -143,7 +149,7 @@ private func templateRequest(_ arguments: Arguments) -> TemplateRequest {
 }
 
 private func content(_ arguments: Arguments) throws -> TemplateContent {
-    guard arguments.has("text") || arguments.has("html") else {
+    guard contentOptions.contains(where: { arguments.has($0.name) }) else {
         throw UsageError("expected --text FILE, --html FILE or both")
     }
     guard let dialect = Dialect(rawValue: arguments.text("dialect") ?? "baton") else {

@@ -17,6 +17,8 @@ struct Broadcast: Sendable {
         var tags: [String]
         var trackOpens, trackClicks: Bool?
         var sendAt: String?
+        /// The cancelled broadcast whose remaining contacts are the audience.
+        var restOf: String?
         var contacts: Int
         var by: String
     }
@@ -71,7 +73,7 @@ struct Broadcast: Sendable {
         return progress.sent != nil ? .sent : definition.sendAt != nil && now < start ? .scheduled : .sending
     }
 
-    var needsList: Bool { !isCancelled && progress.cursor.position < definition.contacts }
+    var needsList: Bool { !isCancelled && !progress.cursor.isComplete(contacts: definition.contacts) }
 
     /// The prefix of the tag that identifies a broadcast's messages in the event log.
     static let tagPrefix = "broadcast-"
@@ -79,13 +81,15 @@ struct Broadcast: Sendable {
     var tag: String { Broadcast.tagPrefix + id.description }
 
     var answer: BroadcastAnswer {
-        BroadcastAnswer(
+        var counts = progress.cursor
+        counts.passes = nil
+        return BroadcastAnswer(
             id: id.description, state: state, key: definition.list.key, list: definition.list.name,
-            filter: definition.filter,
+            filter: definition.filter, restOf: definition.restOf,
             template: definition.template, templateVersion: definition.templateVersion, from: definition.from,
             created: id.ulid.time.rfc3339, by: definition.by, sendAt: definition.sendAt,
             finished: progress.sent ?? (isFinished ? updated.rfc3339 : nil), contacts: definition.contacts,
-            progress: progress.cursor, inQueue: progress.inQueue,
+            progress: counts, inQueue: progress.inQueue,
             waitingFor: state == .sending ? progress.waitingFor : nil)
     }
 }
@@ -100,17 +104,26 @@ struct BroadcastContent: Sendable {
             from: definition.from, list: definition.list.name, template: definition.template, template, layout: layout)
         (mail.replyTo, mail.tags) = (definition.replyTo, definition.tags + (tag.map { [$0] } ?? []))
         (mail.trackOpens, mail.trackClicks) = (definition.trackOpens, definition.trackClicks)
+        (mail.key, mail.campaign) = (definition.list.key, tag ?? mail.campaign)
         return mail
     }
 }
 
+extension Contact {
+    var domain: String { address.split(atLast: "@")?.after.lowercased() ?? "" }
+}
+
+extension Contact.Attribute {
+    /// The texts `true` and `false` are Booleans in templates, for `#if`.
+    var flag: Bool? { value.utf8.count <= 5 ? Bool(value.lowercased()) : nil }
+}
+
 extension BulkSender.Recipient {
-    /// Turns a contact's attributes into template values. The texts `true` and `false` become Booleans, for `#if`.
+    /// Turns a contact's attributes into template values.
     init(_ contact: Contact, as address: String? = nil) {
         var values: [(name: String, value: TemplateValue)] = [("email", .text(address ?? contact.address))]
         for attribute in contact.attributes {
-            let flag = attribute.value.utf8.count <= 5 ? Bool(attribute.value.lowercased()) : nil
-            let value = flag.map(TemplateValue.boolean) ?? .text(attribute.value)
+            let value = attribute.flag.map(TemplateValue.boolean) ?? .text(attribute.value)
             values.append((attribute.name.lowercased(), value))
         }
         // Resend's templates write `contact.first_name`.

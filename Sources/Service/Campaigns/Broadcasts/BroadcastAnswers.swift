@@ -7,6 +7,8 @@ package struct BroadcastRequest: Encodable, Sendable {
     package var tags: [String] = []
     package var trackOpens, trackClicks: Bool?
     package var sendAt: String?
+    /// Limits the audience to those whom this cancelled broadcast did not reach.
+    package var restOf: String?
     /// Allows the broadcast even if a recent one had the same audience and template.
     package var again: Bool?
     /// The count that the operator confirmed.
@@ -33,7 +35,7 @@ package struct BroadcastAnswer: Codable, Sendable {
     package var id: String?
     package var state: State
     package var key, list: String
-    package var filter: String?
+    package var filter, restOf: String?
     package var template: String
     package var templateVersion: Int
     package var from: String
@@ -52,9 +54,9 @@ package struct BroadcastAnswer: Codable, Sendable {
     // Only in the response to `POST /api/v1/broadcasts`.
     /// Those of `contacts` who have unsubscribed so far.
     package var unsubscribed: Int?
-    /// The template variables for which some contacts in a sample have no value.
+    /// The template variables for which some contacts have no value.
     package var missing: [String]?
-    /// Warnings about attribute values that the filter cannot compare.
+    /// Likely mistakes in the filter, the content and the schedule.
     package var warnings: [String]?
 }
 
@@ -85,4 +87,17 @@ package struct BroadcastTest: Codable, Sendable {
 
     package var messages: [Message]
     package var missing: [String]
+    package var warnings: [String]?
+}
+
+/// `GET /api/v1/broadcasts/ID/recipients`: newest first.
+package struct BroadcastRecipients: Codable, Sendable {
+    package struct Recipient: Codable, Sendable {
+        package var email, id, state: String
+        package var opened, clicked, unsubscribed, complained: Bool
+    }
+
+    package var recipients: [Recipient]
+    /// The `before` of the next page; nil on the last one.
+    package var next: String?
 }

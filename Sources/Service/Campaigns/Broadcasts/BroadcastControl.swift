@@ -69,7 +69,7 @@ extension CampaignService {
         BroadcastStore(store: try await services.requireStore(for: "broadcasts"))
     }
 
-    private func find(_ text: String, _ store: BroadcastStore) async throws(ServiceError) -> Broadcast {
+    func find(_ text: String, _ store: BroadcastStore) async throws(ServiceError) -> Broadcast {
         let unknown = ServiceError("no broadcast has the id \(text.prefix(100)); see baton broadcast list", .notFound)
         guard let id = ULID(text: text).map({ JournalID($0) }) else { throw unknown }
         var found = try await store.find(id, at: services.state.time())

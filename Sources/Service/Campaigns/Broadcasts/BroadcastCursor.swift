@@ -7,8 +7,15 @@ package struct BroadcastCursor: Codable, Hashable, Sendable {
     package var unsubscribed = 0, suppressed = 0, removed = 0
     /// Contacts whose message could not be rendered, or was rejected.
     package var failed = 0
+    /// Set once contacts have been postponed because their domain is suspended, until all are processed (`store.md`, 'Broadcasts').
+    /// The index of the next contact for each such domain, and for all `others`.
+    var passes: [String: Int]?
 
-    /// The index of the next contact.
+    static let others = ""
+    /// Every message's frame carries the cursor, so it must stay small.
+    static let maximumPasses = 32
+
+    /// The number of contacts that are processed.
     package var position: Int { queued + unsubscribed + suppressed + removed + failed }
 
     var counts: [Int] { [queued, unsubscribed, suppressed, removed, failed] }
@@ -16,7 +23,33 @@ package struct BroadcastCursor: Codable, Hashable, Sendable {
     var encoded: [UInt8] {
         var writer = ByteWriter()
         for count in counts { writer.writeVariable(UInt64(count)) }
+        for (domain, index) in passes ?? [:] {
+            writer.writeString(domain)
+            writer.writeVariable(UInt64(index))
+        }
         return writer.bytes
+    }
+
+    /// The pass through the audience that processes this domain's contacts.
+    func pass(of domain: String) -> String { passes?[domain] == nil ? BroadcastCursor.others : domain }
+
+    func next(in pass: String) -> Int { passes?[pass] ?? position }
+
+    func isComplete(contacts: Int) -> Bool { passes == nil && position >= contacts }
+
+    /// Leaves the domain's contacts from this index on for a later pass. False if there are too many passes.
+    mutating func postpone(_ domain: String, from index: Int) -> Bool {
+        guard passes?.count ?? 0 < BroadcastCursor.maximumPasses else { return false }
+        passes = passes ?? [BroadcastCursor.others: index]
+        passes?[domain] = index
+        return true
+    }
+
+    mutating func advance(_ pass: String, to index: Int, contacts: Int) {
+        passes?[pass] = index < contacts || pass == BroadcastCursor.others ? index : nil
+        guard passes == [BroadcastCursor.others: contacts] else { return }
+        // A contact that was removed while it was postponed has no domain, so no pass has counted it.
+        (passes, removed) = (nil, removed + contacts - position)
     }
 }
 
@@ -25,5 +58,9 @@ extension BroadcastCursor {
         var reader = ByteReader(encoded)
         func next() throws(MalformedBytes) -> Int { Int(UInt32(clamping: try reader.readVariable())) }
         try self.init(queued: next(), unsubscribed: next(), suppressed: next(), removed: next(), failed: next())
+        while !reader.isAtEnd {
+            let (domain, index) = try (reader.readText(), next())
+            passes = (passes ?? [:]).merging([domain: index]) { $1 }
+        }
     }
 }

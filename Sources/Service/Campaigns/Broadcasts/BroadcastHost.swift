@@ -18,14 +18,13 @@ package final class BroadcastHost: Sendable {
 
     let services: NodeServices
     private let activity = ActivityBuffer()
-    private let renderer = WorkThread("broadcast")
     private let sleeper = Sleeper("broadcast-timer")
     private let upkeepSleeper = Sleeper("list-upkeep")
+    /// Nil for a broadcast whose step is in progress.
+    private let runs = Mutex<[JournalID: BroadcastRun?]>([:])
     private let stalled = Mutex<[Problem]>([])
 
     package init(_ services: NodeServices) { self.services = services }
-
-    deinit { renderer.abandon() }
 
     var relay: RelayHandle { services.relay }
     package var problems: [Problem] { stalled.withLock { $0 } }
@@ -35,6 +34,8 @@ package final class BroadcastHost: Sendable {
     /// Notes an open or a click for the filters of segments.
     package func noteActivity(_ event: MailEvent.Kind, by address: String, key: String, at time: WallTime) {
         if let kind = ContactActivity(rawValue: event.rawValue) { activity.add(kind, by: address, key: key, at: time) }
+        // A reader who blocks images has opened the message too.
+        if event == .clicked { activity.add(.opened, by: address, key: key, at: time) }
     }
 
     func sender(of mail: BulkMail, key name: String) async throws(ServiceError) -> BulkSender {
@@ -42,33 +43,45 @@ package final class BroadcastHost: Sendable {
             throw ServiceError("the list's key \(name) does not exist; create it again with baton key add", .conflict)
         }
         let size = Int(relay.presentConfiguration.smtp.maximumMessageSize.bytes)
-        do { return try await BulkSender(mail, key: key, maximumSize: size, relay.pipeline, renderer) } catch {
+        do { return try await BulkSender(mail, key: key, maximumSize: size, relay.pipeline) } catch {
             throw ServiceError(error)
         }
     }
 
-    /// Gives each broadcast one step in turn. Returns when its task is cancelled.
+    /// Runs the steps of different broadcasts concurrently, so that a slow one delays no other. Returns when its task is cancelled.
     package func run() async {
-        var (runs, pause, lastError) = ([JournalID: BroadcastRun](), BroadcastHost.pauses.upperBound, "")
-        while !Task.isCancelled {
-            let producers = await relay.read { $0.producers(at: $1) }
-            runs = runs.filter { id, _ in producers.contains { $0.journal == id } }
-            var hasChanged = false
-            for status in producers {
-                guard let store = await relay.store() else { break }
-                var run = runs[status.journal] ?? BroadcastRun(self, BroadcastStore(store: store))
-                await ActivityScope(Activity(.broadcast, status.journal.ulid, "rendering")).run {
-                    do throws(ServiceError) {
-                        if try await run.step(status, at: Clock.wall()) { hasChanged = true }
-                    } catch {
-                        report(error, after: &lastError)
-                    }
+        await withDiscardingTaskGroup { group in
+            var pause = BroadcastHost.pauses.upperBound
+            while !Task.isCancelled {
+                // Look at the runs first, because a step that ends later makes its journal's status stale.
+                let known = runs.withLock { $0 }
+                let producers = await relay.read { $0.producers(at: $1) }
+                for (id, run) in known where run != nil && !producers.contains(where: { $0.journal == id }) {
+                    runs.withLock { _ = $0.removeValue(forKey: id) }
                 }
-                runs[status.journal] = run
+                for status in producers {
+                    guard let store = await relay.store() else { break }
+                    guard let run = known[status.journal, default: BroadcastRun(self, BroadcastStore(store: store))]
+                    else { continue }
+                    runs.withLock { $0[status.journal] = .some(nil) }
+                    group.addTask { await self.step(run, status) }
+                }
+                let hasChanged = await sleeper.sleep(seconds: pause)
+                pause = hasChanged ? BroadcastHost.pauses.lowerBound : min(pause * 2, BroadcastHost.pauses.upperBound)
             }
-            pause = hasChanged ? BroadcastHost.pauses.lowerBound : min(pause * 2, BroadcastHost.pauses.upperBound)
-            if !hasChanged { await sleeper.sleep(seconds: pause) }
         }
+        runs.withLock { $0 = [:] }
+    }
+
+    private func step(_ run: BroadcastRun, _ status: ProducerStatus) async {
+        var (run, hasChanged) = (run, false)
+        await ActivityScope(Activity(.broadcast, status.journal.ulid, "rendering")).run {
+            do throws(ServiceError) { hasChanged = try await run.step(status, at: Clock.wall()) } catch {
+                report(error, after: &run.lastError)
+            }
+        }
+        runs.withLock { [run] in $0[status.journal] = run }
+        if hasChanged { wake() }
     }
 
     /// Returns when its task is cancelled.
@@ -86,6 +99,7 @@ package final class BroadcastHost: Sendable {
                 guard Clock.instant() >= nextReports else { continue }
                 nextReports = Clock.instant() + .minutes(10)
                 try await BroadcastReports(services: services, store: BroadcastStore(store: store)).saveDue()
+                try await BroadcastStore(store: store).discardOldAudiences(at: Clock.wall())
             } catch {
                 report(error, after: &lastError)
             }

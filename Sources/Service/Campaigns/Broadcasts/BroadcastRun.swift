@@ -1,3 +1,4 @@
+internal import Contacts
 internal import EventLoop
 internal import Journal
 internal import MailAPI
@@ -25,6 +26,7 @@ struct BroadcastRun {
     private var missingSince: WallTime?
     /// No more contacts are processed before this time. Set after an error, or when a limit is reached.
     private var retryAt: WallTime?
+    var lastError = ""
 
     init(_ host: BroadcastHost, _ store: BroadcastStore) { (self.host, self.store) = (host, store) }
 
@@ -48,7 +50,7 @@ struct BroadcastRun {
         }
         progress.inQueue = status.unfinished
         defer { self.progress = progress }
-        let isExpanded = progress.cursor.position >= broadcast.definition.contacts
+        let isExpanded = progress.cursor.isComplete(contacts: broadcast.definition.contacts)
         // Mark it as sent only once its events are in the log, so that a report requested right afterwards is complete.
         if isExpanded, status.inFlight == 0, status.isCollected, !broadcast.isCancelled {
             progress.sent = progress.sent ?? now.rfc3339
@@ -95,7 +97,10 @@ struct BroadcastRun {
     private func finish(_ broadcast: Broadcast, _ progress: Broadcast.Progress, _ status: ProducerStatus)
         async throws(ServiceError) -> Bool
     {
-        guard try await store.finish(broadcast, progress) == .done, await move(status, to: CursorRecord()) else {
+        let hasRest = !progress.cursor.isComplete(contacts: broadcast.definition.contacts)
+        guard try await store.finish(broadcast, progress, keepingAudience: hasRest) == .done,
+            await move(status, to: CursorRecord())
+        else {
             return false
         }
         host.relay.log.log(
@@ -151,42 +156,50 @@ struct BroadcastRun {
     private mutating func sendBatch(
         of broadcast: Broadcast, _ status: ProducerStatus, limit: Int, _ progress: inout Broadcast.Progress
     ) async throws(ServiceError) -> Bool {
-        let (list, lists) = (broadcast.definition.list, ListStore(store: store.store))
-        let sender = try await host.sender(of: mail(of: broadcast), key: list.key)
-        let ids = try await store.audience(of: broadcast.id, from: progress.cursor.position, limit: limit)
-        let found = try await lists.contacts(ids, in: list)
+        let (list, contacts) = (broadcast.definition.list, broadcast.definition.contacts)
+        var (cursor, suspended) = (progress.cursor, await suspendedDomains())
+        let passes = (cursor.passes?.keys.sorted() ?? [BroadcastCursor.others]).filter {
+            cursor.next(in: $0) < contacts
+        }
+        guard let pass = passes.first(where: { !suspended.contains($0) }) else {
+            throw ServiceError(
+                "mail to \(passes.joined(separator: ", ")) is suspended; all other contacts are done", .conflict)
+        }
+        let start = cursor.next(in: pass)
+        let ids = try await store.audience(of: broadcast.id, from: start, limit: limit)
+        let found = try await ListStore(store: store.store).contacts(ids, in: list)
         guard found.count == ids.count else {
             throw ServiceError("this node's store lacks some of its contacts", .failed)
         }
-        let present = ids.compactMap { id in found[id]?.map { (id: id, contact: $0) } }
-        let times = try await lists.unsubscribed(present.map(\.contact.address), from: list)
-        let subscribed = zip(present, times).filter { $1 == nil }.map(\.0)
-        let outcomes: [String: BulkSender.Outcome]
-        do {
-            let prepared = try await sender.prepare(subscribed.map { .init($0.contact) })
-            outcomes = Dictionary(zip(subscribed.map(\.id), prepared)) { $1 }
-        } catch {
-            throw ServiceError(error)
-        }
-        let subscribedIDs = Set(subscribed.map(\.id))
-        var (cursor, messages) = (progress.cursor, [ProducedMessage]())
-        var failures: [(id: String, address: String, reason: String)] = []
-        batch: for id in ids {
-            switch (found[id] ?? nil, outcomes[id]) {
-            case (nil, _): cursor.removed += 1
-            case (_, nil) where subscribedIDs.contains(id): break batch
-            case (_, nil): cursor.unsubscribed += 1
-            case (_, .suppressed): cursor.suppressed += 1
-            case (let contact?, .failed(let reason)):
-                cursor.failed += 1
-                failures.append((id, contact.address, reason))
-            case (let contact?, .deferred(let reason)):
-                progress.waitingFor = reason.omitting(contact.address)
-                break batch
-            case (_, .prepared(let submission)):
-                cursor.queued += 1
-                messages.append(ProducedMessage(submission, cursor: cursor.encoded))
+        var due: [String: Contact] = [:]
+        for case (let id, let contact?) in found where cursor.pass(of: contact.domain) == pass {
+            if !suspended.contains(contact.domain) || !cursor.postpone(contact.domain, from: start) {
+                due[id] = contact
             }
+        }
+        var outcomes = try await prepare(ids.compactMap { due[$0] }, of: broadcast)[...]
+        var messages: [ProducedMessage] = []
+        var failures: [(id: String, address: String, reason: String)] = []
+        batch: for (index, id) in zip(start..., ids) {
+            var submission: Submission?
+            if let contact = due[id] {
+                guard let outcome = outcomes.popFirst() else { break }
+                switch outcome {
+                case nil: cursor.unsubscribed += 1
+                case .suppressed: cursor.suppressed += 1
+                case .failed(let reason):
+                    cursor.failed += 1
+                    failures.append((id, contact.address, reason))
+                case .deferred(let reason):
+                    progress.waitingFor = reason.omitting(contact.address)
+                    break batch
+                case .prepared(let prepared): (submission, cursor.queued) = (prepared, cursor.queued + 1)
+                }
+            } else if found[id] == .some(nil), pass == BroadcastCursor.others {
+                cursor.removed += 1
+            }
+            cursor.advance(pass, to: index + 1, contacts: contacts)
+            if let submission { messages.append(ProducedMessage(submission, cursor: cursor.encoded)) }
         }
         guard cursor != progress.cursor, await move(status, adding: messages, to: CursorRecord(cursor.encoded)) else {
             return false
@@ -201,6 +214,29 @@ struct BroadcastRun {
             progress.failures.append(.init(contact: id, reason: reason.omitting(address)))
         }
         return true
+    }
+
+    /// The domains whose contacts have to wait. Nodes before cluster version 3 cannot continue from a cursor with passes.
+    private func suspendedDomains() async -> Set<String> {
+        let rules = await host.relay.read { $0.mayWrite(3) ? $0.rulesInForce(at: $1) : [] }
+        let waiting = rules.filter { $0.action == .hold || $0.action == .reject && $0.until != nil }
+        return Set(waiting.compactMap { if case .toDomain(let domain) = $0.subject { domain } else { nil } })
+    }
+
+    /// The outcomes of as many of the contacts as fit into a batch; nil for one who has unsubscribed.
+    private mutating func prepare(_ contacts: [Contact], of broadcast: Broadcast) async throws(ServiceError)
+        -> [BulkSender.Outcome?]
+    {
+        let list = broadcast.definition.list
+        let sender = try await host.sender(of: mail(of: broadcast), key: list.key)
+        let optOuts = try await ListStore(store: store.store).unsubscribed(contacts.map(\.address), from: list)
+        let subscribed = contacts.indices.filter { optOuts[$0] == nil }
+        var prepared: ArraySlice<BulkSender.Outcome>
+        do { prepared = try await sender.prepare(subscribed.map { .init(contacts[$0]) })[...] } catch {
+            throw ServiceError(error)
+        }
+        let end = subscribed.dropFirst(prepared.count).first ?? contacts.count
+        return optOuts[..<end].map { $0 == nil ? prepared.popFirst() : nil }
     }
 
     private mutating func mail(of broadcast: Broadcast) async throws(ServiceError) -> BulkMail {

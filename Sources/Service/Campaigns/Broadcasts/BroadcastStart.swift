@@ -18,7 +18,7 @@ extension CampaignService {
         let content: BroadcastContent
         let selection: Selection
         let sender: BulkSender
-        let missing: [String]
+        let warnings, missing: [String]
     }
 
     func startBroadcast(_ asked: BroadcastRequest) async throws(ServiceError) -> BroadcastAnswer {
@@ -34,7 +34,7 @@ extension CampaignService {
         defer { host.relay.release(claim) }
         // Fetch the broadcast of the claim's last holder.
         try await services.waitForStore()
-        try await checkAgainstOthers(draft.definition, isRepeatAllowed: asked.again == true, store)
+        let overlaps = try await checkAgainstOthers(draft.definition, isRepeatAllowed: asked.again == true, store)
         if let expected = asked.expectedContacts, expected != draft.definition.contacts {
             throw ServiceError(
                 "the audience now has \(draft.definition.contacts) contacts instead of \(expected), so nothing was sent; try again",
@@ -44,7 +44,7 @@ extension CampaignService {
         let broadcast = Broadcast(id: id, definition: draft.definition, updated: now, now: now)
         var answer = broadcast.answer
         (answer.unsubscribed, answer.missing) = (draft.selection.unsubscribed, draft.missing)
-        answer.warnings = draft.selection.warnings
+        answer.warnings = draft.warnings + overlaps
         guard asked.dryRun != true else {
             answer.id = nil
             return answer
@@ -88,7 +88,7 @@ extension CampaignService {
         let store = try await broadcastStore()
         let draft = try await draft(asked, tag: nil, keepingIDs: false, store)
         let (list, lists) = (draft.definition.list, ListStore(store: store.store))
-        var answer = BroadcastTest(messages: [], missing: draft.missing)
+        var answer = BroadcastTest(messages: [], missing: draft.missing, warnings: draft.warnings)
         for address in addresses {
             guard try await lists.unsubscribed([address], from: list) == [nil] else {
                 throw ServiceError(
@@ -128,17 +128,28 @@ extension CampaignService {
             trackClicks: asked.trackClicks, sendAt: try Self.sendTime(asked.sendAt, now: now), contacts: 0,
             by: caller.name)
         let sender = try await host.sender(of: content.mail(definition, tag: tag), key: list.key)
+        var rest: RemainingAudience?
+        if let id = asked.restOf {
+            let earlier = try await find(id, store)
+            guard earlier.definition.list == list else {
+                throw ServiceError(
+                    "the broadcast \(earlier.id) went to another list, \(earlier.definition.list.subject)")
+            }
+            (definition.restOf, rest) = (earlier.id.description, try await self.rest(of: earlier, store))
+        }
         let selection = try await Selection(
-            of: list, filter: definition.filter, keepingIDs: keepingIDs, at: now, store.store)
-        guard !selection.sample.isEmpty else {
+            of: list, filter: definition.filter, rest: rest, survey: AudienceSurvey(content), keepingIDs: keepingIDs,
+            at: now, store.store)
+        guard let survey = selection.survey, !selection.sample.isEmpty else {
             let reason = selection.contacts == 0 ? "is empty" : "has no subscribed contact that matches"
             throw ServiceError("the list \(list.name) \(reason), so there is nobody to send to", .conflict)
         }
         definition.contacts = selection.matched
         do {
-            let missing = try await sender.check(selection.sample.map { .init($0) })
+            let (warnings, missing) = try await survey.check(with: sender)
             return Draft(
-                definition: definition, content: content, selection: selection, sender: sender, missing: missing)
+                definition: definition, content: content, selection: selection, sender: sender,
+                warnings: selection.warnings + (rest?.warnings ?? []) + warnings, missing: missing)
         } catch {
             throw ServiceError(error)
         }
@@ -199,11 +210,12 @@ extension CampaignService {
     }
 
     /// Rejects a duplicate of a recent broadcast, so that a client that retries its request does not mail everyone twice.
+    ///
+    /// - Returns: Warnings about broadcasts that this one may be meant to correct.
+    @discardableResult
     private func checkAgainstOthers(
         _ new: Broadcast.Definition, stored id: JournalID? = nil, isRepeatAllowed: Bool, _ store: BroadcastStore
-    )
-        async throws(ServiceError)
-    {
+    ) async throws(ServiceError) -> [String] {
         let now = await services.state.time()
         var others = try await store.unfinished(at: now).filter {
             $0.definition.list.key == new.list.key && $0.id != id
@@ -213,23 +225,43 @@ extension CampaignService {
                 "a key can have at most \(Self.maximumUnfinishedBroadcasts) unfinished broadcasts; wait, or cancel one",
                 .conflict)
         }
-        guard !isRepeatAllowed else { return }
+        guard !isRepeatAllowed else { return [] }
+        let unfinished = Set(others.map(\.id))
         try await store.forEach(at: now) { broadcast in
-            if broadcast.id != id { others.append(broadcast) }
-            return now - broadcast.id.ulid.time < .days(1)
+            if broadcast.id != id, !unfinished.contains(broadcast.id) { others.append(broadcast) }
+            return now - broadcast.id.ulid.time < .days(1) || broadcast.id.description > new.restOf ?? "~"
         }
         let start = new.sendAt.flatMap { WallTime(rfc3339: $0) } ?? now
-        for other in others where !other.isCancelled || other.progress.cursor.queued > 0 {
-            let old = other.definition
-            guard
-                (old.list, old.template, old.templateVersion) == (new.list, new.template, new.templateVersion),
-                old.filter.map({ try? Filter($0) }) == new.filter.map({ try? Filter($0) }),
-                max(start - other.start, other.start - start) < .hours(12) || other.state == .sending
-                    || other.state == .paused
-            else { continue }
-            throw ServiceError(
-                "the broadcast \(other.id) (\(other.state.rawValue)) has the same audience and template; to repeat it, add --again",
-                .conflict)
+        var warnings: [String] = []
+        for other in others where other.definition.list == new.list {
+            if let warning = try other.overlap(with: new, starting: start) { warnings.append(warning) }
         }
+        return warnings
+    }
+}
+
+extension Broadcast {
+    /// Throws if a new broadcast to the same list would repeat this one, and returns a warning if it might.
+    fileprivate func overlap(with new: Definition, starting newStart: WallTime) throws(ServiceError) -> String? {
+        let (old, subject) = (definition, "the broadcast \(id) (\(state.rawValue))")
+        if let earlier = new.restOf, earlier == old.restOf {
+            throw ServiceError("\(subject) already has the rest of \(earlier); to repeat it, add --again", .conflict)
+        }
+        guard !isCancelled || progress.cursor.queued > 0 && new.restOf == nil else { return nil }
+        let isPending = [.scheduled, .sending, .paused].contains(state)
+        let isNear = max(newStart - start, start - newStart) < .hours(12) || state == .sending || state == .paused
+        let hasAudience = old.filter.map { try? Filter($0) } == new.filter.map { try? Filter($0) }
+        let remedy =
+            isCancelled
+            ? "to reach only the other contacts, add --rest-of \(id)"
+            : "to replace it, run baton broadcast cancel \(id)"
+        let content = "version \(old.templateVersion) of \(old.template)"
+        if hasAudience, isNear, old.template == new.template, isPending || old.templateVersion == new.templateVersion {
+            throw ServiceError(
+                "\(subject) has the same audience and template (\(content)); "
+                    + (isPending || isCancelled ? "\(remedy); " : "") + "to send both, add --again", .conflict)
+        }
+        let isSimilar = hasAudience && isNear || old.template == new.template && isPending
+        return isSimilar && (isPending || isCancelled) ? "\(subject) has \(content) for the same list; \(remedy)" : nil
     }
 }

@@ -27,6 +27,9 @@ package struct BroadcastStore: Sendable {
     /// Only the `active` part has this far-future expiry, so the store's expiry index lists exactly the unfinished broadcasts.
     private static let never = WallTime(milliseconds: 1 << 50)
 
+    /// How long the audience of a cancelled broadcast is kept, for sending to the rest.
+    static let restRetention = Duration.days(30)
+
     let store: Store
 
     private static func key(_ id: JournalID, _ part: Part) -> String { "\(id) \(part.rawValue)" }
@@ -56,7 +59,9 @@ package struct BroadcastStore: Sendable {
             updated: (progress ?? stored).time, isPaused: entry(.paused) != nil, isCancelled: entry(.cancelled) != nil,
             isFinished: entry(.final) != nil, now: now)
         // Validate the counts, because a restored backup can contain arbitrary numbers.
-        let counts = broadcast.progress.cursor.counts + [broadcast.definition.contacts, broadcast.progress.inQueue]
+        let counts =
+            broadcast.progress.cursor.counts + [broadcast.definition.contacts, broadcast.progress.inQueue]
+            + (broadcast.progress.cursor.passes ?? [:]).values
         guard counts.allSatisfy((0...Int(Int32.max)).contains) else {
             throw ServiceError("the stored counts of the broadcast \(id) are out of range", .failed)
         }
@@ -118,6 +123,10 @@ package struct BroadcastStore: Sendable {
         return ids
     }
 
+    func hasAudience(_ id: JournalID) async throws(ServiceError) -> Bool {
+        try await store.bytes("\(id) 0", in: BroadcastStore.audiences) != nil
+    }
+
     func savedReport(of id: JournalID) async throws(ServiceError) -> SavedReport? {
         try await store.value(BroadcastStore.key(id, .report), in: BroadcastStore.parts)
     }
@@ -163,13 +172,30 @@ package struct BroadcastStore: Sendable {
     }
 
     /// Records the final progress, and removes what only sending needs.
-    func finish(_ broadcast: Broadcast, _ progress: Broadcast.Progress) async throws(ServiceError) -> RecordOutcome {
+    func finish(_ broadcast: Broadcast, _ progress: Broadcast.Progress, keepingAudience: Bool = false)
+        async throws(ServiceError) -> RecordOutcome
+    {
         let id = broadcast.id
-        let chunks = (broadcast.definition.contacts + BroadcastStore.chunkSize - 1) / BroadcastStore.chunkSize
         return try await store.save(
             [StoreEntry(BroadcastStore.key(id, .final), in: BroadcastStore.parts, json: progress)]
                 + [Part.active, .progress, .template, .layout].map { BroadcastStore.marker(id, $0, isSet: false) }
-                + (0..<chunks).map { StoreEntry(removing: "\(id) \($0)", in: BroadcastStore.audiences) })
+                + (keepingAudience ? [] : removalOfAudience(broadcast)))
+    }
+
+    func discardOldAudiences(at now: WallTime) async throws(ServiceError) {
+        try await forEach(at: now) { broadcast throws(ServiceError) in
+            if broadcast.isCancelled, broadcast.isFinished, now - broadcast.updated > BroadcastStore.restRetention,
+                try await hasAudience(broadcast.id)
+            {
+                try await store.change { _ throws(DatabaseError) in (removalOfAudience(broadcast), ()) }
+            }
+            return now - broadcast.id.ulid.time < .days(365)
+        }
+    }
+
+    private func removalOfAudience(_ broadcast: Broadcast) -> [StoreEntry] {
+        let chunks = (broadcast.definition.contacts + BroadcastStore.chunkSize - 1) / BroadcastStore.chunkSize
+        return (0..<chunks).map { StoreEntry(removing: "\(broadcast.id) \($0)", in: BroadcastStore.audiences) }
     }
 
     func save(_ report: SavedReport, of id: JournalID) async throws(ServiceError) {

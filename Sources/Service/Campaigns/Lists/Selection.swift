@@ -22,10 +22,14 @@ struct Selection: Sendable {
     /// A sample of the matching contacts that have not unsubscribed.
     private(set) var sample: [Contact] = []
     private(set) var warnings: [String] = []
+    private(set) var survey: AudienceSurvey?
     private var unknownAttributes: [String] = []
 
     /// Rejects a filter on an attribute that no contact has, because a misspelt name with `!=` would select everyone.
-    init(of list: ListID, filter text: String?, keepingIDs: Bool, at now: WallTime, _ store: Store)
+    init(
+        of list: ListID, filter text: String?, rest: RemainingAudience? = nil, survey: AudienceSurvey? = nil,
+        keepingIDs: Bool, at now: WallTime, _ store: Store
+    )
         async throws(ServiceError)
     {
         let filter = try text.map(Filter.init(segment:))
@@ -33,7 +37,8 @@ struct Selection: Sendable {
             let unsubscribed = try await Selection.unsubscribed(from: list, store)
             self = try await store.snapshot { snapshot throws(DatabaseError) in
                 snapshot.limit(to: Selection.timeout)
-                return try Selection(list, filter, unsubscribed, keepingIDs: keepingIDs, at: now, snapshot)
+                return try Selection(
+                    list, filter, rest, survey, unsubscribed, keepingIDs: keepingIDs, at: now, snapshot)
             }
         } catch {
             guard error.isInterrupted else { throw ServiceError(error) }
@@ -48,9 +53,11 @@ struct Selection: Sendable {
     }
 
     private init(
-        _ list: ListID, _ filter: Filter?, _ left: Set<String>, keepingIDs: Bool, at now: WallTime,
+        _ list: ListID, _ filter: Filter?, _ rest: RemainingAudience?, _ survey: AudienceSurvey?, _ left: Set<String>,
+        keepingIDs: Bool, at now: WallTime,
         _ snapshot: StoreSnapshot
     ) throws(DatabaseError) {
+        self.survey = survey
         let opens = filter?.usesOpens == true ? try ContactActivity.opened.times(key: list.key, in: snapshot) : [:]
         let clicks = filter?.usesClicks == true ? try ContactActivity.clicked.times(key: list.key, in: snapshot) : [:]
         var matcher = filter.map { FilterMatcher($0, at: now) }
@@ -59,12 +66,15 @@ struct Selection: Sendable {
             do throws(MalformedBytes) {
                 contacts += 1
                 guard try matcher?.matches(value, opened: opens[id], clicked: clicks[id]) != false else { return }
+                guard try rest?.contains(id, Contact(encoded: value)) != false else { return }
                 matched += 1
                 if keepingIDs { ids += id.utf8 }
                 if left.contains(id) {
                     unsubscribed += 1
-                } else if sample.count < Selection.sampleSize {
-                    sample.append(try Contact(encoded: value))
+                } else if sample.count < Selection.sampleSize || survey != nil {
+                    let contact = try Contact(encoded: value)
+                    if sample.count < Selection.sampleSize { sample.append(contact) }
+                    self.survey?.add(contact)
                 }
             } catch {
                 failure = error

@@ -37,6 +37,8 @@ package struct TemplateRequest: Codable, Sendable {
     package var ids: [String]?
     package var tag: String?
     package var content: TemplateContent?
+    /// The members of `content` to take from the newest version, if there is one.
+    package var keep: [String]?
     /// For a preview: a number or a tag, and a JSON object as text.
     package var version, data: String?
     package var by: String?
@@ -50,6 +52,7 @@ package struct SavedTemplate: Codable, Sendable {
     package var changed: Bool
     /// The old versions that were deleted to stay within the limit on versions.
     package var deletedVersions: [Int]
+    package var warnings: [String]?
 }
 
 /// `POST /api/v1/templates/preview`

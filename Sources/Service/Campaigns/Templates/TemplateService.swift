@@ -37,6 +37,13 @@ package struct TemplateService: Service {
     package func add(_ asked: TemplateRequest) async throws(ServiceError) -> SavedTemplate {
         try await services.waitForStore()
         let store = try await templateStore()
+        var (asked, previous) = (asked, TemplateContent?.none)
+        if let name = asked.name, TemplateStore.isName(name),
+            let newest = try await store.versions(of: name, owner: asked.key).first
+        {
+            previous = try await store.content(of: newest)
+        }
+        if let previous, let names = asked.keep { try asked.content?.keep(names, of: previous) }
         let (name, content) = try await validate(asked, store)
         let all = try await store.all(of: asked.key)
         let (old, others) = (all.filter { $0.version.name == name }, all.newest.filter { $0.name != name })
@@ -64,10 +71,34 @@ package struct TemplateService: Service {
             name: name, key: asked.key, version: try await store.nextVersion(of: name, owner: asked.key), ids: ids,
             tag: asked.tag, dialect: content.dialect, bytes: content.size, by: caller.name,
             at: await services.state.time().rfc3339)
+        let lost = TemplateContent.members.filter { previous?[keyPath: $1] != nil && content[keyPath: $1] == nil }
+        let warnings =
+            try await lost.map {
+                "the previous version's \($0.key) is left out; to keep it, save again with --\($0.key)"
+            } + outdatedBroadcasts(by: version, store)
         try await confirm(
             try await store.add(version, content, deleting: deleted),
             as: .init("\(version.subject), version \(version.version)"))
-        return SavedTemplate(template: version, changed: true, deletedVersions: deleted.map(\.version.version))
+        return SavedTemplate(
+            template: version, changed: true, deletedVersions: deleted.map(\.version.version), warnings: warnings)
+    }
+
+    /// A broadcast keeps its copy of the template and the layout, so a correction does not reach it.
+    private func outdatedBroadcasts(by new: TemplateVersion, _ templates: TemplateStore) async throws(ServiceError)
+        -> [String]
+    {
+        let store = BroadcastStore(store: templates.store)
+        var warnings: [String] = []
+        for broadcast in try await store.unfinished(at: services.state.time())
+        where broadcast.needsList && [nil, broadcast.definition.list.key].contains(new.key) {
+            // The copy is gone if the broadcast has just finished.
+            let layout = try? await store.content(of: broadcast.id).template.layout
+            guard [broadcast.definition.template, layout].contains(new.name) else { continue }
+            warnings.append(
+                "the broadcast \(broadcast.id) (\(broadcast.state.rawValue)) keeps an earlier version; to replace it, "
+                    + "run baton broadcast cancel \(broadcast.id)")
+        }
+        return warnings
     }
 
     private func validate(_ asked: TemplateRequest, _ store: TemplateStore) async throws(ServiceError) -> (
@@ -161,6 +192,22 @@ package struct TemplateService: Service {
     private static func noTemplate(_ name: String, _ key: String?) -> ServiceError {
         let text = key.map { "the key \($0) has no template \(name)" } ?? "there is no shared template \(name)"
         return ServiceError("\(text); see baton template list, and select a key's template with --key", .notFound)
+    }
+}
+
+extension TemplateContent {
+    fileprivate static var members: KeyValuePairs<String, WritableKeyPath<TemplateContent, String?>> {
+        ["subject": \.subject, "text": \.text, "html": \.html, "layout": \.layout, "defaults": \.defaults]
+    }
+
+    fileprivate mutating func keep(_ names: [String], of previous: TemplateContent) throws(ServiceError) {
+        if names.contains("dialect") { dialect = previous.dialect }
+        for name in names where name != "dialect" {
+            guard let member = Self.members.first(where: { $0.key == name })?.value else {
+                throw ServiceError("keep: expected members of content, such as subject, got \(name.prefix(100))")
+            }
+            self[keyPath: member] = previous[keyPath: member]
+        }
     }
 }
 

@@ -258,7 +258,7 @@ let testTargets: [Target] = [
     tests("EventLoopTests", "EventLoop Primitives CLinux"),
     tests("DNSTests", "DNS EventLoop Primitives"),
     tests("RelayTests", "Relay"),
-    tests("HTTPTests", "HTTP"),
+    tests("HTTPTests", "HTTP Primitives"),
     tests(
         "AdminTests",
         """

@@ -43,6 +43,10 @@ final class HTTPExchange: Sendable {
             }
             request.socket = baton_http_socket(connection)
             request.client = clientAddress(of: connection)
+            // A listener on [::] sees an IPv4 client as ::ffff:192.0.2.1, which no IPv4 network would contain.
+            if !options.trustedProxies.isEmpty || request.client.hasPrefix(bytes: "::ffff:") {
+                request.client = request.client(behind: options.trustedProxies)
+            }
         }
         let isCompressed = request.header("Content-Encoding")?.lowercased() == "gzip"
         spool = options.spoolDirectory.map { BodySpool(in: $0, limit: limit, isCompressed: isCompressed) }

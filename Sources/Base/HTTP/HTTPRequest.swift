@@ -40,7 +40,22 @@ package struct HTTPRequest: Sendable {
 
     package func value(_ name: String) -> String? { query.first { $0.name == name }?.value }
 
+    /// The last address in `X-Forwarded-For` that is not a trusted proxy. Each proxy appends its peer, so the client can
+    /// forge only the addresses before its own.
+    package func client(behind proxies: [AddressRange]) -> String {
+        var hops = headers.filter { $0.name.lowercased() == "x-forwarded-for" }.flatMap { $0.value.split(bytes: ",") }
+        var address = IPAddress(client: client)?.unmapped
+        while proxies.contains(address), let hop = hops.popLast() {
+            address = IPAddress(client: hop.trimmingScalars { $0 == " " || $0 == "\t" })?.unmapped
+        }
+        return address?.description ?? "unknown"
+    }
+
     package func header(_ name: String) -> String? {
         headers.first { $0.name.lowercased() == name.lowercased() }?.value
     }
+}
+
+extension IPAddress {
+    fileprivate var unmapped: IPAddress { if case .v6 = self { otherForm ?? self } else { self } }
 }

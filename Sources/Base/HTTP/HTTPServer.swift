@@ -1,6 +1,7 @@
 internal import CMicroHTTPD
 internal import Glibc
 internal import Platform
+package import Primitives
 internal import Synchronization
 
 /// One listening socket, served by libmicrohttpd.
@@ -23,6 +24,8 @@ package final class HTTPServer: Sendable {
         package var connectionsOfAddress: UInt32 = 0
         /// Whether the service needs header fields and the client's address.
         package var wantsHeaders = false
+        /// The peers whose `X-Forwarded-For` names the client.
+        package var trustedProxies: [AddressRange] = []
         package var connections: UInt32 = 256
         /// Where large bodies are stored while they arrive; nil keeps all in memory.
         package var spoolDirectory: String?
@@ -74,11 +77,11 @@ package final class HTTPServer: Sendable {
     /// Changes the limit on request bodies, starting with the next request.
     package func limitBody(to bytes: Int) { current.withLock { $0.options.maximumBody = bytes } }
 
-    /// Prepares a change of the certificate and the body limit, which closes no connection. Nil if anything else differs.
+    /// Prepares a change of the certificate, body limit and proxies, which closes no connection. Nil if anything else differs.
     func prepareUpdate(to new: Options) throws(HTTPServerError) -> PreparedChange? {
         var old = options
         guard (old.tls == nil) == (new.tls == nil) else { return nil }
-        (old.tls, old.maximumBody) = (new.tls, new.maximumBody)
+        (old.tls, old.maximumBody, old.trustedProxies) = (new.tls, new.maximumBody, new.trustedProxies)
         guard old == new else { return nil }
         let credentials = try new.tls.map(TLSCredentials.init)
         return PreparedChange(commit: { [self] in current.withLock { $0 = (new, credentials) } }, cancel: {})

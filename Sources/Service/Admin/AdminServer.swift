@@ -65,7 +65,7 @@ package struct AdminServer: Sendable {
         var options = HTTPServer.Options()
         guard configuration.admin.listen != nil else { return options }
         options.connectionsOfAddress = connectionsOfAddress
-        options.wantsHeaders = true
+        (options.wantsHeaders, options.trustedProxies) = (true, configuration.trustedProxies)
         try options.readCertificate(configuration.admin.certificateFile, configuration.admin.privateKeyFile, "admin")
         return options
     }

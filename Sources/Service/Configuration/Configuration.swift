@@ -206,11 +206,17 @@ package struct Configuration: Hashable, Sendable {
         /// The keys and users whose links no longer redirect.
         package var revoked: Set<String> = []
         package var storeAddresses = false
+        /// The settings of keys and users, by name. They override `opens` and `clicks`.
+        package var opensOf: [String: Bool] = [:]
+        package var clicksOf: [String: Bool] = [:]
 
         package init() {}
 
         package func defaults(for user: String) -> (opens: Bool, clicks: Bool) {
-            (opens.contains(user) || opens.contains("*"), clicks.contains(user) || clicks.contains("*"))
+            (
+                opensOf[user] ?? (opens.contains(user) || opens.contains("*")),
+                clicksOf[user] ?? (clicks.contains(user) || clicks.contains("*"))
+            )
         }
     }
 
@@ -242,6 +248,8 @@ package struct Configuration: Hashable, Sendable {
     package var admin = Admin()
     package var health = Health()
     package var api = API()
+    /// `http.trustedProxies`
+    package var trustedProxies: [AddressRange] = []
     package var events = Events()
     package var tracking = Tracking()
     package var rewrites: [Rewrite] = []

@@ -1,4 +1,15 @@
+import Primitives
+
 extension Configuration {
+    /// Reads the `http` section, which applies to every HTTP listener.
+    mutating func readHTTP(_ file: ConfigurationSection) {
+        guard let section = file.section("http", keys: ["trustedProxies"]) else { return }
+        trustedProxies = section.ranges("trustedProxies", "a proxy's address or network such as \"10.0.0.9/32\"")
+        if let open = trustedProxies.first(where: { $0.prefixLength == 0 }) {
+            section.warning("trustedProxies", "\(open) matches every address: any client could impersonate any other")
+        }
+    }
+
     /// Reads the `api` section: the listener of the HTTP sending API.
     mutating func readAPI(_ file: ConfigurationSection, _ directory: String) {
         guard let section = file.section("api", keys: ["listen", "certificateFile", "privateKeyFile"]) else { return }

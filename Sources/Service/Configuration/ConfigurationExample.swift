@@ -214,6 +214,9 @@ extension Configuration {
           // baton key add NAME. Without a certificate it serves plain HTTP, for a load balancer that terminates TLS.
           // api: { listen: "0.0.0.0:8025", certificateFile: "api.pem", privateKeyFile: "api.key" },
 
+          // The load balancers whose X-Forwarded-For header names the client, on every HTTP listener.
+          // http: { trustedProxies: ["10.0.0.9"] },
+
           // Open and click tracking, and unsubscribe links. url must lead to listen on any node.
           // tracking: { listen: "0.0.0.0:8026", url: "https://t.example.com", opens: ["shop"], clicks: ["shop"] },
 

@@ -29,6 +29,7 @@ extension Configuration {
         }
         let keys = [
             "node", "cluster", "smtp", "upstreams", "routes", "routing", "delivery", "suppressions", "admin", "health",
+            "http",
             "log", "feedback", "dns", "dkim", "history", "api", "rewrite", "events", "tracking", "recipients",
         ]
         if let file = ConfigurationSection(root, at: "", keys: keys, report) {
@@ -45,6 +46,7 @@ extension Configuration {
         readDKIM(file, directory)
         fitMessageSize(file)
         readAPI(file, directory)
+        readHTTP(file)
         readRoutes(file)
         readRouting(file)
         readDelivery(file, directory)

@@ -50,7 +50,7 @@ package final class SendingServer: Sendable {
         // Resend's SDKs encode an attachment as a JSON array of numbers, with up to five characters per byte.
         options.bodyFactors = ["emails": 3]
         options.connections = UInt32(Configuration.apiConnections)
-        options.wantsHeaders = true
+        (options.wantsHeaders, options.trustedProxies) = (true, configuration.trustedProxies)
         options.spoolDirectory = configuration.node.dataDirectory
         try options.readCertificate(configuration.api.certificateFile, configuration.api.privateKeyFile, "api")
         return options

@@ -25,14 +25,14 @@ package final class TrackingServer: Sendable {
     {
         service = TrackingService(services, broadcasts, configuration.tracking, clients)
         server = try ReloadableServer(
-            clients, on: configuration.tracking.listen, try TrackingServer.options(configuration.tracking),
+            clients, on: configuration.tracking.listen, try TrackingServer.options(configuration),
             QuarantineGuard(service, services.state.quarantine, stage: "tracking"))
     }
 
     /// Rereads the certificate and binds a changed address.
     package func prepareReload(_ configuration: Configuration) throws(HTTPServerError) -> PreparedChange {
         let settings = configuration.tracking
-        let change = try server.prepare(settings.listen, try TrackingServer.options(settings))
+        let change = try server.prepare(settings.listen, try TrackingServer.options(configuration))
         return PreparedChange(
             commit: { [service] in
                 service.settings.withLock { $0 = settings }
@@ -42,8 +42,10 @@ package final class TrackingServer: Sendable {
 
     package func stop() async { await server.stop() }
 
-    private static func options(_ settings: Configuration.Tracking) throws(HTTPServerError) -> HTTPServer.Options {
+    private static func options(_ configuration: Configuration) throws(HTTPServerError) -> HTTPServer.Options {
+        let settings = configuration.tracking
         var options = HTTPServer.Options()
+        options.trustedProxies = configuration.trustedProxies
         guard settings.listen != nil else { return options }
         (options.maximumBody, options.wantsHeaders) = (8 << 10, true)
         options.connections = UInt32(Configuration.apiConnections)
@@ -176,9 +178,10 @@ private final class TrackingService: HTTPService {
             decoding: (request.header("User-Agent") ?? "").utf8.characterSafePrefix(300), as: UTF8.self)
         if token.kind != .unsubscribe { event.machine = Visitor(userAgent: event.userAgent).rawValue }
         if settings.withLock({ $0.storeAddresses }) {
-            // The balancer appends the address that it saw.
+            // Without `http.trustedProxies`, any peer counts as a balancer, which appends the address that it saw.
+            let trustsAnyPeer = services.relay.presentConfiguration.trustedProxies.isEmpty
             let forwarded = request.header("X-Forwarded-For")?.split(bytes: ",").last.flatMap {
-                IPAddress(client: $0.trimmingScalars { $0 == " " })
+                trustsAnyPeer ? IPAddress(client: $0.trimmingScalars { $0 == " " }) : nil
             }
             event.client = (forwarded ?? IPAddress(client: request.client))?.description ?? ""
         }

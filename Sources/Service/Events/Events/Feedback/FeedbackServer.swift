@@ -59,7 +59,7 @@ package final class FeedbackServer: Sendable {
         var options = HTTPServer.Options()
         guard configuration.feedback.listen != nil else { return options }
         options.maximumBody = FeedbackAPI.maximumBody
-        options.wantsHeaders = true
+        (options.wantsHeaders, options.trustedProxies) = (true, configuration.trustedProxies)
         try options.readCertificate(
             configuration.feedback.certificateFile, configuration.feedback.privateKeyFile, "feedback")
         return options

@@ -103,7 +103,8 @@ def snapshot(node):
         "old subjects": query(node, "find", "--subject", "old invoice", "--limit", "10000")["mail"],
         "totals": [totals(node, by) for by in ("day", "domain")],
         "suppressions": query(node, "suppressions", "export"),
-        "keys": query(node, "key", "list"),
+        # A backup does not have the last use of each secret.
+        "keys": [{**key, "secrets": len(key["secrets"])} for key in query(node, "key", "list")["keys"]],
         "rules": query(node, "queue", "suspend", "--list"),
         "audit": [
             entry

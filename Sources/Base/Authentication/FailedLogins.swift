@@ -3,7 +3,8 @@ package import Primitives
 /// Slows down password guessing. Each failed login from an IP address gets a longer delay, and too many guesses cause a
 /// ban.
 ///
-/// A client that keeps retrying one outdated password is delayed, but not banned.
+/// A client that keeps retrying one outdated password is delayed, but not banned. SCRAM hides whether a password is
+/// repeated, so its failures count as one guess per user name, and too many lock only that name at that address.
 package struct FailedLogins: Sendable {
     /// This many different guesses within `window` cause a ban.
     package static let maximumGuesses = 10
@@ -16,7 +17,8 @@ package struct FailedLogins: Sendable {
     private struct Record: Sendable {
         var began: Instant
         var failures = 0
-        var guesses: Set<Int> = []
+        /// How often each guess was made.
+        var guesses: [Int: Int] = [:]
     }
 
     private var records: [String: Record] = [:]
@@ -24,6 +26,12 @@ package struct FailedLogins: Sendable {
     package init() {}
 
     var addressCount: Int { records.count }
+
+    /// Whether this guess was made `maximumGuesses` times in the address's current window.
+    package func isExhausted(_ guess: Int, from address: String, at now: Instant) -> Bool {
+        guard let record = records[address], now - record.began < FailedLogins.window else { return false }
+        return record.guesses[guess, default: 0] >= FailedLogins.maximumGuesses
+    }
 
     /// Records a failed login.
     ///
@@ -38,7 +46,7 @@ package struct FailedLogins: Sendable {
         var record = records[address] ?? Record(began: now)
         if now - record.began >= FailedLogins.window { record = Record(began: now) }
         record.failures += 1
-        record.guesses.insert(guess)
+        record.guesses[guess, default: 0] += 1
         let isBanned = record.guesses.count >= FailedLogins.maximumGuesses
         records[address] = isBanned ? nil : record
         let delay = FailedLogins.firstDelay * (1 << min(record.failures - 1, 10))

@@ -1,5 +1,6 @@
 internal import CSASL
 internal import FoundationEssentials
+internal import Primitives
 
 /// The server side of one SASL login (RFC 4422). It takes the client's responses and returns challenges, both in
 /// base64.
@@ -28,26 +29,29 @@ package final class ServerExchange {
     private let mechanism: Mechanism
     private let session: SASLSession
     private var steps = 0
+    private let alternatives: (String) -> [StoredPassword]
+    /// SCRAM's first two messages, as the client's proof covers them (RFC 5802 §3).
+    private var transcript: [UInt8] = []
+    /// The password that the client used, if it is one of the alternatives.
+    package private(set) var alternative: StoredPassword?
 
     /// - Parameters:
     ///   - binding: The TLS channel binding, `tls-exporter` or `tls-unique`. For mechanisms without `-PLUS`, it detects
     ///     an attacker who removed `-PLUS` from the offered mechanisms (RFC 5802 §6).
     ///   - passwords: Returns a user's stored password, or a `Decoy` one if the user does not exist.
+    ///   - alternatives: Returns all passwords of a user. SCRAM announces one salt, so they must share it.
     package init?(
         _ mechanism: Mechanism, binding: (type: String, data: [UInt8])? = nil,
-        passwords: @escaping (String) -> StoredPassword
+        passwords: @escaping (String) -> StoredPassword,
+        alternatives: @escaping (String) -> [StoredPassword] = { _ in [] }
     ) {
-        self.mechanism = mechanism
+        (self.mechanism, self.alternatives) = (mechanism, alternatives)
         let made = SASLSession(.server, mechanism.rawValue) { session, property in
             switch property {
             case GSASL_VALIDATE_SIMPLE: return true
             case GSASL_SCRAM_ITER, GSASL_SCRAM_SALT, GSASL_SCRAM_SERVERKEY, GSASL_SCRAM_STOREDKEY:
                 guard let user = session[GSASL_AUTHID] else { return false }
-                let stored = passwords(user)
-                session[GSASL_SCRAM_ITER] = String(stored.iterations)
-                session[GSASL_SCRAM_SALT] = Data(stored.salt).base64EncodedString()
-                session[GSASL_SCRAM_SERVERKEY] = Data(stored.serverKey).base64EncodedString()
-                session[GSASL_SCRAM_STOREDKEY] = Data(stored.storedKey).base64EncodedString()
+                session.use(passwords(user))
                 return true
             default: return false
             }
@@ -70,12 +74,31 @@ package final class ServerExchange {
         return ask(answer)
     }
 
+    /// GNU SASL verifies a proof against only one password, so this selects the one to give it.
+    private func selectPassword(for final: [UInt8]) {
+        guard let user = session[GSASL_AUTHID], let comma = final.lastIndex(of: 0x2c),
+            let proof = Data(base64Encoded: Data(final[comma...].dropFirst(",p=".count)))
+        else { return }
+        alternative = alternatives(user).first {
+            let signature = hmacSHA256(key: $0.storedKey, transcript + final[..<comma])
+            return constantTimeEqual(SHA256.hash(zip(proof, signature).map { $0 ^ $1 }), $0.storedKey)
+        }
+        if let alternative { session.use(alternative) }
+    }
+
     private func ask(_ answer: String?) -> Step {
+        func bytes(_ base64: String?) -> [UInt8] { Array(Data(base64Encoded: base64 ?? "") ?? Data()) }
         steps += 1
+        if !transcript.isEmpty { selectPassword(for: bytes(answer)) }
         switch session.step(answer) {
         // Some clients expect exactly "Username:" and "Password:".
         case .more where mechanism == .login: return .challenge(steps == 1 ? "VXNlcm5hbWU6" : "UGFzc3dvcmQ6")
-        case .more(let challenge): return .challenge(challenge)
+        case .more(let challenge):
+            let parts = bytes(answer).split(separator: 0x2c, maxSplits: 2, omittingEmptySubsequences: false)
+            if parts.count == 3 {
+                transcript = Array([Array(parts[2]), bytes(challenge), []].joined(separator: [0x2c]))
+            }
+            return .challenge(challenge)
         case .failed(malformed: true): return .malformed
         case .failed(malformed: false): return .refused(user: session[GSASL_AUTHID] ?? "")
         case .done(let last):
@@ -85,5 +108,14 @@ package final class ServerExchange {
             guard mechanism == .plain || mechanism == .login else { return .proved(user: user, last: last) }
             return .password(session[GSASL_PASSWORD] ?? "", user: user)
         }
+    }
+}
+
+extension SASLSession {
+    fileprivate func use(_ stored: StoredPassword) {
+        self[GSASL_SCRAM_ITER] = String(stored.iterations)
+        self[GSASL_SCRAM_SALT] = Data(stored.salt).base64EncodedString()
+        self[GSASL_SCRAM_SERVERKEY] = Data(stored.serverKey).base64EncodedString()
+        self[GSASL_SCRAM_STOREDKEY] = Data(stored.storedKey).base64EncodedString()
     }
 }

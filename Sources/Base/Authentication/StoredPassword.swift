@@ -61,9 +61,12 @@ package struct StoredPassword: Hashable, Sendable {
     }
 
     /// Verifies a password. The time taken does not reveal whether it is correct.
-    package func matches(_ password: String) -> Bool {
-        guard let keys = Keys(password, salt: salt, iterations: iterations) else { return false }
-        return constantTimeEqual(keys.stored, storedKey)
+    package func matches(_ password: String) -> Bool { match(password, among: [self]) != nil }
+
+    /// Verifies a password against several hashes that have this one's salt, in the time that one takes.
+    package func match(_ password: String, among candidates: [StoredPassword]) -> StoredPassword? {
+        guard let keys = Keys(password, salt: salt, iterations: iterations) else { return nil }
+        return candidates.first { constantTimeEqual(keys.stored, $0.storedKey) }
     }
 
     /// Derives the SCRAM keys (RFC 5802 §3). PBKDF2 uses OpenSSL, which is twice as fast; the other steps use GNU SASL.

@@ -64,7 +64,10 @@ package struct AdminAPI: HTTPService {
             if case .remote = scope, case .user(let name, _) = caller { request.user = name }
             // A change is decided by the local records, such as whether the key to remove exists.
             if request.method == "POST", !isPeer { await services.records.catchUpRecords() }
-            return await AdminAPI.routes.respondWithinLimits(to: request, from: caller, in: self)
+            return await AdminAPI.routes.respondWithinLimits(to: request, from: caller, in: self) {
+                () throws(ServiceError) in
+                try AdminAPI.checkFields(of: request, from: caller)
+            }
         } catch {
             return error.response
         }
@@ -117,7 +120,9 @@ extension AdminAPI: CampaignAPI {
         .init(services, reach: isLocal(request) ? .local : .cluster)
     }
     func suppressions(_ request: HTTPRequest) -> SuppressionService { .init(services, for: caller(request)) }
-    func credentials(_ request: HTTPRequest) -> CredentialService { .init(services, for: caller(request)) }
+    func credentials(_ request: HTTPRequest) -> CredentialService {
+        .init(services, features.broadcasts, for: caller(request))
+    }
     func templates(_ request: HTTPRequest) -> TemplateService { .init(services, for: caller(request)) }
     func webhooks(_ request: HTTPRequest) -> WebhookService { .init(services, for: caller(request)) }
     func unsubscribes(_ request: HTTPRequest) -> UnsubscribeService { .init(services, for: caller(request)) }

@@ -121,9 +121,9 @@ extension AdminAPI {
             "mail", .read, "baton find",
             takes: "to, from, subject, messageId, queueId, user, upstream, state, reply, complained, late, "
                 + "since, until, id, limit"
-        ) { try await $0.findMail($1) },
+        ) { try await $0.findWithRefusals($1) },
         .get("report", .read, "baton report", takes: "by, since, until, provider, upstream, user, tag, compare, fill") {
-            try await $0.report($1)
+            try await $0.reportWithRefusals($1)
         },
         .get("history", .read, "the start date and disk usage of this node's message history") {
             try await $0.history($1).extentHere(since: $1.time("since"), until: $1.time("until"))
@@ -166,23 +166,33 @@ extension AdminAPI {
         },
     ]
 
+    private static let credentialKeys =
+        "name, senders[], messagesPerHour, recipientsPerHour, priority, tracking, networks[], expires, replace"
+
     private static let credentials: Routes = [
         .get("keys", .read, "baton key list") { await $0.credentials($1).keys() },
         .post(
             "keys", .administer, audit: "key add",
-            takes: "name, senders[], messagesPerHour, recipientsPerHour, priority, key, ses, accessKeyId"
-        ) { try await $0.credentials($1).addKey($1.json(like: #"{"name": "shop", "senders": ["shop@example.com"]}"#)) },
-        .post("keys/remove", .administer, audit: "key remove", takes: "name") {
-            try await $0.credentials($1).removeKey($1.json(like: #"{"name": "shop"}"#))
+            takes: "\(credentialKeys), smtp, key, ses, accessKeyId"
+        ) { try await $0.credentials($1).addKey($1.credential()) },
+        .post(
+            "keys/rotate", .administer, audit: "key rotate", takes: "name, keep, finish, expires, key, ses, accessKeyId"
+        ) {
+            try await $0.credentials($1).rotateKey($1.credential())
+        },
+        .post("keys/remove", .administer, audit: "key remove", takes: "name, hold") {
+            try await $0.credentials($1).removeKey($1.credential())
         },
         .get("users", .read, "baton user list") { await $0.credentials($1).users() },
         .post(
             "users", .administer, audit: "user add",
-            takes: "name, senders[], messagesPerHour, recipientsPerHour, maximumMessageSize, providerHeaders, "
-                + "password, replace, newPassword"
-        ) { try await $0.credentials($1).addUser($1.smtpUser()) },
-        .post("users/remove", .administer, audit: "user remove", takes: "name") {
-            try await $0.credentials($1).removeUser($1.smtpUser().name)
+            takes: "\(credentialKeys), maximumMessageSize, providerHeaders, password, newPassword"
+        ) { try await $0.credentials($1).addUser($1.credential()) },
+        .post("users/rotate", .administer, audit: "user rotate", takes: "name, keep, finish, expires, password") {
+            try await $0.credentials($1).rotateUser($1.credential())
+        },
+        .post("users/remove", .administer, audit: "user remove", takes: "name, hold") {
+            try await $0.credentials($1).removeUser($1.credential())
         },
         .get("domains", .read, "baton domain list") {
             await $0.credentials($1).domains(checkedBy: $0.features.domains)

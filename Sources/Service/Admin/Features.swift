@@ -37,7 +37,7 @@ package struct Features: Sendable {
     var backgroundWork: [@Sendable () async -> Void] {
         [
             replicator.run, complaints.run, domains.run, sweeper.run, broadcasts.run, broadcasts.runUpkeep, rescue.run,
-            migrate,
+            migrate, SenderLog(services).run,
         ]
     }
 

@@ -3,7 +3,6 @@ internal import Backup
 internal import Campaigns
 internal import Configuration
 internal import Events
-internal import FoundationEssentials
 internal import HTTP
 internal import NodeServices
 internal import QueueControl
@@ -18,8 +17,8 @@ extension HTTPRequest {
         try json(like: #"{"unsubscribes": [{"address": "ann@example.net", "user": "shop", "list": "news"}]}"#)
     }
 
-    func smtpUser() throws(ServiceError) -> UserRequest {
-        try json(like: #"{"name": "printer", "senders": ["scan@example.com"]}"#)
+    func credential() throws(ServiceError) -> CredentialRequest {
+        try json(like: #"{"name": "shop", "senders": ["shop@example.com"]}"#)
     }
 
     func domain() throws(ServiceError) -> DomainRequest {
@@ -39,9 +38,6 @@ extension HTTPRequest {
     }
 
     func webhookAction() throws(ServiceError) -> WebhookAction {
-        if body.isEmpty { return WebhookAction(by: nil) }
-        do { return try JSONDecoder().decode(WebhookAction.self, from: Data(body)) } catch {
-            throw ServiceError("expected a JSON object whose values are strings")
-        }
+        body.isEmpty ? WebhookAction(by: nil) : try json(like: #"{"since": "2h"}"#)
     }
 }

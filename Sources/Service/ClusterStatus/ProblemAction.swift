@@ -26,7 +26,8 @@ extension ProblemAnswer.Action {
         case .diskSlow, .diskStalled, .deliveryStalled, .noneMayFail, .databaseFailed, .descriptorsExhausted,
             .logBlocked, .historyTrimmed, .historyDamaged:
             return nil
-        case .diskLow, .foreignFrom, .reloadRefused, .restartNeeded, .certificateExpiry, .diskBroken, .queueFull,
+        case .diskLow, .mailRefused, .credentialExpiring, .foreignFrom, .reloadRefused, .restartNeeded,
+            .certificateExpiry, .diskBroken, .queueFull,
             .destinationDeferred, .providerOutage,
             .journalDamaged, .journalNewer, .nodeDown, .noMajority, .tooFewNodes, .journalOwnerless, .noAnswer,
             .partition, .packetLoss,

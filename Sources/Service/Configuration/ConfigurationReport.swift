@@ -35,10 +35,10 @@ final class ConfigurationReport {
 }
 
 /// The known name with the smallest edit distance to a mistyped word; nil if none is close enough for a typo.
-package func nearest(_ word: String, of known: [String]) -> String? {
+package func nearest(_ word: String, of known: [String], edits: Int = 2) -> String? {
     // Skip long words: edit distance costs the product of both lengths, and no known name is this long.
     guard word.utf8.count <= 255 else { return nil }
-    let limit = max(2, word.count / 3)
+    let limit = max(edits, word.count / 3)
     let scored = known.map { (name: $0, distance: editDistance(word.lowercased(), $0.lowercased())) }
     guard let best = scored.min(by: { $0.distance < $1.distance }), best.distance <= limit else { return nil }
     return best.name

@@ -7,17 +7,29 @@ internal import Primitives
 
 extension RouteTable {
     /// Rejects a request that exceeds `RequestLimits`, and otherwise routes it.
-    package func respondWithinLimits(to request: HTTPRequest, from caller: Caller, in context: Context) async
+    ///
+    /// - Parameter check: Throws to reject the request, or returns the warnings to add to its response.
+    package func respondWithinLimits(
+        to request: HTTPRequest, from caller: Caller, in context: Context,
+        check: () throws(ServiceError) -> [String] = { [] }
+    ) async
         -> HTTPResponse
     {
+        let warnings: [String]
         do throws(ServiceError) {
             // Peers are exempt from the query limits, because they put long lists of ids into one parameter.
             if case .user = caller { try RequestLimits.checkQuery(of: request) }
             try RequestLimits.checkBody(of: request)
+            warnings = try check()
         } catch {
             return error.response.withShortError
         }
-        return await respond(to: request, from: caller, in: context).withShortError
+        var response = await respond(to: request, from: caller, in: context).withShortError
+        if !warnings.isEmpty, response.body.starts(with: #"{""#.utf8) {
+            response.body.insert(
+                contentsOf: Array(#""fieldWarnings":"#.utf8) + JSON.texts(warnings).bytes + [0x2c], at: 1)
+        }
+        return response
     }
 }
 
@@ -76,7 +88,26 @@ extension HTTPRequest {
     /// - Parameter example: Shown if the body is not of this type.
     package func json<Body: Decodable>(like example: String) throws(ServiceError) -> Body {
         do { return try JSONDecoder().decode(Body.self, from: Data(body)) } catch {
-            throw ServiceError("expected JSON such as \(example)")
+            throw ServiceError((fieldProblem(error).map { $0 + "; " } ?? "") + "expected JSON such as \(example)")
+        }
+    }
+
+    private func fieldProblem(_ error: any Error) -> String? {
+        func name(_ path: [any CodingKey]) -> String {
+            String(path.map { key in key.intValue.map { "[\($0)]" } ?? ".\(key.stringValue)" }.joined().dropFirst())
+        }
+        switch error as? DecodingError {
+        case .keyNotFound(let key, let context): return "\(name(context.codingPath + [key])): missing"
+        case .typeMismatch(let type, let context), .valueNotFound(let type, let context):
+            let words = ["String": "a string", "Bool": "true or false", "Array": "a list", "Dictionary": "an object"]
+            let expected = words[String("\(type)".prefix { $0 != "<" })] ?? "a number"
+            return context.codingPath.isEmpty ? nil : "\(name(context.codingPath)): must be \(expected)"
+        case .dataCorrupted(let context) where !context.codingPath.isEmpty:
+            return "\(name(context.codingPath)): invalid value"
+        default:
+            // The decoder does not say which number it could not convert.
+            let fields = (try? JSONDecoder().decode([String: AnyNumber].self, from: Data(body))) ?? [:]
+            return fields.filter(\.value.isUnfit).keys.min().map { "\($0): must be a whole number from 0" }
         }
     }
 
@@ -92,6 +123,14 @@ extension HTTPRequest {
         } catch {
             throw ServiceError(error)
         }
+    }
+}
+
+private struct AnyNumber: Decodable {
+    let isUnfit: Bool
+
+    init(from decoder: any Decoder) {
+        isUnfit = (try? Double(from: decoder)).map { Int(exactly: $0) ?? -1 < 0 } ?? false
     }
 }
 

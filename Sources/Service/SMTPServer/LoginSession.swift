@@ -1,9 +1,10 @@
 internal import Authentication
 internal import Configuration
 internal import EventLoop
-internal import Platform
+internal import Logging
 internal import Primitives
 internal import SMTP
+internal import Submission
 
 extension SMTPSession {
     /// Runs one AUTH exchange to its end, passing challenges and responses between the SASL mechanism and the client.
@@ -22,12 +23,14 @@ extension SMTPSession {
                 guard let said = try await ask(text) else { return }
                 answer = said
             case .proved(let name, let last):
+                // A locked name gets the same reply for any password, so further guesses reveal nothing.
+                guard !logins.isLocked(name, at: guesser), let login = logins.login(name, with: exchange.alternative)
+                else { return try await refuseLogin(name, logins) }
                 if !last.isEmpty, try await ask(last) == nil { return }
-                guard let user = logins.users[name] else { return try await refuseLogin(name, logins) }
-                return try await welcome(user)
+                return try await welcome(login)
             case .password(let password, let name):
                 switch await logins.check(password, of: name) {
-                case .welcome(let user): return try await welcome(user)
+                case .welcome(let login): return try await welcome(login)
                 case .wrong: return try await refuseLogin(name, logins, password: password)
                 case .busy: return try await perform(session.authenticationFailed(.tooManyLogins))
                 }
@@ -48,23 +51,56 @@ extension SMTPSession {
         return nil
     }
 
-    private func welcome(_ user: User) async throws {
-        (self.login, self.user) = (user.name, user.name)
-        try await perform(
-            session.authenticated(
-                as: AuthenticatedUser(name: user.name, maximumMessageSize: user.maximumMessageSize?.bytes)))
+    /// The session's login with its present settings; nil if it is no longer valid. It notes the secret's use, and does
+    /// not access `session`.
+    func validLogin() -> Login? {
+        if let loginCheck, loginCheck.reloads == server.logins.reloads, Clock.instant() < loginCheck.until {
+            return login
+        }
+        guard let login = login.flatMap(server.logins.refreshed) else { return nil }
+        self.login = login
+        let (host, now) = (client.host, Clock.wall())
+        guard login.credential?.denial(of: host, at: now) == nil else { return nil }
+        server.pipeline.activity.noteUse(
+            of: login.hash, by: login.name, expiry: login.credential?.expiry, from: host, at: now)
+        loginCheck = (Clock.instant() + .seconds(1), server.logins.reloads)
+        return login
     }
 
-    /// - Parameter password: Nil with SCRAM, which does not reveal it. Each such failure counts as a different guess.
+    private func welcome(_ login: Login) async throws {
+        let (activity, now) = (server.pipeline.activity, Clock.wall())
+        if let credential = login.credential, let denial = credential.denial(of: client.host, at: now) {
+            let reply = Reply(535, 5, 7, 8, "Login denied: \(denial.printableASCII)")
+            if credential.identifiesSender(at: now) { noteRefusedLogin(of: login.name, reply) }
+            return try await perform(session.authenticationFailed(reply))
+        }
+        (self.login, user, loginCheck) = (login, login.name, nil)
+        activity.noteClient(client.host, user: user)
+        _ = validLogin()
+        try await perform(
+            session.authenticated(
+                as: AuthenticatedUser(name: user, maximumMessageSize: login.user.maximumMessageSize?.bytes)))
+    }
+
+    private var guesser: IPAddress? { identity.trust == .balancer ? nil : client.address }
+
+    /// - Parameter password: Nil with SCRAM, which does not reveal it.
     private func refuseLogin(_ name: String, _ logins: Logins, password: String? = nil) async throws {
-        var hasher = Hasher()
-        hasher.combine(name)
-        hasher.combine(password ?? "\(randomBits())")
-        let address = identity.trust == .balancer ? nil : client.address
-        let delay = logins.failed(name, from: address, guess: hasher.finalize())
+        // Postmark's clients send the key as the user name too, and it must not reach the log.
+        let isSecret = name == password && name.utf8.count >= 16 || logins.key(secret: name) != nil
+        let name = isSecret ? "(a key)" : name
+        let reply: Reply = password == nil && logins.isLocked(name, at: guesser) ? .nameLocked : .wrongPassword
+        let delay = logins.failed(name, password: password, from: guesser)
         server.log.log("login-failed", .info, [.init("client", client.host), .init("user", name)])
+        if server.pipeline.activity.knowsClient(client.host, user: name) { noteRefusedLogin(of: name, reply) }
         try await connection.loop.sleep(until: Clock.instant() + delay)
-        try await perform(session.authenticationFailed(.wrongPassword))
+        try await perform(session.authenticationFailed(reply))
+    }
+
+    private func noteRefusedLogin(of name: String, _ reply: Reply) {
+        var rejection = Rejection(client: client.host, stage: "auth", reply)
+        rejection.user = name
+        server.pipeline.activity.note(rejection, .access, at: Clock.now())
     }
 }
 
@@ -74,5 +110,6 @@ extension Reply {
     fileprivate static let malformedResponse = Reply(
         501, 5, 5, 2, "The response is not base64, or is invalid for this mechanism")
     fileprivate static let mechanismUnusable = Reply(504, 5, 5, 4, "This mechanism cannot be used on this connection")
+    fileprivate static let nameLocked = Reply(454, 4, 7, 0, "Too many failed logins of this user, try again later")
     fileprivate static let tooManyLogins = Reply(454, 4, 7, 0, "Too many logins at once, try again")
 }

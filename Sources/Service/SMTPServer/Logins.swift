@@ -15,7 +15,7 @@ final class Logins {
     private static let banTime = Duration.hours(1)
 
     enum Verdict {
-        case welcome(User)
+        case welcome(Login)
         /// An unknown user or a wrong password; the client does not learn which.
         case wrong
         case busy
@@ -26,7 +26,14 @@ final class Logins {
 
     private let node: any NodeGateway
     private let worker: WorkThread
-    private(set) var users: [String: User] = [:]
+    private var fileUsers: [String: User] = [:]
+    /// Created on first use, because the file can have 100,000 users.
+    private var fileLogins: [String: [Login]] = [:]
+    private(set) var reloads = 0
+    /// By name, with the current secret first.
+    private var storedUsers: [String: [Login]] = [:]
+    private var keys: [String: [Login]] = [:]
+    private var keysByHash: [String: Login] = [:]
     private(set) var hasLimits = false
     private let secret: [UInt8]
     private var decoy: Decoy
@@ -42,21 +49,41 @@ final class Logins {
         decoy = Decoy(secret: secret)
     }
 
-    func reload(_ users: [String: User]) {
-        guard users != self.users else { return }
-        self.users = users
-        hasLimits = users.values.contains { !$0.limits.isEmpty }
-        decoy = Decoy(secret: secret, iterations: Logins.usualIterations(of: users))
+    func reload(_ fileUsers: [String: User], users: [Login], keys: [Login]) {
+        (self.fileUsers, fileLogins, reloads) = (fileUsers, [:], reloads + 1)
+        (storedUsers, self.keys) = (Dictionary(grouping: users, by: \.name), Dictionary(grouping: keys, by: \.name))
+        keysByHash = Dictionary(keys.map { ($0.hash, $0) }) { first, _ in first }
+        let all = fileUsers.values + users.map(\.user)
+        hasLimits = all.contains { !$0.limits.isEmpty }
+        decoy = Decoy(secret: secret, iterations: Logins.usualIterations(of: all))
         proven.removeAll()
     }
 
+    /// A stored user overrides one in the file, and both override a key.
+    func logins(named name: String) -> [Login] {
+        if let known = storedUsers[name] ?? fileLogins[name] { return known }
+        fileLogins[name] = fileUsers[name].map { [Login($0)] }
+        return fileLogins[name] ?? keys[name] ?? []
+    }
+
+    /// The present settings of a session's login; nil if it or its secret was removed.
+    func refreshed(_ login: Login) -> Login? {
+        if let key = keysByHash[login.hash] { return key }
+        if let stored = storedUsers[login.name] { return stored.first { $0.hash == login.hash } }
+        return login.credential == nil && fileUsers[login.name] != nil ? logins(named: login.name).first : nil
+    }
+
+    func key(secret: String) -> Login? { keysByHash.isEmpty ? nil : keysByHash[SendingKey.hash(Array(secret.utf8))] }
+
     /// The most common iteration count among the users. Decoy passwords use it, so that unknown users look like real ones.
-    private static func usualIterations(of users: [String: User]) -> Int {
-        let counts = Dictionary(users.values.map { ($0.password.iterations, 1) }, uniquingKeysWith: +)
+    private static func usualIterations(of users: [User]) -> Int {
+        let counts = Dictionary(users.map { ($0.password.iterations, 1) }, uniquingKeysWith: +)
         return counts.max { ($0.value, $0.key) < ($1.value, $1.key) }?.key ?? StoredPassword.usualIterations
     }
 
-    private func stored(_ name: String) -> StoredPassword { users[name]?.password ?? decoy.password(of: name) }
+    private func stored(_ name: String) -> StoredPassword {
+        logins(named: name).first?.user.password ?? decoy.password(of: name)
+    }
 
     // MARK: Passwords
 
@@ -65,20 +92,30 @@ final class Logins {
         guard let mechanism = ServerExchange.Mechanism(rawValue: mechanism) else { return nil }
         let binding = try await connection.channelBinding()
         if mechanism == .scramSHA256Plus, binding == nil { return nil }
-        return ServerExchange(mechanism, binding: binding) { [unowned self] in stored($0) }
+        return ServerExchange(
+            mechanism, binding: binding, passwords: { [unowned self] in stored($0) },
+            alternatives: { [unowned self] in logins(named: $0).map(\.user.password) })
     }
 
     func check(_ password: String, of name: String) async -> Verdict {
-        let stored = stored(name)
-        if let user = users[name], proven.contains(password, of: name, stored: stored) { return .welcome(user) }
+        // Providers prescribe different user names for a key, such as `apikey`, so any name is accepted.
+        if let key = key(secret: password) { return .welcome(key) }
+        let (stored, candidates) = (stored(name), logins(named: name))
+        if let login = candidates.first(where: { proven.contains(password, of: $0.hash, stored: $0.user.password) }) {
+            return .welcome(login)
+        }
         guard waiting < Logins.maximumWaiting else { return .busy }
         waiting += 1
-        let isRight = await worker.run { stored.matches(password) }
+        let match = await worker.run { stored.match(password, among: candidates.map(\.user.password)) }
         waiting -= 1
         // The user's password may have changed while it was being checked.
-        guard isRight, let user = users[name], user.password == stored else { return .wrong }
-        proven.add(password, of: name, stored: stored)
-        return .welcome(user)
+        guard let login = login(name, with: match) else { return .wrong }
+        proven.add(password, of: login.hash, stored: login.user.password)
+        return .welcome(login)
+    }
+
+    func login(_ name: String, with password: StoredPassword?) -> Login? {
+        logins(named: name).first { $0.user.password == password }
     }
 
     // MARK: Guesses
@@ -91,13 +128,18 @@ final class Logins {
 
     /// - Parameters:
     ///   - client: Nil for a balancer, which stands for many clients and is delayed but never banned.
-    ///   - guess: A hash of the name and the password, which identifies a repeated attempt.
+    ///   - password: Nil with SCRAM, which does not reveal it.
     /// - Returns: How long the answer is held back.
-    func failed(_ name: String, from client: IPAddress?, guess: Int) -> Duration {
+    func failed(_ name: String, password: String?, from client: IPAddress?) -> Duration {
         guard let address = client?.network else { return .seconds(1) }
-        let (delay, isBanned) = failures.failed(from: address, guess: guess, at: Clock.instant())
+        let (delay, isBanned) = failures.failed(from: address, guess: [name, password].hashValue, at: Clock.instant())
         if isBanned { ban(address, lastName: name) }
         return delay
+    }
+
+    /// Whether SCRAM has failed too often for this name at this address.
+    func isLocked(_ name: String, at client: IPAddress?) -> Bool {
+        client.map { failures.isExhausted([name, nil].hashValue, from: $0.network, at: Clock.instant()) } ?? false
     }
 
     private func ban(_ address: String, lastName: String) {
@@ -108,8 +150,8 @@ final class Logins {
     }
 
     /// At MAIL: rejects a sender that is not the user's own, or a user whose quota is used up.
-    func senderReply(for sender: Address?, from name: String) -> Reply? {
-        guard let user = users[name] else { return .userRemoved }
+    func senderReply(for sender: Address?, from user: User) -> Reply? {
+        let name = user.name
         if let sender, !PermittedSenders(user.senders).contains(sender) {
             return Reply(
                 553, 5, 7, 1, "The user \(name.printableASCII) may not send as \(sender.description.printableASCII)")
@@ -119,6 +161,6 @@ final class Logins {
 }
 
 extension Reply {
-    /// The user was removed during the session.
+    /// The login was removed, or has expired, during the session.
     static let userRemoved = Reply(530, 5, 7, 0, "Your login is no longer valid; authenticate again")
 }

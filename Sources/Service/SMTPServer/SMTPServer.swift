@@ -44,6 +44,7 @@ package final class SMTPServer: @unchecked Sendable {
     private var evictionTimer: TimerToken?
     /// Rejected connections whose reply is still being sent.
     private var pendingRejections = 0
+    private var notedClient: (address: IPAddress, until: Instant)?
     var memory = SessionMemory()
 
     /// Further rejected connections are closed at once and may miss the reply, so that a flood costs little.
@@ -78,7 +79,9 @@ package final class SMTPServer: @unchecked Sendable {
     }
 
     /// Also affects sessions that have already logged in.
-    package func replaceUsers(with users: [String: User]) { logins.reload(users) }
+    package func replaceUsers(with fileUsers: [String: User], stored: [Login], keys: [Login]) {
+        logins.reload(fileUsers, users: stored, keys: keys)
+    }
 
     /// Binds the addresses that a new configuration adds, for `reload`. If one fails, none stays bound.
     package func newPlaces(_ settings: Configuration.SMTP) throws(ListenError) -> [Place] {
@@ -204,7 +207,11 @@ package final class SMTPServer: @unchecked Sendable {
     private func reject(
         _ connection: Connection, _ client: SocketAddress, at place: Place, stage: StaticString, _ reply: Reply
     ) async {
-        note(Rejection(client: client.host, stage: stage, reply), reply)
+        let rejection = Rejection(client: client.host, stage: stage, reply)
+        note(rejection, reply)
+        if pipeline.activity.knowsClient(rejection.client, user: "") {
+            pipeline.activity.note(rejection, reply.isAboutAccess ? .access : .other, at: Clock.now())
+        }
         // A client that expects a TLS handshake cannot read a reply.
         if place.settings.tls == .implicit { return connection.close() }
         var bytes: [UInt8] = []
@@ -238,6 +245,14 @@ package final class SMTPServer: @unchecked Sendable {
     func mayRelay(_ address: IPAddress?) -> Bool {
         guard let address else { return false }
         return settings.relayFrom.contains { $0.contains(address) }
+    }
+
+    /// Skips repetitions, because many clients connect once for each message.
+    func noteRelayClient(_ client: SocketAddress) {
+        guard let address = client.address, let now = lastMessage else { return }
+        if let notedClient, notedClient.address == address, now < notedClient.until { return }
+        notedClient = (address, now + .minutes(1))
+        pipeline.activity.noteClient(client.host, user: "")
     }
 
     func note(_ rejection: Rejection, _ reply: Reply) {

@@ -23,7 +23,9 @@ final class SMTPSession {
     /// The user name with which the client authenticated, here or at a proxy; empty for none.
     var user = ""
     /// The local user whose limits and permitted senders apply to this session; nil for none.
-    var login: String?
+    var login: Login?
+    /// Until then `login` needs no new check, unless the logins are reloaded.
+    var loginCheck: (until: Instant, reloads: Int)?
     /// The listener's AUTH policy, which applies unless a proxy has already authenticated the client.
     private let authentication: ServerPolicy.Authentication?
     var client: SocketAddress { identity.address }
@@ -53,6 +55,8 @@ final class SMTPSession {
     /// For the log: the address in the command that was just rejected, and the sender of the last rejected MAIL.
     var rejectedPath: Address?
     var rejectedSender: String?
+    var rejectedMail: Reply?
+    private var isClientNoted = false
 
     init(
         _ connection: Connection, from identity: ClientIdentity, _ server: SMTPServer,
@@ -208,7 +212,10 @@ final class SMTPSession {
     /// Must not access `session`, because it is called while that is being mutated.
     private func senderReply(for sender: Address?) -> Reply? {
         if let refusal = server.node.admission() { return refusal }
-        if let login, let refusal = server.logins.senderReply(for: sender, from: login) { return refusal }
+        if login != nil {
+            guard let account = validLogin()?.user else { return .userRemoved }
+            if let refusal = server.logins.senderReply(for: sender, from: account) { return refusal }
+        }
         return server.node.suspensionReply(forSender: sender, user: user)
             ?? server.messageLimitReply(from: sender, by: identity)
     }
@@ -321,6 +328,9 @@ final class SMTPSession {
         session.messageEnded(reply)
         followsAcceptedMessage = reply.code < 400
         server.lastMessage = Clock.instant()
+        guard !isClientNoted else { return }
+        isClientNoted = true
+        if user.isEmpty, session.mayRelay { server.noteRelayClient(client) }
     }
 
     /// The command's name for the log. Two letters are enough to distinguish the commands that matter.
@@ -342,7 +352,8 @@ final class SMTPSession {
     private func startOver(_ override: ClientOverride) throws {
         user = override.login.value.map { String(decoding: $0, as: UTF8.self) } ?? ""
         // A client that the proxy authenticated gets the limits of the local user with that name, if there is one.
-        login = server.logins.users[user]?.name
+        login = server.logins.logins(named: user).first
+        (isClientNoted, loginCheck) = (false, nil)
         if let named = override.client {
             var fields: [LogWriter.Field] = [
                 .init("client", named.description), .init("via", connection.peer.description),

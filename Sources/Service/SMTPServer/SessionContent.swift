@@ -107,7 +107,7 @@ extension SMTPSession {
 
     private func accept(_ message: ArrivingMessage, _ envelope: Envelope) async -> Reply {
         if let refusal = quarantine.refusal(ofMessageWithSize: message.receivedSize) { return refusal }
-        let account = login.flatMap { server.logins.users[$0] }
+        let account = login == nil ? nil : validLogin()?.user
         if login != nil, account == nil { return .userRemoved }
         let senders = account.map { PermittedSenders($0.senders) }
         let content: Submission.Content
@@ -151,6 +151,7 @@ extension SMTPSession {
         guard let content = try await message.content(ifHeaderHas: names, envelope) else { return nil }
         var envelope = envelope
         server.addressPostmaster(in: &envelope)
+        login?.applyPriority(to: &envelope)
         let mail = ControlledMail(
             content, headerSize: message.summary.headerSize, envelope, by: account, client: clientName,
             trace: ReceivedField(session: session, envelope: envelope, id: ULID(high: 0, low: 0), time: Clock.wall()),
@@ -181,6 +182,7 @@ extension SMTPSession {
         summary.name(by: trace)
         var envelope = envelope
         server.addressPostmaster(in: &envelope)
+        login?.applyPriority(to: &envelope)
         if let sender = rewrite(envelope)?.envelopeSender {
             envelope.reversePath = envelope.reversePath.map(sender.completed)
         }

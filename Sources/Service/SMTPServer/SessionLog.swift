@@ -1,5 +1,8 @@
+internal import EventLoop
 internal import Logging
+internal import Primitives
 internal import SMTP
+internal import Submission
 
 extension SMTPSession {
     /// Counts and logs a rejection. A rejected MAIL or RCPT is logged with the address that it named.
@@ -22,6 +25,25 @@ extension SMTPSession {
         default: break
         }
         server.note(rejection, reply)
+        noteRefusedMail(rejection, reply)
+    }
+
+    private func noteRefusedMail(_ rejection: Rejection, _ reply: Reply) {
+        let activity = server.pipeline.activity
+        guard session.mayRelay || activity.knowsClient(rejection.client, user: "") else { return }
+        var rejection = rejection
+        var kind: SenderActivity.Refusal = reply.isAboutAccess ? .access : .other
+        switch rejection.stage.description {
+        case "mail": rejectedMail = reply
+        case "rcpt" where session.isIdle:
+            // A client that pipelines names its recipients although MAIL has failed.
+            guard let cause = rejectedMail else { return }
+            (rejection.code, rejection.reason, kind) = (cause.code, cause.description, .detail)
+        case "rcpt": if session.mayRelay, !reply.isTransient { kind = .other }
+        case "content": break
+        default: return
+        }
+        activity.note(rejection, kind, at: Clock.now())
     }
 
     /// The address in a MAIL or RCPT line, which may be malformed.
@@ -29,6 +51,11 @@ extension SMTPSession {
         let argument = line.drop { $0 != 0x3a }.dropFirst().drop { $0 == 0x20 || $0 == 0x3c }
         return Address(parsed: Array(argument.prefix { $0 != 0x3e }.prefix(Address.Limit.path)))
     }
+}
+
+extension Reply {
+    /// X.7.X is the status for security and policy (RFC 3463 §3.8).
+    var isAboutAccess: Bool { enhanced?.subject == 7 }
 }
 
 extension ServerSession.Action {

@@ -1,7 +1,9 @@
+internal import EventLoop
 internal import Logging
 internal import MailAPI
 internal import Primitives
 internal import SMTP
+internal import Submission
 
 /// Logs the rejections of one send request, with the details that are known about the request so far.
 struct RejectionLog {
@@ -9,6 +11,8 @@ struct RejectionLog {
     let api: any MailAPI
     let request: MailAPIRequest
     var user = ""
+    /// Set if the client has proved that it is `user`.
+    var activity: SenderActivity?
     var messages: [Result<MailRequest, RequestError>] = []
 
     /// Logs the rejection of the whole request.
@@ -30,5 +34,11 @@ struct RejectionLog {
         rejection.sender = mail?.sender?.description
         rejection.recipients = mail?.recipients ?? []
         log.log(.refused(rejection, request.time))
+        let isAboutAccess =
+            switch error.kind {
+            case .wrongKey, .foreignSender, .tooFast: true
+            default: false
+            }
+        activity?.note(rejection, isAboutAccess ? .access : .other, at: Clock.now())
     }
 }

@@ -36,10 +36,11 @@ struct SendingAPI: HTTPService {
             guard request.method == method else {
                 throw RequestError(.wrongMethod(allowed: method), "expected \(method), got \(request.method)")
             }
-            _ = try key(Credentials(request), for: request)
+            let credentials = try Credentials(request)
+            try checkHead(request, credentials, key(credentials, for: request))
             return nil
         } catch {
-            if isKnown, !request.isForStatus { RejectionLog(log: log, api: api, request: request).add(error) }
+            if isKnown, !request.isForStatus { rejectionLog(for: request, api).add(error) }
             return HTTPResponse(api.answer(error, now: request.time))
         }
     }
@@ -48,7 +49,7 @@ struct SendingAPI: HTTPService {
         let request = MailAPIRequest(request)
         let api = MailAPIs.api(for: request).api
         let error = RequestError(error)
-        RejectionLog(log: log, api: api, request: request).add(error)
+        rejectionLog(for: request, api).add(error)
         return HTTPResponse(api.answer(error, now: request.time))
     }
 
@@ -57,16 +58,20 @@ struct SendingAPI: HTTPService {
         request.maximumMessageSize = maximumMessageSize.bytes.load(ordering: .relaxed)
         if request.isForOpenAPI { return HTTPResponse(OpenAPI.answer) }
         let api = MailAPIs.api(for: request).api
+        let isVerified = Flag()
         var rejections = RejectionLog(log: log, api: api, request: request)
         do throws(RequestError) {
             let credentials = try Credentials(request)
             let key = try key(credentials, for: request)
             if request.isForStatus {
-                try credentials.verify(request, key)
+                try authorize(request, credentials, key)
                 return .json(try await status(request, key))
             }
             rejections.user = key.name
-            let order = try await parse(request, as: api, credentials, key, socket: http.socket)
+            if !key.senders.isEmpty, key.identifiesSender(at: request.time) {
+                rejections.activity = sender.pipeline.activity
+            }
+            let order = try await parse(request, as: api, credentials, key, socket: http.socket, isVerified)
             // The public test token must not reveal the suppression list or the state of the node.
             guard key.name != postmarkTestToken || !key.senders.isEmpty else {
                 let results = order.call.messages.map { $0.map { AcceptedMail(testOf: $0) } }
@@ -84,9 +89,35 @@ struct SendingAPI: HTTPService {
             }
             return response
         } catch {
+            if !isVerified.value.load(ordering: .relaxed) { rejections.activity = nil }
             if !request.isForStatus { rejections.add(error) }
             return HTTPResponse(api.answer(error, now: request.time))
         }
+    }
+
+    /// For a request whose body is not read. A signature cannot be verified then, so only a secret identifies the sender.
+    private func rejectionLog(for head: MailAPIRequest, _ api: any MailAPI) -> RejectionLog {
+        guard case .secret(let secret)? = try? Credentials(head), let key = keys.key(secret: secret),
+            key.identifiesSender(at: head.time)
+        else { return RejectionLog(log: log, api: api, request: head) }
+        return RejectionLog(log: log, api: api, request: head, user: key.name, activity: sender.pipeline.activity)
+    }
+
+    /// Rejects an expired secret or a foreign network early. A signed request is checked once it is verified.
+    func checkHead(_ head: MailAPIRequest, _ credentials: Credentials, _ key: SendingKey) throws(RequestError) {
+        if key.terms != nil, case .secret = credentials { try admit(head, key) }
+    }
+
+    func authorize(_ request: MailAPIRequest, _ credentials: Credentials, _ key: SendingKey) throws(RequestError) {
+        try credentials.verify(request, key)
+        try admit(request, key)
+    }
+
+    private func admit(_ request: MailAPIRequest, _ key: SendingKey) throws(RequestError) {
+        if let denial = key.denial(of: request.client, at: request.time) { throw RequestError(.wrongKey, denial) }
+        guard !key.senders.isEmpty else { return }
+        sender.pipeline.activity.noteUse(
+            of: key.hash, by: key.name, expiry: key.expiry, from: request.client, at: request.time)
     }
 
     /// Looks up the API key of a request. On the sending routes, Postmark's test token works without being added as a key.
@@ -120,7 +151,8 @@ struct SendingAPI: HTTPService {
     }
 
     private func parse(
-        _ request: MailAPIRequest, as api: any MailAPI, _ credentials: Credentials, _ key: SendingKey, socket: Int32?
+        _ request: MailAPIRequest, as api: any MailAPI, _ credentials: Credentials, _ key: SendingKey, socket: Int32?,
+        _ isVerified: Flag
     ) async throws(RequestError) -> MailSender.Order {
         try TestFlag.rejectInQuery(of: request)
         let encoding = request.header("Content-Encoding")?.lowercased() ?? ""
@@ -133,6 +165,8 @@ struct SendingAPI: HTTPService {
                 var request = request
                 request.templates = templates
                 try credentials.verify(request, key)
+                isVerified.value.store(true, ordering: .relaxed)
+                try admit(request, key)
                 var order = try MailSender.Order(
                     api.read(request), key, client: request.client, at: request.time, tracking: tracking)
                 order.socket = socket
@@ -166,6 +200,10 @@ struct SendingAPI: HTTPService {
         }
         throw RequestError(.notFound, "this key has no message with the id \(text)")
     }
+}
+
+private final class Flag: Sendable {
+    let value = Atomic(false)
 }
 
 /// `smtp.maximumMessageSize`, which a reload can change.

@@ -20,7 +20,8 @@ struct SendingService: HTTPService {
         let request = MailAPIRequest(head)
         guard let call = AccountCall(request) else { return sending.refusal(of: head).map { finish($0, request) } }
         do throws(RequestError) {
-            _ = try sending.key(Credentials(request))
+            let credentials = try Credentials(request)
+            try sending.checkHead(request, credentials, sending.key(credentials))
             return nil
         } catch {
             return finish(HTTPResponse(call.api.answer(error, now: request.time)), request, call)
@@ -47,7 +48,7 @@ struct SendingService: HTTPService {
         do throws(RequestError) {
             let credentials = try Credentials(request)
             let key = try sending.key(credentials)
-            try credentials.verify(request, key)
+            try sending.authorize(request, credentials, key)
             let account = cluster.account(of: key, client: request.client)
             answer = await call.answer(request, id: id, origin: http.origin, account)
         } catch {

@@ -27,6 +27,7 @@ package final class Pipeline: @unchecked Sendable {
     package let log: LogWriter
     package let signer: Signer
     package let quarantine: QuarantinedItems
+    package let activity = SenderActivity()
     let spool: ContentSpool
     /// Composes large messages off the loop.
     let composer: WorkThread
@@ -78,12 +79,21 @@ package final class Pipeline: @unchecked Sendable {
         rewrites = configuration.rewrites
         recipients = configuration.recipients
         hasRecipientPolicy = !recipients.isEmpty
-        tracking = configuration.tracking
+        let old = exchange(&tracking, with: configuration.tracking)
+        (tracking.opensOf, tracking.clicksOf) = (old.opensOf, old.clicksOf)
         isTrackingConfigured.store(tracking.url != nil, ordering: .relaxed)
         keyField = Array(settings.idempotencyHeader.lowercased().utf8)
         let key = keyField.isEmpty ? [] : [keyField]
         headerFields = Route.headerFields(of: configuration.routes).map { Array($0.utf8) } + key + Pipeline.optionFields
         removedFields = key + (settings.keepBcc ? [] : Recognition.blindCopies)
+    }
+
+    package func applyTracking(of credentials: [any Credential]) {
+        (tracking.opensOf, tracking.clicksOf) = ([:], [:])
+        for credential in credentials {
+            if let opens = credential.terms?.trackOpens { tracking.opensOf[credential.name] = opens }
+            if let clicks = credential.terms?.trackClicks { tracking.clicksOf[credential.name] = clicks }
+        }
     }
 
     /// Ends its threads. Call it after the loop has stopped.
@@ -93,7 +103,9 @@ package final class Pipeline: @unchecked Sendable {
         signer.stop()
     }
 
-    package var problems: [Problem] { foreignAuthors.problems(at: Clock.instant()) }
+    package var problems: [Problem] {
+        foreignAuthors.problems(at: Clock.instant()) + activity.problems(at: Clock.now())
+    }
 
     package func isTracked(user: String) -> Bool {
         tracking.url != nil && tracking.defaults(for: user) != (false, false) && node.trackingKeys != nil

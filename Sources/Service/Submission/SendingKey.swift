@@ -1,12 +1,11 @@
 internal import Authentication
 internal import Node
 package import Primitives
-internal import Routing
 internal import Synchronization
 
 /// An API key for sending over HTTP: the cluster record `key/NAME`. Routes, limits and rules treat its name as a user
 /// name.
-package struct SendingKey: RecordValue, Hashable {
+package struct SendingKey: Credential, Hashable {
     package static let kind = "key"
     package static let maximumCount = 10_000
 
@@ -17,6 +16,9 @@ package struct SendingKey: RecordValue, Hashable {
     package var accessKeyID: String?
     /// The key in clear text, which is needed to verify SES request signatures. Set only with `accessKeyID`.
     package var secret: String?
+    /// A `StoredPassword` as text, for logins with SCRAM. Keys from older releases have none.
+    package var password: String?
+    package var terms: CredentialTerms?
     /// As in the users' file: addresses, domains, or patterns of either.
     package var senders: [String]
     package var messagesPerHour: Int?
@@ -24,7 +26,7 @@ package struct SendingKey: RecordValue, Hashable {
     /// `low`, `normal` or `high`; nil leaves the priority to each request.
     package var priority: String?
     package var by: String
-    /// When the key was created.
+    /// When the key was last changed.
     package var at: String
 
     package init(name: String, secret: String, accessKeyID: String?, senders: [String], by: String, at: WallTime) {
@@ -37,17 +39,14 @@ package struct SendingKey: RecordValue, Hashable {
         self.at = at.rfc3339
     }
 
-    package var recordName: String { name }
-
-    /// The priority of a message that is sent with this key. A request may lower the key's priority, but not raise it.
-    package func priority(requested: Int8?) -> Int8? {
-        guard let own = priority.flatMap({ Route.Priority(rawValue: $0) })?.level else { return requested }
-        return min(own, requested ?? own)
+    package var currentSecret: StoredSecret {
+        get { StoredSecret(hash: hash, accessKeyID: accessKeyID, secret: secret, password: password) }
+        set(new) { (hash, accessKeyID, secret, password) = (new.hash, new.accessKeyID, new.secret, new.password) }
     }
 
     var quota: Quota? { Quota(user: name, HourlyUse.Limits(messages: messagesPerHour, recipients: recipientsPerHour)) }
 
-    fileprivate static func hash(_ secret: [UInt8]) -> String { hexadecimal(SHA256.hash(secret)) }
+    package static func hash(_ secret: [UInt8]) -> String { hexadecimal(SHA256.hash(secret)) }
 }
 
 /// The current API keys. Looked up for each request, from any thread.
@@ -80,9 +79,11 @@ package final class SendingKeys: Sendable {
     package func replace(with keys: [SendingKey]) {
         var new = Table()
         for key in keys {
-            new.byHash[key.hash] = key
             new.byName[key.name] = key
-            if let id = key.accessKeyID { new.byID[id] = key }
+            for version in key.versions {
+                new.byHash[version.hash] = version
+                if let id = version.accessKeyID { new.byID[id] = version }
+            }
             if key.quota != nil { new.hasLimits = true }
         }
         let table = new

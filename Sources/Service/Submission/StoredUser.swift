@@ -3,7 +3,7 @@ package import Configuration
 internal import Primitives
 
 /// An SMTP user from `baton user add`: the cluster record `user/NAME`.
-package struct StoredUser: RecordValue, Hashable {
+package struct StoredUser: Credential, Hashable {
     package static let kind = "user"
     package static let maximumCount = 10_000
 
@@ -16,6 +16,8 @@ package struct StoredUser: RecordValue, Hashable {
     /// In bytes.
     package var maximumMessageSize: UInt64?
     package var providerHeaders = false
+    package var priority: String?
+    package var terms: CredentialTerms?
     /// Who last changed it, and when.
     package var by = ""
     package var at = ""
@@ -28,7 +30,10 @@ package struct StoredUser: RecordValue, Hashable {
         (maximumMessageSize, providerHeaders) = (user.maximumMessageSize?.bytes, user.obeysProviderHeaders)
     }
 
-    package var recordName: String { name }
+    package var currentSecret: StoredSecret {
+        get { StoredSecret(hash: password) }
+        set { password = newValue.hash }
+    }
 
     /// Nil if the password has a format that this version does not know.
     package var user: User? {

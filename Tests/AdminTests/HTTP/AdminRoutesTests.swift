@@ -18,6 +18,7 @@ struct AdminRoutesTests {
         #expect(
             names { $0.access == .role(.administer) } == [
                 "POST nodes/{name}/forget", "POST salvage", "POST reload", "POST cluster/finalize", "POST queue/import",
+                "POST keys/rotate", "POST users/rotate",
                 "POST mail/erase", "POST keys", "POST keys/remove", "POST backup", "GET backup/{part}", "POST restore",
                 "POST restore/parts", "POST restore/finish", "POST webhooks", "POST webhooks/{name}/remove",
                 "POST tracking/rotate", "POST users", "POST users/remove", "POST domains", "POST domains/{name}/rotate",

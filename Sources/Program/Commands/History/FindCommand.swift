@@ -1,3 +1,4 @@
+internal import Accounts
 internal import Glibc
 internal import History
 internal import Primitives
@@ -15,7 +16,8 @@ let findCommands = [
             OptionSpec("tag", "TAG", "with this tag"),
             OptionSpec("upstream", "NAME", "last attempted through this upstream"),
             OptionSpec(
-                "state", "STATE", "waiting, delivered, deferred, held, bounced, expired, suppressed or cancelled"),
+                "state", "STATE", "in this state, such as bounced or refused (see below)"
+            ),
             OptionSpec("reply", "TEXT", "with this text in a rejection or deferral"),
             OptionSpec("complained", nil, "reported as spam by the recipient"),
             OptionSpec("late", "1h", "delivery or final failure took longer than this"),
@@ -48,13 +50,17 @@ private func find(_ arguments: Arguments) async throws -> Int32 {
         }
             + [("message-id", "messageId"), ("queue-id", "queueId"), ("tag", "tag")])
     if arguments.has("complained") { path += (path.isEmpty ? "?" : "&") + "complained=1" }
-    return try client.show("/api/v1/mail" + path, arguments) { (answer: FindAnswer) in
-        guard arguments.has("csv") else { return Output.write(FindText.text(answer)) }
+    return try client.show("/api/v1/mail" + path, arguments) { (found: FoundMail) in
+        let (answer, refusals) = (found.accepted, found.refusals)
+        if arguments.text("state") == "refused" {
+            return Output.write(arguments.has("csv") ? refusals.csv : found.refusedText)
+        }
+        guard arguments.has("csv") else { return Output.write(found.text) }
         Output.write(FindText.csv(answer))
         let cutOff =
             answer.mail.count < limit
             ? "" : "there may be more than these \(limit): raise --limit, or narrow the search\n"
-        Output.write(cutOff + FindText.notes(answer), to: STDERR_FILENO)
+        Output.write(cutOff + FindText.notes(answer) + refusals.csvNotes, to: STDERR_FILENO)
     }
 }
 

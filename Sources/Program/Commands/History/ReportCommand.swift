@@ -1,3 +1,4 @@
+internal import Accounts
 internal import Glibc
 internal import History
 internal import Primitives
@@ -52,6 +53,9 @@ private func report(_ arguments: Arguments) async throws -> Int32 {
         Output.write(arguments.has("csv") ? RatesText.csv(answer) : RatesText.text(answer, limit: limit))
     } else {
         Output.write(arguments.has("csv") ? ReportText.csv(answer) : ReportText.text(answer, limit: limit))
+    }
+    if !arguments.has("json"), !arguments.has("csv") {
+        Output.write(try (client.decode(bytes) as RefusalAnswer).totalsText(limit: limit))
     }
     return 0
 }

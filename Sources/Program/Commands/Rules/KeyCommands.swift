@@ -1,50 +1,38 @@
 internal import Accounts
 
+private let sesOptions = [
+    OptionSpec("ses", nil, "also generates an access key ID, for Amazon SES clients"),
+    OptionSpec("access-key-id", "ID", "uses an Amazon SES client's existing access key ID"),
+]
+
 let keyCommands = [
     CommandSpec(
-        ["key", "add"], "creates an API key for sending mail over HTTP", arguments: "NAME",
-        options: [
-            OptionSpec("sender", "ADDRESS", "a permitted sender: an address, a domain or '*'; may be repeated"),
-            OptionSpec("messages-per-hour", "N", "the cluster-wide limit on messages per hour"),
-            OptionSpec("recipients-per-hour", "N", "the cluster-wide limit on recipients per hour"),
-            OptionSpec("priority", "LEVEL", "the priority of its mail: low, normal or high"),
-            OptionSpec("ses", nil, "also generates an access key ID, for Amazon SES clients"),
-            OptionSpec("access-key-id", "ID", "uses an Amazon SES client's existing access key ID"),
+        ["key", "add"], "creates or changes an API key for sending mail over HTTP", arguments: "NAME",
+        options: CredentialCommands.settings + sesOptions + [
+            OptionSpec("smtp", "on|off", "whether the key also works as an SMTP password"),
             OptionSpec("take-over", nil, "imports the application's existing key from a prompt or a pipe"),
         ] + AdminClient.options,
         examples: [
             "baton key add shop --sender shop@example.com",
             "baton key add crm --sender example.com --take-over < present.key",
-        ], run: addKey),
+            "baton key add shop --replace --network 10.0.0.0/8 --smtp on",
+        ], run: CredentialCommands.key.add),
     CommandSpec(
         ["key", "list"], "lists the API keys", options: AdminClient.options, examples: ["baton key list"], run: listKeys
     ),
     CommandSpec(
+        ["key", "show"], "shows a key's settings, and the last use of each secret", arguments: "NAME",
+        options: AdminClient.options, examples: ["baton key show shop"], run: CredentialCommands.key.show),
+    CommandSpec(
+        ["key", "rotate"], "replaces a key's secret; the old one stays valid for a time", arguments: "NAME",
+        options: CredentialCommands.rotation + sesOptions + AdminClient.options,
+        examples: ["baton key rotate shop --keep 2d", "baton key rotate shop --finish"],
+        run: CredentialCommands.key.rotate),
+    CommandSpec(
         ["key", "remove"], "revokes an API key on every node within a second", arguments: "NAME",
-        options: AdminClient.options,
-        examples: ["baton key remove shop"], run: removeKey),
+        options: CredentialCommands.removal + AdminClient.options,
+        examples: ["baton key remove shop"], run: CredentialCommands.key.remove),
 ]
-
-private func addKey(_ arguments: Arguments) async throws -> Int32 {
-    var request = KeyRequest(try arguments.plain(1...1, "one name")[0])
-    request.senders = arguments.texts("sender")
-    guard request.senders?.isEmpty == false else {
-        throw UsageError(
-            "--sender is missing: give an address or domain that \(request.name) may send from, or '*' for any")
-    }
-    request.messagesPerHour = try arguments.integer("messages-per-hour", in: 1...1_000_000_000)
-    request.recipientsPerHour = try arguments.integer("recipients-per-hour", in: 1...1_000_000_000)
-    request.priority = arguments.text("priority")
-    request.ses = arguments.has("ses")
-    request.accessKeyId = arguments.text("access-key-id")
-    request.by = invoker
-    if arguments.has("take-over") { request.key = try readSecret("existing key") }
-    return try AdminClient(arguments).show("/api/v1/keys", posting: request, arguments) { (answer: KeyAnswer) in
-        guard let id = answer.accessKeyId else { return Output.line(answer.key) }
-        Output.line("access key id      \(id)")
-        Output.line("secret access key  \(answer.key)")
-    }
-}
 
 private func listKeys(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.plain(0...0, "no arguments")
@@ -61,17 +49,11 @@ private func printKeys(_ answer: KeysAnswer) {
     for key in answer.keys {
         table.add([
             printable(key.name), printable(key.senders.joined(separator: ", ")), key.accessKeyId ?? "-",
-            hourlyLimits(key.messagesPerHour, key.recipientsPerHour), String(key.at.prefix(10)),
+            hourlyLimits(key.messagesPerHour, key.recipientsPerHour), String(key.at?.prefix(10) ?? "-"),
             printable(key.priority ?? "-"),
         ])
     }
     Output.write(table.text)
-}
-
-private func removeKey(_ arguments: Arguments) async throws -> Int32 {
-    var request = KeyRequest(try arguments.plain(1...1, "one name")[0])
-    request.by = invoker
-    return try AdminClient(arguments).perform("/api/v1/keys/remove", request, arguments)
 }
 
 /// A table cell: `100, 500 recipients`.

@@ -10,6 +10,8 @@ package struct Problem: Hashable, Sendable {
         case reloadRefused = "reload-refused"
         case restartNeeded = "restart-needed"
         case certificateExpiry = "certificate-expiry"
+        case credentialExpiring = "credential-expiring"
+        case mailRefused = "mail-refused"
         case foreignFrom = "foreign-from"
         case diskBroken = "disk-broken"
         case diskSlow = "disk-slow"

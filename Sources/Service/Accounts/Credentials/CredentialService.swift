@@ -1,3 +1,4 @@
+package import Campaigns
 internal import Cluster
 internal import Configuration
 package import NodeServices
@@ -7,8 +8,11 @@ internal import Relay
 package struct CredentialService: Service {
     package let services: NodeServices
     package let caller: Caller
+    let broadcasts: BroadcastHost
 
-    package init(_ services: NodeServices, for caller: Caller) { (self.services, self.caller) = (services, caller) }
+    package init(_ services: NodeServices, _ broadcasts: BroadcastHost, for caller: Caller) {
+        (self.services, self.broadcasts, self.caller) = (services, broadcasts, caller)
+    }
 
     /// Writes and audits the records, and waits until the nodes use them.
     func putInEffect(_ writes: [RecordWrite], as subject: String) async throws(ServiceError) {
@@ -22,11 +26,11 @@ package struct CredentialService: Service {
         try? await Task.sleep(for: ClusterCredentials.delay)
     }
 
-    /// Throws before cluster version 2, because a node of version 0.1.0 would store these records but ignore them.
-    func requireFinalizedCluster(for feature: String) async throws(ServiceError) {
-        guard await services.state.status().versions.mayWrite(2) else {
+    /// Throws before this cluster version, because an older node would store these records but ignore them.
+    func requireFinalizedCluster(for feature: String, version: UInt32 = 2) async throws(ServiceError) {
+        guard await services.state.status().versions.mayWrite(version) else {
             throw ServiceError(
-                "\(feature) need cluster version 2; once all nodes are upgraded, run: \(VersionGate.finalizeCommand)",
+                "\(feature) need cluster version \(version); once all nodes are upgraded, run: \(VersionGate.finalizeCommand)",
                 .conflict)
         }
     }

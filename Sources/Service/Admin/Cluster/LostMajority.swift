@@ -15,9 +15,7 @@ extension AdminAPI {
     }
 
     func salvage(_ request: HTTPRequest) async throws(ServiceError) -> DoneAnswer {
-        guard let asked = try? JSONDecoder().decode(SalvageRequest.self, from: Data(request.body)) else {
-            throw ServiceError("expected {\"lost\": [{\"node\", \"disk\"}]}, as returned by GET")
-        }
+        let asked: SalvageRequest = try request.json(like: #"{"lost": [{"node", "disk"}]}, as returned by GET"#)
         let plan = await salvagePlan(request)
         guard !plan.lost.isEmpty else {
             throw ServiceError("nothing to salvage: every journal has a majority of its copies", .conflict)

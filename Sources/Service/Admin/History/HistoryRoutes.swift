@@ -17,7 +17,7 @@ extension AdminAPI {
         return try await history(request).mail(mailQuery(request), parameters: request.query)
     }
 
-    private func mailQuery(_ request: HTTPRequest) async throws(ServiceError) -> MailQuery {
+    func mailQuery(_ request: HTTPRequest) async throws(ServiceError) -> MailQuery {
         var query = MailQuery()
         let now = await services.state.time()
         for (name, value) in request.query {
@@ -44,7 +44,7 @@ extension AdminAPI {
             case "state":
                 guard let state = MailRow.State(name: value) else {
                     let names = MailRow.State.allCases.map(\.name).joined(separator: ", ")
-                    throw ServiceError("state: expected one of \(names), got \(value)")
+                    throw ServiceError("state: expected one of \(names), refused, got \(value)")
                 }
                 query.state = state
             case "late":

@@ -7,9 +7,8 @@ internal import Submission
 
 extension AdminAPI {
     func importMessage(_ request: HTTPRequest) async throws(ServiceError) -> ImportAnswer {
-        guard let asked = try? JSONDecoder().decode(ImportRequest.self, from: Data(request.body)),
-            !asked.recipients.isEmpty
-        else { throw ServiceError("expected {\"id\", \"sender\", \"recipients\": […], \"content\": base64}") }
+        let asked: ImportRequest = try request.json(like: #"{"id", "sender", "recipients": […], "content": base64}"#)
+        guard !asked.recipients.isEmpty else { throw ServiceError("recipients: expected at least one") }
         var message = ImportedMessage(
             id: asked.id, sender: asked.sender, recipients: asked.recipients, user: asked.user ?? "",
             content: Array(asked.content), holdReason: asked.hold)

@@ -1,4 +1,3 @@
-internal import FoundationEssentials
 internal import HTTP
 internal import History
 internal import NodeServices
@@ -15,16 +14,10 @@ extension AdminAPI {
     }
 
     func act(_ request: HTTPRequest) async throws(ServiceError) -> ActionAnswer {
-        let asked: ActionRequest
-        let unknownKey: String?
-        do {
-            asked = try JSONDecoder().decode(ActionRequest.self, from: Data(request.body))
-            unknownKey = try JSONDecoder().decode(FilterKeys.self, from: Data(request.body)).unknown
-        } catch {
-            throw ServiceError("expected JSON such as {\"verb\": \"retry\", \"ids\": [\"01J…\"]}")
-        }
+        let example = #"{"verb": "retry", "ids": ["01J…"]}"#
+        let asked: ActionRequest = try request.json(like: example)
         // Ignoring a misspelled key would select more mail than was meant.
-        if let key = unknownKey {
+        if let key = try (request.json(like: example) as FilterKeys).unknown {
             throw ServiceError("filter: unknown key \(key); expected \(FilterKeys.known.joined(separator: ", "))")
         }
         var answer = try await queue(request).act(asked, for: caller(request))

@@ -1,6 +1,5 @@
 internal import AdminTypes
 internal import Cluster
-internal import FoundationEssentials
 internal import HTTP
 internal import Node
 internal import NodeServices
@@ -14,11 +13,8 @@ extension AdminAPI {
     }
 
     func liftBans(_ request: HTTPRequest) async throws(ServiceError) -> DoneAnswer {
-        guard let asked = try? JSONDecoder().decode(BansRequest.self, from: Data(request.body)),
-            !asked.addresses.isEmpty
-        else {
-            throw ServiceError("expected JSON such as {\"addresses\": [\"192.0.2.1\"]}")
-        }
+        let asked: BansRequest = try request.json(like: #"{"addresses": ["192.0.2.1"]}"#)
+        guard !asked.addresses.isEmpty else { throw ServiceError("addresses: expected at least one") }
         let known = Set(await bans().bans.map(\.address))
         if let other = asked.addresses.first(where: { !known.contains($0) }) {
             throw ServiceError("\(other) is not banned", .notFound)

@@ -4,7 +4,7 @@ internal import Relay
 
 /// Showing and controlling broadcasts. Commands go into the store, where the journal's owner finds them.
 extension CampaignService {
-    func broadcasts(key: String?, before: String?, limit: Int) async throws(ServiceError) -> BroadcastsAnswer {
+    package func broadcasts(key: String?, before: String?, limit: Int) async throws(ServiceError) -> BroadcastsAnswer {
         var answer = BroadcastsAnswer(broadcasts: [])
         guard let store = await services.relay.store().map(BroadcastStore.init) else { return answer }
         try await store.forEach(before: before ?? "~", of: owner(key), at: services.state.time()) {
@@ -30,7 +30,7 @@ extension CampaignService {
             counted: report.counted)
     }
 
-    func pauseBroadcast(_ id: String, isPaused: Bool) async throws(ServiceError) -> BroadcastAnswer {
+    package func pauseBroadcast(_ id: String, isPaused: Bool) async throws(ServiceError) -> BroadcastAnswer {
         try await control(id) { broadcast, store throws(ServiceError) in
             guard !broadcast.isCancelled, !broadcast.isFinished else { throw Self.isOver(broadcast) }
             guard isPaused || !services.state.quarantine.contains(broadcast.id.ulid) else {

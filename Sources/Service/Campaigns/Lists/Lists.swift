@@ -1,12 +1,12 @@
 internal import Contacts
-internal import NodeServices
+package import NodeServices
 internal import Primitives
 
 /// Lists and their segments. Every node has all of them, so no other node is asked.
 extension CampaignService {
     private static let maximumSegments = 100
 
-    func lists(key: String?) async throws(ServiceError) -> ListsAnswer {
+    package func lists(key: String?) async throws(ServiceError) -> ListsAnswer {
         guard let store = await services.relay.store().map(ListStore.init) else { return ListsAnswer(lists: []) }
         var lists: [ListAnswer] = []
         for (id, created) in try await store.all(of: owner(key)) {

@@ -60,6 +60,7 @@ package final class ErasureSweeper: Sendable {
         try await relay.redactTracesAndFeedback()
         activity.withLock { $0 = "rewriting the responses to idempotent requests" }
         try await services.idempotencyLog.apply(history.erasures)
+        try await SenderLog(services).applyErasures()
         // Before version 2 journals cannot be compacted, which `baton erase` reports.
         if await services.state.status().versions.mayWrite(2) {
             let patientUntil = Clock.instant() + ErasureSweeper.patience

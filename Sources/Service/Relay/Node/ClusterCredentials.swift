@@ -80,10 +80,12 @@ package final class ClusterCredentials {
 
     /// A stored user or key overrides a configured one of the same name.
     private func apply(_ kinds: Set<String>) {
-        if kinds.contains(SendingKey.kind) { host.keys.replace(with: decoded.keys.values) }
-        if kinds.contains(StoredUser.kind) {
-            let stored = decoded.users.values.lazy.map { ($0.name, $0) }
-            host.server?.replaceUsers(with: configuration.smtp.users.merging(stored) { _, stored in stored })
+        if kinds.contains(SendingKey.kind) { host.keys.replace(with: decoded.keys.values.map(\.key)) }
+        if !kinds.isDisjoint(with: [StoredUser.kind, SendingKey.kind]) {
+            let (users, keys) = (decoded.users.values, decoded.keys.values)
+            host.server?.replaceUsers(
+                with: configuration.smtp.users, stored: users.flatMap(\.logins), keys: keys.flatMap(\.logins))
+            pipeline.applyTracking(of: users.map { $0.user as any Credential } + keys.map { $0.key as any Credential })
         }
         guard !kinds.isDisjoint(with: [StoredDomainKey.kind, StoredDomainKey.Activation.kind]) else { return }
         managedKeys = ManagedKey.ranked(decoded.domainKeys.values, by: decoded.activations.values)
@@ -123,14 +125,14 @@ private struct DecodedCredentials: Sendable {
     static let kinds = [SendingKey.kind, StoredUser.kind, StoredDomainKey.kind, StoredDomainKey.Activation.kind]
 
     private(set) var changes: [String: UInt64] = [:]
-    private(set) var keys = Cache<SendingKey>()
-    private(set) var users = Cache<User>()
+    private(set) var keys = Cache<(key: SendingKey, logins: [Login])>()
+    private(set) var users = Cache<(user: StoredUser, logins: [Login])>()
     private(set) var domainKeys = Cache<ManagedKey>()
     private(set) var activations = Cache<StoredDomainKey.Activation>()
 
     mutating func update(_ snapshots: [String: Snapshot]) {
-        keys.update(snapshots[SendingKey.kind]) { SendingKey($0) }
-        users.update(snapshots[StoredUser.kind]) { StoredUser($0)?.user }
+        keys.update(snapshots[SendingKey.kind]) { SendingKey($0).map { ($0, Login.all(of: $0)) } }
+        users.update(snapshots[StoredUser.kind]) { StoredUser($0).map { ($0, Login.all(of: $0)) } }
         domainKeys.update(snapshots[StoredDomainKey.kind]) { StoredDomainKey($0).flatMap(ManagedKey.init) }
         activations.update(snapshots[StoredDomainKey.Activation.kind]) { StoredDomainKey.Activation($0) }
         changes.merge(snapshots.mapValues(\.changes)) { _, new in new }

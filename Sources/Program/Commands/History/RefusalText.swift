@@ -1,0 +1,55 @@
+internal import Accounts
+internal import History
+internal import Primitives
+internal import Submission
+
+/// The response of `GET /api/v1/mail`.
+struct FoundMail: Decodable {
+    let accepted: FindAnswer
+    let refusals: RefusalAnswer
+
+    init(from decoder: any Decoder) throws { (accepted, refusals) = try (.init(from: decoder), .init(from: decoder)) }
+
+    var text: String {
+        guard refusals.refused != nil else { return FindText.text(accepted) + refusals.rowsText }
+        return accepted.mail.isEmpty
+            ? refusals.rowsText + FindText.notes(accepted) : FindText.text(accepted) + "\n" + refusals.rowsText
+    }
+
+    var refusedText: String { (refusals.refused == nil ? "no refused mail matches\n" : "") + refusals.rowsText }
+}
+
+/// Refused mail, as `find` and `report` print it after the accepted mail.
+extension RefusalAnswer {
+    private var noteLines: String { (notes ?? []).map { printable($0) + "\n" }.joined() }
+
+    var rowsText: String {
+        guard let refused else { return noteLines }
+        var table = TextTable([("REFUSED (UTC)", .left), ("USER", .left), ("TIMES", .right), ("TO", .left)])
+        for mail in refused {
+            table.add([
+                "\(mail.at.prefix(10)) \(mail.at.dropFirst(11).prefix(8))", printable(mail.name), grouped(mail.count),
+                printable("\(mail.recipient ?? "-"): \(mail.reply)"),
+            ])
+        }
+        return table.uncutLines.joined(separator: "\n") + "\n" + noteLines
+    }
+
+    var csv: String {
+        let rows = (refused ?? []).map { mail -> [String?] in
+            [mail.at, mail.user, mail.client, mail.sender, mail.recipient, "\(mail.count)", "\(mail.code)", mail.reply]
+        }
+        return "at,user,client,sender,recipient,count,code,reply\r\n"
+            + rows.map { $0.map { CSV.field($0 ?? "") }.joined(separator: ",") + "\r\n" }.joined()
+    }
+
+    /// For standard error, beside the CSV of accepted mail.
+    var csvNotes: String { noteLines + (refused == nil ? "" : "refused mail matches too: add --state refused\n") }
+
+    func totalsText(limit: Int) -> String {
+        guard let refused else { return noteLines }
+        var table = TextTable([("USER OR CLIENT", .left), ("REFUSED", .right)])
+        for total in refused.prefix(limit) { table.add([printable(total.name), grouped(total.count)]) }
+        return "\n" + table.text + "for the reasons: baton find --state refused\n"
+    }
+}

@@ -1,0 +1,93 @@
+internal import Campaigns
+internal import Events
+internal import MailHistory
+internal import Node
+internal import NodeServices
+internal import Primitives
+internal import QueueControl
+internal import Relay
+internal import Submission
+
+/// The response to removing a key or a user.
+package struct RemovedCredential: Encodable, Sendable {
+    var done = true
+    var text: String
+    var silent: [String] = []
+    var queued = 0, held = 0
+    /// The ids of the unfinished broadcasts.
+    var broadcasts: [String] = []
+}
+
+/// Mail and data belong to a name, and so outlive its credential.
+extension CredentialService {
+    private var campaigns: CampaignService { CampaignService(broadcasts, for: caller) }
+
+    /// A warning about what a new credential takes over with its name. It is advice, so unreadable sources are skipped.
+    func inheritance(of name: String) async -> [String] {
+        var (mail, removals, queued) = (MailQuery(), AuditLog.Query(), ActionRequest.Filter())
+        (mail.user, mail.limit, queued.user) = (name, 1, name)
+        (removals.text, removals.since) = (name, await services.state.time() + .days(-30))
+        let wasRemoved = try? await services.audit.find(removals).get().contains {
+            $0.subject == name && ["key remove", "user remove"].contains($0.action)
+        }
+        let hasMail = (try? await services.history?.find(mail).get())?.rows.isEmpty == false
+        var kinds = hasMail || wasRemoved == true ? ["message history", "events"] : []
+        func add(_ kind: String, _ count: Int?) { if count ?? 0 > 0 { kinds.append(kind) } }
+        add("queued mail", try? await QueueService(services, reach: .local).list(queued, ids: [], limit: 1).matched)
+        add("unfinished broadcasts", try? await unfinishedBroadcasts(of: name).count)
+        add("lists", try? await campaigns.lists(key: name).lists.count)
+        add("templates", try? await TemplateService(services, for: caller).all().templates.count { $0.key == name })
+        add(
+            "unsubscribes",
+            try? await UnsubscribeService(services, for: caller).page(user: name, after: nil, limit: 1).unsubscribes
+                .count)
+        add("webhooks", await services.state.eventServices()?.log.webhooks.count { $0.users.contains(name) })
+        add("suspension", await services.state.status().rules.count { $0.subject == .user(name) })
+        guard !kinds.isEmpty else { return [] }
+        return [
+            "\(name) inherits this name's \(kinds.joined(separator: ", ")); for a different application, remove it and choose another name"
+        ]
+    }
+
+    /// Removes a credential, and reports or holds what it has left to send.
+    func remove(_ credential: some Credential, hold: Bool, saying text: String) async throws(ServiceError)
+        -> RemovedCredential
+    {
+        let name = credential.name
+        try await putInEffect([credential.removal], as: name)
+        var (answer, action) = (RemovedCredential(text: text), ActionRequest(verb: "hold"))
+        (action.filter, action.dryRun, action.reason) = (.init(), !hold, "\(name) was removed")
+        action.filter?.user = name
+        let selection = "--user \(name.shellQuoted)"
+        do throws(ServiceError) {
+            let result = try await QueueService(services, reach: .cluster).act(action, for: caller)
+            (answer.queued, answer.silent) = (result.matched, result.silent)
+            answer.held = ["done", "nothingToDo"].reduce(0) { $0 + result.outcomes[$1, default: 0] }
+            if answer.held > 0 {
+                answer.text +=
+                    "; queued messages now held: \(answer.held) (baton queue cancel \(selection), or release)"
+            }
+            if answer.queued > answer.held || !answer.silent.isEmpty {
+                answer.done = !hold || answer.queued == answer.held
+                answer.text +=
+                    "; messages still queued: \(answer.queued - answer.held)\(PeerAnswers.note(silent: answer.silent))"
+                    + "; to keep them from being sent: baton queue hold \(selection)"
+            }
+            answer.broadcasts = credential is SendingKey ? try await unfinishedBroadcasts(of: name) : []
+            for id in answer.broadcasts where hold { _ = try await campaigns.pauseBroadcast(id, isPaused: true) }
+        } catch {
+            throw ServiceError("\(text), but check its mail with baton queue list \(selection): \(error)", error.kind)
+        }
+        if !answer.broadcasts.isEmpty {
+            answer.text +=
+                "; broadcasts \(hold ? "now paused" : "that continue if the name is used again"): "
+                + "\(AuditedChange.list(answer.broadcasts)) (baton broadcast cancel ID)"
+        }
+        return answer
+    }
+
+    private func unfinishedBroadcasts(of name: String) async throws(ServiceError) -> [String] {
+        try await campaigns.broadcasts(key: name, before: nil, limit: RequestLimits.listed).broadcasts
+            .filter { [.scheduled, .sending, .paused].contains($0.state) }.compactMap(\.id)
+    }
+}

@@ -1,0 +1,119 @@
+internal import Accounts
+internal import HTTP
+internal import History
+internal import MailHistory
+internal import NodeServices
+internal import Primitives
+internal import SMTP
+internal import Submission
+
+/// Adds refused mail to searches and reports. Every node has all of it, so no other node is asked.
+extension AdminAPI {
+    func findWithRefusals(_ request: HTTPRequest) async throws(ServiceError) -> any Encodable {
+        if isLocal(request) { return try await findMail(request) }
+        var request = request
+        let isOnlyRefused = request.value("state") == "refused"
+        if isOnlyRefused { request.query.removeAll { $0.name == "state" } }
+        let query = try await mailQuery(request)
+        _ = try services.requireHistory()
+        let answer = isOnlyRefused ? FindAnswer(mail: []) : try await findMail(request)
+        var (refused, notes) = ([RefusedMail](), [String]())
+        if let other = request.query.first(where: {
+            !["to", "from", "user", "reply", "since", "until", "limit"].contains($0.name)
+        }) {
+            if isOnlyRefused { notes.append("refused mail cannot be searched by \(other.name)") }
+        } else {
+            do throws(ServiceError) {
+                try await SenderLog(services).scan(.rows, since: query.since, until: query.until) {
+                    if query.matches($0) { refused.append($0) }
+                    return refused.count < query.limit
+                }
+            } catch {
+                notes.append("refused mail is missing: \(error)")
+            }
+        }
+        if isOnlyRefused, services.relay.requestStore == nil {
+            notes.append("refused mail is recorded from cluster version 3 on")
+        }
+        if answer.mail.isEmpty, refused.isEmpty { notes += await obstacles(to: query, since: answer.since) }
+        return Combined(
+            answer, RefusalAnswer(Array(refused.sorted { $0.at > $1.at }.prefix(query.limit)), notes: notes))
+    }
+
+    /// Why a search cannot match.
+    private func obstacles(to query: MailQuery, since start: String?) async -> [String] {
+        let configuration = services.relay.presentConfiguration
+        var notes: [String] = []
+        if let subject = query.subject {
+            if !configuration.history.hasSubjects {
+                notes.append("subjects are not recorded; to record those of future mail, set history.subjects to true")
+            } else if !subject.contains(where: { $0.isLetter || $0.isNumber }) {
+                notes.append("subjects are searched by words, and the search has none")
+            }
+        }
+        if query.since > query.until { notes.append("since is later than until") }
+        if let start = start.flatMap({ WallTime(rfc3339: $0) }), query.until < start {
+            notes.append("the period ends before the history begins (history.retention)")
+        }
+        if let name = query.upstream, !configuration.upstreams.contains(where: { $0.name == name }) {
+            notes.append("no upstream is named \(name); see baton upstreams list")
+        }
+        if let name = query.user, !name.isEmpty, IPAddress(client: name) == nil, !services.relay.keys.has(name: name),
+            configuration.smtp.users[name] == nil,
+            await !services.stored(StoredUser.self).contains(where: { $0.name == name })
+        {
+            notes.append("no key or user is named \(name); see baton key list and baton user list")
+        }
+        return notes
+    }
+
+    func reportWithRefusals(_ request: HTTPRequest) async throws(ServiceError) -> any Encodable {
+        let answer = try await report(request)
+        // Refused mail has no provider, upstream or tag, and is counted by the hour.
+        guard !isPeer, answer.by != "minute", ["provider", "upstream", "tag"].allSatisfy({ request.value($0) == nil }),
+            let since = WallTime(rfc3339: answer.since), let until = WallTime(rfc3339: answer.until)
+        else { return answer }
+        var totals: [String: RefusedMail] = [:]
+        do throws(ServiceError) {
+            try await SenderLog(services).scan(.totals, since: since, until: until + .milliseconds(-1)) { total in
+                guard request.value("user") ?? total.name == total.name else { return true }
+                var latest = totals[total.name].flatMap { $0.at > total.at ? $0 : nil } ?? total
+                latest.count = total.count &+ (totals[total.name]?.count ?? 0)
+                totals[total.name] = latest
+                return true
+            }
+        } catch {
+            return Combined(answer, RefusalAnswer([], notes: ["refused mail is missing: \(error)"]))
+        }
+        return Combined(answer, RefusalAnswer(totals.values.sorted { ($1.count, $0.name) < ($0.count, $1.name) }))
+    }
+}
+
+extension MailQuery {
+    fileprivate func matches(_ mail: RefusedMail) -> Bool {
+        func matches(_ pattern: String?, _ address: String?) -> Bool {
+            guard let pattern = pattern?.lowercased() else { return true }
+            guard let address = address?.lowercased() else { return false }
+            guard pattern.contains(bytes: "@") else {
+                return pattern == "<>" ? address.isEmpty : address.contains(bytes: pattern)
+            }
+            return spellings(of: pattern).contains {
+                pattern.hasPrefix(bytes: "@") ? address.hasSuffix($0) : address == $0
+            }
+        }
+        guard let time = WallTime(rfc3339: mail.at), since <= time, time <= until, user ?? mail.name == mail.name else {
+            return false
+        }
+        return matches(to, mail.recipient) && matches(from, mail.sender)
+            && reply.map { "\(mail.code) \(mail.reply)".lowercased().contains(bytes: $0.lowercased()) } != false
+    }
+}
+
+/// One JSON object with the keys of several.
+private struct Combined: Encodable {
+    private let parts: [any Encodable]
+
+    init(_ parts: any Encodable...) { self.parts = parts }
+
+    func encode(to encoder: any Encoder) throws { for part in parts { try part.encode(to: encoder) } }
+}

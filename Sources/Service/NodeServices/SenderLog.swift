@@ -1,0 +1,147 @@
+internal import EventLoop
+internal import HTTP
+internal import MailHistory
+package import Primitives
+internal import Relay
+package import SQLiteDatabase
+internal import Store
+package import Submission
+
+/// The `SenderActivity` of all nodes, in the store `requests` (`store.md`, 'Expiring stores'). Empty before cluster version 3.
+package struct SenderLog: Sendable {
+    package enum Refusals: String, Sendable { case rows = "refusals", totals = "refusal-totals" }
+
+    private static let (uses, clients) = ("secret-uses", "clients")
+    private static let interval = Duration.seconds(3)
+    /// The most entries that wait in memory while the store fails.
+    private static let maximumUnwritten = 10_000
+
+    private let services: NodeServices
+    private var store: Store? { services.relay.requestStore }
+
+    package init(_ services: NodeServices) { self.services = services }
+
+    /// When and from where these secrets were last used, by `StoredSecret.hash`.
+    package func lastUses(of hashes: [String]) async -> [String: (at: String, client: String)] {
+        let byKey = Dictionary(hashes.map { (Self.key(of: $0), $0) }) { first, _ in first }
+        // Credentials must be listed even if the store fails, which `status` reports.
+        let entries = (try? await store?.entries(in: Self.uses, prefix: "")) ?? []
+        return entries.reduce(into: [:]) { uses, entry in
+            if let hash = byKey[entry.key] {
+                uses[hash] = (entry.time.rfc3339, String(decoding: entry.value, as: UTF8.self))
+            }
+        }
+    }
+
+    /// Visits the refusals of whole hours, the newest hour first, and ends with the first hour for which `visit` returns false.
+    package func scan(_ kind: Refusals, since: WallTime, until: WallTime, _ visit: (RefusedMail) -> Bool)
+        async throws(ServiceError)
+    {
+        guard let store else { return }
+        let now = Clock.wall()
+        var (next, end) = (Optional(Self.key(at: min(until, now + .days(1)))), Self.key(at: since) + "~")
+        while let after = next, after < end {
+            let page = try await store.query { file throws(DatabaseError) in
+                try file.scan(kind.rawValue, after: after, limit: 500, at: now)
+            }
+            for entry in page.entries where entry.key < end {
+                if try !visit((redacted(entry) ?? entry).decoded()) { end = entry.key.prefix { $0 != " " } + "~" }
+            }
+            next = page.next
+        }
+    }
+
+    /// Removes erased addresses from the file.
+    package func applyErasures() async throws(DatabaseError) {
+        guard let store else { return }
+        var (next, hasErased) = (Optional(""), false)
+        while let after = next {
+            let page = try await store.read { file throws(DatabaseError) in
+                try file.scan(Refusals.rows.rawValue, after: after, limit: 500, at: .epoch)
+            }.get()
+            let changed = page.entries.compactMap(redacted)
+            try await store.merge(changed)
+            // Another node may have been first, and the replaced rows are then still in unused space.
+            hasErased =
+                hasErased
+                || (changed + page.entries).contains {
+                    String(decoding: $0.value, as: UTF8.self).contains(bytes: Erasures.marker)
+                }
+            next = page.next
+        }
+        guard hasErased else { return }
+        try await store.vacuum()
+        try await store.truncateLog()
+    }
+
+    /// Nil unless the entry quotes an erased address. The result is a millisecond later, and so replaces it on all nodes.
+    private func redacted(_ entry: StoreEntry) -> StoreEntry? {
+        guard entry.collection == Refusals.rows.rawValue, let erasures = services.relay.mail?.erasures,
+            var mail: RefusedMail = try? entry.decoded(), let time = WallTime(rfc3339: mail.at),
+            [mail.sender ?? "", mail.recipient ?? "", mail.reply].contains(where: {
+                erasures.isQuoted(in: $0, at: time)
+            })
+        else { return nil }
+        (mail.sender, mail.recipient, mail.reply) = (nil, Erasures.marker, "")
+        var entry = entry
+        (entry.value, entry.time) = (mail.encoded, entry.time + .milliseconds(1))
+        return entry
+    }
+
+    /// Stores this node's activity until the task is cancelled.
+    package func run() async {
+        let activity = services.relay.pipeline.activity
+        var (clients, nextLoad, unwritten) = ([String: WallTime](), Clock.instant(), [StoreEntry]())
+        repeat {
+            // The store logs its failures, and `status` reports them.
+            if Clock.instant() >= nextLoad,
+                let stored = try? await store?.entries(
+                    in: Self.clients, prefix: "", limit: SenderActivity.maximumClients)
+            {
+                clients = Dictionary(stored.map { ($0.key, $0.time) }, uniquingKeysWith: max)
+                nextLoad = Clock.instant() + .seconds(30)
+            }
+            let now = Clock.wall()
+            for client in activity.exchangeClients(Set(clients.keys))
+            where clients[client].map({ now - $0 > .hours(1) }) ?? (clients.count < SenderActivity.maximumClients) {
+                clients[client] = now
+                unwritten.append(
+                    .init(collection: Self.clients, key: client, value: [1], expiry: now + .days(7), time: now))
+            }
+            unwritten = Array((unwritten + entries(of: activity, at: now)).suffix(Self.maximumUnwritten))
+            if !unwritten.isEmpty, (try? await store?.merge(unwritten.map { redacted($0) ?? $0 })) != nil {
+                unwritten = []
+            }
+        } while (try? await Task.sleep(for: Self.interval)) != nil
+    }
+
+    private func entries(of activity: SenderActivity, at now: WallTime) -> [StoreEntry] {
+        var entries = activity.takeUses(at: now).map { hash, use in
+            StoreEntry(
+                collection: Self.uses, key: Self.key(of: hash), value: Array(use.client.utf8), expiry: now + .days(400),
+                time: use.time)
+        }
+        let (rows, totals) = activity.takeRefusals()
+        guard let retention = services.relay.presentConfiguration.history.retention else { return entries }
+        for (kind, refusals, lifetime) in [
+            (Refusals.rows, rows, min(retention, .days(7))), (.totals, totals, .days(31)),
+        ] {
+            entries += refusals.map { id, mail in
+                StoreEntry(
+                    collection: kind.rawValue, key: "\(Self.key(at: WallTime(rfc3339: mail.at) ?? now)) \(id)",
+                    value: mail.encoded, expiry: now + lifetime, time: now)
+            }
+        }
+        return entries
+    }
+
+    /// The hours count down, so the newest sorts first.
+    private static func key(at time: WallTime) -> String { String(999_999_999 - max(0, time.milliseconds) / 3_600_000) }
+
+    /// Hashed again, so that the store holds nothing against which a password could be guessed.
+    private static func key(of hash: String) -> String { hexadecimal(Array(SHA256.hash(Array(hash.utf8)).prefix(12))) }
+}
+
+extension RefusedMail {
+    fileprivate var encoded: [UInt8] { HTTPResponse.json(self).body }
+}

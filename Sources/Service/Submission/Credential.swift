@@ -1,0 +1,74 @@
+package import Primitives
+internal import Routing
+
+/// What API keys and stored SMTP users have in common. The name identifies the sender; its secret can be replaced.
+package protocol Credential: RecordValue {
+    var name: String { get }
+    var senders: [String] { get set }
+    var messagesPerHour: Int? { get set }
+    var recipientsPerHour: Int? { get set }
+    var priority: String? { get set }
+    var by: String { get set }
+    var at: String { get set }
+    var currentSecret: StoredSecret { get set }
+    var terms: CredentialTerms? { get set }
+}
+
+/// The settings that need cluster version 3, because older nodes would ignore them. Times are in milliseconds.
+package struct CredentialTerms: Codable, Hashable, Sendable {
+    /// Nil permits any client.
+    package var networks: [String]?
+    package var expires: Int64?
+    /// Nil follows the `tracking` section.
+    package var trackOpens, trackClicks: Bool?
+    /// Whether a key may log in over SMTP.
+    package var smtp: Bool?
+    /// The secrets before rotations, newest first. Expired ones remain, to identify the clients that still use them.
+    package var oldSecrets: [StoredSecret]?
+
+    package init() {}
+}
+
+package struct StoredSecret: Codable, Hashable, Sendable {
+    /// A key's SHA-256, or a user's `StoredPassword`. It identifies the secret.
+    package var hash: String
+    /// As in `SendingKey`.
+    package var accessKeyID, secret, password: String?
+    /// The end of an old secret, in milliseconds.
+    package var until: Int64?
+}
+
+extension Credential {
+    package var recordName: String { name }
+    package var expiry: WallTime? { terms?.expires.map { WallTime(milliseconds: $0) } }
+
+    /// The credential once for each of its secrets, with that secret's expiry. The current one comes first.
+    package var versions: [Self] {
+        [self]
+            + (terms?.oldSecrets ?? []).map { secret in
+                var old = self
+                old.currentSecret = secret
+                old.terms?.expires = [terms?.expires, secret.until].compactMap(\.self).min()
+                return old
+            }
+    }
+
+    /// Why a client that has the secret may not use it; nil if it may.
+    package func denial(of client: String, at now: WallTime) -> String? {
+        guard terms != nil else { return nil }
+        if let expiry, expiry <= now { return "this secret of the \(Self.kind) \(name) expired at \(expiry.rfc3339)" }
+        guard terms?.networks?.compactMap(AddressRange.init).contains(IPAddress(client: client)) == false else {
+            return nil
+        }
+        return "the \(Self.kind) \(name) may not be used from \(client)"
+    }
+
+    /// A secret that expired a week ago no longer identifies a sender, so a leaked one cannot raise alerts forever.
+    package func identifiesSender(at now: WallTime) -> Bool { expiry.map { now - $0 < .days(7) } ?? true }
+
+    /// The priority of a message of this sender. A message may lower the sender's priority, but not raise it.
+    package func priority(requested: Int8?) -> Int8? {
+        guard let own = priority.flatMap({ Route.Priority(rawValue: $0) })?.level else { return requested }
+        return min(own, requested ?? own)
+    }
+}

@@ -1,0 +1,89 @@
+internal import Logging
+internal import Node
+internal import Primitives
+internal import SMTP
+
+/// Equal rejections of a known sender, on one node within one hour.
+package struct RefusedMail: Codable, Hashable, Sendable {
+    /// Nil for a client without a login.
+    package var user: String?
+    package var client: String
+    /// Nil if the client had not named it yet.
+    package var sender, recipient: String?
+    /// An SMTP reply code, or an HTTP status.
+    package var code: Int
+    package var reply = ""
+    package var count = 0
+    /// The time of the last one.
+    package var at = ""
+
+    package var name: String { user ?? client }
+}
+
+/// This hour's refusals in bounded memory, and the senders that are being refused now.
+struct RefusalTable {
+    static let maximumSenders = 200
+    static let maximumRows = 500
+    static let rowsPerSender = 100
+    /// This many access refusals are a problem, until there is none for `quietTime`.
+    static let threshold = 5
+    static let quietTime = Duration.minutes(10)
+
+    /// `id` stays the same while the count grows.
+    typealias Row = (id: UInt64, mail: RefusedMail)
+
+    private var hour = ""
+    private var senders: [String: (total: Row, rows: [RefusedMail: Row])] = [:]
+    private var rowCount = 0
+    private var streaks: [String: (count: Int, last: Instant, reply: String, isClient: Bool)] = [:]
+    /// The rows and the senders' totals that have not been stored yet.
+    var changed: (rows: [UInt64: RefusedMail], totals: [UInt64: RefusedMail]) = ([:], [:])
+
+    mutating func add(_ rejection: Rejection, _ kind: SenderActivity.Refusal, at now: Now) {
+        let time = now.wall.rfc3339
+        if hour != time.prefix(13) { (hour, senders, rowCount) = (String(time.prefix(13)), [:], 0) }
+        var key = RefusedMail(
+            user: rejection.user.isEmpty ? nil : rejection.user, client: rejection.client, code: rejection.code)
+        let (name, reply) = (key.name, rejection.reason.truncated(toBytes: 300))
+        // A suspension is the operator's own decision, and `status` shows it already.
+        if kind == .access, !reply.contains(bytes: " is suspended here") {
+            streaks = streaks[name] == nil ? streaks.filter { now.instant - $0.value.last < Self.quietTime } : streaks
+            let earlier = streaks[name].map { now.instant - $0.last < Self.quietTime ? $0.count : 0 }
+            if earlier != nil || streaks.count < Self.maximumSenders {
+                streaks[name] = ((earlier ?? 0) + 1, now.instant, reply, key.user == nil)
+            }
+        }
+        guard senders[name] != nil || senders.count < Self.maximumSenders else { return }
+        var (total, rows) = senders.removeValue(forKey: name) ?? ((.random(in: 0 ... .max), key), [:])
+        total.mail.count += kind == .detail ? 0 : max(1, rejection.recipients.count)
+        (total.mail.at, total.mail.code) = (time, key.code)
+        changed.totals[total.id] = total.mail
+        key.sender = rejection.sender?.truncated(toBytes: Address.Limit.path)
+        let recipients: [String?] = rejection.recipients.prefix(Self.rowsPerSender).map(\.abbreviated)
+        for recipient in recipients.isEmpty ? [nil] : recipients {
+            key.recipient = recipient
+            if rows[key] == nil {
+                // Every sender gets one row, however many the others have used.
+                guard rows.isEmpty || rows.count < Self.rowsPerSender && rowCount < Self.maximumRows else { continue }
+                rowCount += 1
+            }
+            var row = rows[key] ?? (.random(in: 0 ... .max), key)
+            (row.mail.count, row.mail.at, row.mail.reply) = (row.mail.count + 1, time, reply)
+            (rows[key], changed.rows[row.id]) = (row, row.mail)
+        }
+        senders[name] = (total, rows)
+    }
+
+    func problems(at now: Instant) -> [Problem] {
+        let current = streaks.filter { $0.value.count >= Self.threshold && now - $0.value.last < Self.quietTime }
+        return current.sorted { $0.key < $1.key }.prefix(20).map { name, streak in
+            Problem(
+                .mailRefused, severity: .warning, subject: name,
+                summary: "mail from \(streak.isClient ? "the client " : "")\(name) is being refused",
+                says: streak.reply,
+                effect: "the mail is not queued, and is lost unless the application sends it again",
+                baton: "reports this until \(Self.quietTime.short) after the last refusal",
+                you: "baton find --state refused --user \(name.shellQuoted)")
+        }
+    }
+}

@@ -1,0 +1,92 @@
+package import Logging
+internal import Node
+package import Primitives
+internal import Synchronization
+
+/// Which secrets and clients are in use on this node, and whose mail it refuses. `SenderLog` stores it. For any thread.
+package final class SenderActivity: Sendable {
+    package enum Refusal: Sendable {
+        /// The sender lacks a permission, or has reached a limit. Only this kind raises a problem.
+        case access
+        case other
+        /// A recipient of a refusal that is already counted.
+        case detail
+    }
+
+    package struct Use: Sendable {
+        package var time: WallTime
+        package var client: String
+        var name: String
+        var expiry: WallTime?
+    }
+
+    package static let maximumClients = 10_000
+
+    private struct State {
+        /// By `StoredSecret.hash`.
+        var uses: [String: Use] = [:]
+        /// The last uses of secrets that expire within a day.
+        var expiring: [String: Use] = [:]
+        /// `ADDRESS USER`, with an empty user for a client that relayed without a login.
+        var knownClients: Set<String> = []
+        var seenClients: Set<String> = []
+        var refusals = RefusalTable()
+    }
+
+    private let state = Mutex(State())
+
+    package func noteUse(of hash: String, by name: String, expiry: WallTime?, from client: String, at time: WallTime) {
+        state.withLock { $0.uses[hash] = Use(time: time, client: client, name: name, expiry: expiry) }
+    }
+
+    /// Notes a client that has relayed mail or logged in, so that it is recognised when it can no longer do so.
+    package func noteClient(_ address: String, user: String) {
+        state.withLock { if $0.seenClients.count < Self.maximumClients { $0.seenClients.insert(address + " " + user) } }
+    }
+
+    package func knowsClient(_ address: String, user: String) -> Bool {
+        let key = address + " " + user
+        return state.withLock { $0.knownClients.contains(key) || $0.seenClients.contains(key) }
+    }
+
+    /// Call it only for known senders.
+    package func note(_ rejection: Rejection, _ kind: Refusal, at now: Now) {
+        state.withLock { $0.refusals.add(rejection, kind, at: now) }
+    }
+
+    package func takeRefusals() -> (rows: [UInt64: RefusedMail], totals: [UInt64: RefusedMail]) {
+        state.withLock { exchange(&$0.refusals.changed, with: ([:], [:])) }
+    }
+
+    package func takeUses(at now: WallTime) -> [String: Use] {
+        state.withLock { state in
+            state.expiring = state.expiring.filter { now - $0.value.time < .hours(1) && now < $0.value.expiry ?? now }
+            for (hash, use) in state.uses {
+                state.expiring[hash] = use.expiry.flatMap { $0 - now < .days(1) ? use : nil }
+            }
+            return exchange(&state.uses, with: [:])
+        }
+    }
+
+    /// Returns the clients that were seen since the last call. Those and `stored` are known from now on.
+    package func exchangeClients(_ stored: Set<String>) -> Set<String> {
+        state.withLock { state in
+            state.knownClients = stored.union(state.seenClients)
+            return exchange(&state.seenClients, with: [])
+        }
+    }
+
+    func problems(at now: Now) -> [Problem] {
+        let (refused, expiring) = state.withLock { ($0.refusals.problems(at: now.instant), $0.expiring.values) }
+        return refused
+            + expiring.sorted { $0.name < $1.name }.prefix(20).map { use in
+                Problem(
+                    .credentialExpiring, severity: .warning, subject: use.name,
+                    summary: "\(use.client) uses a secret of \(use.name) that expires at \(use.expiry?.rfc3339 ?? "")",
+                    effect: "its mail will be refused from then on", baton: "accepts the secret until then",
+                    you:
+                        "give the application the current secret, or extend --expires: baton key list · baton user list"
+                )
+            }
+    }
+}

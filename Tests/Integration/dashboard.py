@@ -6,6 +6,7 @@ screenshots are saved there, among them every page in light and dark colours and
 """
 
 import functools
+import json
 import os
 import signal
 from datetime import UTC, datetime, timedelta
@@ -14,7 +15,7 @@ from urllib.parse import urlencode
 
 from browser import isolate
 from dashboard_support import ANN, BLOCK, BUSY, FORMULA, GONE, MARKUP, QUOTED, REPLIES, TOKENS, Dashboard
-from event_support import Endpoint
+from event_support import Endpoint, request
 from selenium.common.exceptions import WebDriverException
 from selenium.webdriver import Keys
 from selenium.webdriver.common.by import By
@@ -345,6 +346,44 @@ def users(page):
 
 
 @browser_test
+def sender(page):
+    """a sender's page shows its usage and refusals, and suspends and rotates it; a bounced message says so"""
+    name = "a/b?<i>&c"
+    page.open("users", user="admin")
+    page.act("Add key", name=name, senders="example.com")
+    old = shown_secret(page, "Key")
+
+    def send(key, author="app@example.com"):
+        body = json.dumps({"from": author, "to": "sam@example.net", "subject": "Hello", "text": "Hello"})
+        headers = {"Authorization": f"Bearer {key}", "Content-Type": "application/json"}
+        return request(page.api_port, "POST", "/api/v1/messages", body, headers=headers).status
+
+    check(send(old) < 300 < send(old, "app@example.org"), "only the permitted sender is accepted")
+    query = urlencode({"user": name})
+    until(lambda: page.api(f"mail?{query}").get("refused") and page.api(f"report?{query}")["total"]["delivered"],
+          "the mail is recorded")
+    page.click("#keys a", name)
+    page.expect(lambda: page.column("refused", "From"), ["app@example.org"], "the refusals")
+    page.expect(lambda: page.values(".figures").get("Accepted"), "1", "the usage")
+    page.act(f"Rotate key {name}")
+    new = shown_secret(page, "Secret")
+    page.expect(lambda: page.column("key-secrets", "Secret"), ["current", "old"], "the secrets")
+    equal(page.column("key-secrets", "From")[1], "127.0.0.1", "the old secret's last client")
+    page.act(f"Suspend {name}")
+    page.expect_text("main", "new mail is held")
+    page.inspect("sender")
+    page.act(f"Resume {name}")
+    page.expect_text(".action", "Suspend")
+    page.act(f"End old secrets of key {name}")
+    page.expect(lambda: page.column("key-secrets", "Secret"), ["current", "expired"], "the secrets")
+    check(send(new) < 300 < send(old), "only the new secret works")
+    page.run("key", "remove", name)
+    for recipient, state in (GONE, "bounced"), (ANN, "delivered"):
+        page.open(f"message/{page.ids[recipient]}")
+        equal(page.texts("dd .badge"), [state], "the state of a finished message")
+
+
+@browser_test
 def domains(page):
     """a new domain shows its DNS record, and whether a real name server has it"""
     page.open("domains", user="admin")
@@ -477,7 +516,7 @@ def layout(page):
     fill_every_page(page)
     try:
         details = f"message/{page.ids[BUSY]}", f"broadcast/{schedule_broadcast(page)}", "list?name=news&key=letters"
-        for fragment in [*PAGES, *details]:
+        for fragment in [*PAGES, *details, "sender?name=letters"]:
             page.open(fragment, "admin")
             for name, width, scheme in variants:
                 page.emulate(width, scheme)
@@ -542,4 +581,4 @@ if __name__ == "__main__":
     isolate()
     with Stage() as shared_stage:
         main(files, sign_in, overview, reports, search, message_actions, bulk_actions, router, cluster, suppressions,
-             users, domains, webhooks, broadcasts, roles, layout, outage)
+             users, sender, domains, webhooks, broadcasts, roles, layout, outage)

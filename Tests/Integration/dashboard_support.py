@@ -61,6 +61,8 @@ class Dashboard(Browser):
         resolver = {"servers": [f"127.0.0.1:{self.dns.port}"]}
         self.cluster = stage.cluster(upstreams, history={"subjects": True}, dns=resolver)
         self.node, self.port = self.cluster.nodes[0], free_port()
+        self.api_port = free_port()
+        self.node.configuration["api"] = {"listen": f"127.0.0.1:{self.api_port}"}
         files = {name: write_file(stage, name, token) for name, token in TOKENS.items()}
         users = [{"name": name, "role": ROLES[name], "tokenFile": files[name]} for name in ("rita", "olga")]
         for node in self.cluster.nodes:

@@ -94,6 +94,9 @@ static const struct {
     {"/pages/router.js", (const unsigned char[]){
 #embed "../../../Service/Admin/Dashboard/Web/pages/router.js" suffix(, 0)
     }},
+    {"/pages/sender.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/pages/sender.js" suffix(, 0)
+    }},
     {"/pages/suppressions.js", (const unsigned char[]){
 #embed "../../../Service/Admin/Dashboard/Web/pages/suppressions.js" suffix(, 0)
     }},

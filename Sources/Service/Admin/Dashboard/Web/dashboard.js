@@ -18,6 +18,7 @@ import { overviewPage } from "./pages/overview.js";
 import { queuePage } from "./pages/queue.js";
 import { reportPage } from "./pages/report.js";
 import { routerPage } from "./pages/router.js";
+import { senderPage } from "./pages/sender.js";
 import { suppressionsPage } from "./pages/suppressions.js";
 import { usersPage } from "./pages/users.js";
 import { webhooksPage } from "./pages/webhooks.js";
@@ -40,6 +41,7 @@ const PAGES = {
   cluster: { title: "Cluster", build: clusterPage },
   suppressions: { title: "Suppressions", build: suppressionsPage },
   users: { title: "Users and keys", build: usersPage },
+  sender: { title: "Sender", build: senderPage, parent: "users" },
   domains: { title: "Domains", build: domainsPage },
   webhooks: { title: "Webhooks", build: webhooksPage },
   changes: { title: "Audit log", build: auditPage },

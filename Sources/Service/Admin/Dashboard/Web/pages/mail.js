@@ -7,13 +7,15 @@ import { formatCount, formatDate, formatDuration, formatSender, formatTime } fro
 import { filterForm, valuesIn } from "../forms.js";
 import { live } from "../live.js";
 import { table } from "../table.js";
+import { refusalSection } from "./sender.js";
 
 /**
  * @typedef {{id: string, accepted: string, state: string, complained: boolean, opens?: number, clicks?: number,
  *   unsubscribed?: boolean, delaySeconds: number, sender: string, recipient: string, subject?: string, user?: string,
  *   confirmed?: string, resentFrom?: string[],
  *   upstream?: string, queueId?: string, messageId: string, code?: number, reply?: string}} MailRecord
- * @typedef {{mail: MailRecord[], since?: string, endedAt?: string, silent: string[], damaged?: string[]}} Results
+ * @typedef {{mail: MailRecord[], since?: string, endedAt?: string, silent: string[], damaged?: string[],
+ *   refused?: import("./sender.js").Refusal[], notes?: string[]}} Results
  */
 
 const FIELDS = [
@@ -22,7 +24,8 @@ const FIELDS = [
   { name: "subject", label: "Subject" },
   {
     name: "state", label: "State",
-    options: ["", "delivered", "deferred", "waiting", "held", "bounced", "expired", "suppressed", "cancelled"],
+    options: ["", "delivered", "deferred", "waiting", "held", "bounced", "expired", "suppressed", "cancelled",
+      "refused"],
   },
   { name: "since", label: "Since", placeholder: "2d, or a date" },
   { name: "until", label: "Until", placeholder: "2h, or a date" },
@@ -69,7 +72,8 @@ async function results(filter) {
   return [
     incompleteWarning(found),
     endedAt ? warning(`The search timed out. It went back to ${formatTime(endedAt)} UTC.`) : null,
-    section(
+    ...(found.notes ?? []).map(warning),
+    filter.state === "refused" ? null : section(
       heading("Recipients, newest first", exportButton("mail", () => exportRows(filter))),
       table("results", mail, [
         {
@@ -84,6 +88,7 @@ async function results(filter) {
         { title: "Reply", layout: "text", value: row => [row.code, row.reply].filter(Boolean).join(" ") },
       ], since ? `No matches. The history begins on ${formatDate(since)}.` : "The history is empty."),
       mail.length === SHOWN ? note(`These are the newest ${SHOWN}. The export has more.`) : null),
+    found.refused || filter.state === "refused" ? refusalSection(found.refused) : null,
   ];
 }
 

@@ -23,11 +23,26 @@ const TRANSCRIPT_PREFIXES = { baton: "> ", upstream: "< " };
 const VERBS_BY_STATE = { held: ["release", "cancel", "bounce"], cancelled: ["restore"] };
 const USUAL_VERBS = ["retry", "hold", "redirect", "cancel", "bounce"];
 
+/**
+ * The final states of a finished message's recipients.
+ * @param {Trace} trace
+ */
+async function outcomes(trace) {
+  const hasFailed = trace.events.some(event => event.mark === "failed");
+  if (!hasFailed && trace.delivered === trace.recipients.length) return ["delivered"];
+  // The history tells a bounce from an expiry or a cancellation, but it may be turned off or lag behind.
+  /** @type {{mail: {state: string}[]}} */
+  const { mail } = await get("mail", { id: trace.id, limit: "10000" }).catch(() => ({ mail: [] }));
+  const states = mail.map(row => row.state).filter(state => !["waiting", "deferred", "held"].includes(state));
+  return states.length > 0 ? [...new Set(states)].sort() : [hasFailed ? "failed" : "not delivered"];
+}
+
 /** @param {string} id */
 async function history(id) {
   /** @type {Trace} */
   const trace = await get(`trace/${encodeURIComponent(id)}`);
   const state = trace.message?.state;
+  const states = state ? [state] : await outcomes(trace);
   const verbs = state ? VERBS_BY_STATE[state] ?? USUAL_VERBS : [];
   const events = trace.events.map(event => element("li", {},
     element("time", { datetime: event.time }, formatTime(event.time) + event.time.slice(19, 23)),
@@ -39,7 +54,7 @@ async function history(id) {
       properties({
         "From": formatSender(trace.sender),
         "To": formatRecipients(trace.recipients),
-        "State": state ? badge(state) : badge("finished", "muted"),
+        "State": element("span", {}, ...states.flatMap(one => [badge(one), " "])),
         "Delivered": `${trace.delivered} of ${trace.recipients.length}`,
         "Possible duplicate": trace.uncertain ? badge("yes") : null,
         "Takeovers": trace.takeovers > 0 ? formatCount(trace.takeovers) : null,

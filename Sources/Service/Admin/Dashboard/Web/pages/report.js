@@ -2,7 +2,7 @@
 
 import { get } from "../api.js";
 import { exportButton } from "../csv.js";
-import { heading, note, pageURL, section, tabs } from "../elements.js";
+import { heading, link, note, pageURL, section, tabs } from "../elements.js";
 import { capitalized, formatCount, formatDuration, formatPercent, formatTime } from "../format.js";
 import { filterForm, valuesIn } from "../forms.js";
 import {
@@ -33,7 +33,7 @@ const FILTER_FIELDS = [
 ];
 
 /**
- * @param {DeliveryReport} report
+ * @param {DeliveryReport & {refused?: import("./sender.js").Refusal[]}} report
  * @param {string} by
  */
 function groupSections(report, by) {
@@ -75,6 +75,13 @@ function groupSections(report, by) {
       { title: "Resent", layout: "number", value: row => formatCount(row.resent ?? 0) },
       { title: "Last reply", layout: "text", value: row => row.example },
     ])),
+    report.refused ? section(heading("Refused mail"), table("refusals", report.refused.slice(0, MAXIMUM_ROWS), [
+      {
+        title: "User or client",
+        value: ({ client, user = client }) => link(user, pageURL("mail", { state: "refused", user })),
+      },
+      { title: "Refused", layout: "number", value: row => formatCount(row.count) },
+    ])) : null,
     report.links ? section(heading("Top links"), table("links", report.links, [
       { title: "Link", layout: "text", value: row => row.url },
       { title: "Recipients", layout: "number", value: row => formatCount(row.clicked) },

@@ -3,15 +3,15 @@
 import { actionButton, copyable, posting, shownOnce } from "../actions.js";
 import { get, post } from "../api.js";
 import { buttons, heading, note, properties, section, warning } from "../elements.js";
-import { countOf, formatCount, formatDate, formatTime } from "../format.js";
+import { formatCount, formatDate, formatTime } from "../format.js";
 import { filterForm, splitList } from "../forms.js";
 import { live } from "../live.js";
 import { table } from "../table.js";
+import { hourlyLimit, senderLink } from "./sender.js";
 
 /**
  * @typedef {import("../actions.js").Prompt} Prompt
- * @typedef {{name: string, senders: string[], messagesPerHour?: number, recipientsPerHour?: number, by?: string,
- *   at?: string}} Account
+ * @typedef {import("./sender.js").Account} Account
  * @typedef {Account & {source: string}} User
  * @typedef {Account & {accessKeyId?: string}} Key
  * @typedef {{address: string, reason: string, until: string}} Ban
@@ -30,15 +30,9 @@ const ACCOUNT_FIELDS = [
 
 /** @type {import("../table.js").Column<Account>[]} */
 const ACCOUNT_COLUMNS = [
-  { title: "Name", value: row => row.name },
+  { title: "Name", value: row => senderLink(row.name) },
   { title: "May send as", layout: "text", value: row => row.senders.join(", ") },
-  {
-    title: "Hourly limit",
-    value: ({ messagesPerHour, recipientsPerHour }) => [
-      messagesPerHour && countOf(messagesPerHour, "message"),
-      recipientsPerHour && countOf(recipientsPerHour, "recipient"),
-    ].filter(Boolean).join(", ") || "none",
-  },
+  { title: "Hourly limit", value: hourlyLimit },
   { title: "Changed", value: row => row.at ? `${formatDate(row.at)} by ${row.by}` : "in the users file" },
 ];
 
@@ -94,10 +88,11 @@ function addKeyPrompt() {
     fields: [...ACCOUNT_FIELDS, { name: "ses", label: "For a client of Amazon SES", type: "checkbox" }],
     confirm: "Add",
     async submit(values) {
-      /** @type {{key: string, accessKeyId?: string}} */
-      const { key, accessKeyId } = await post("keys", { ...accountRequest(values), ses: Boolean(values.ses) });
+      /** @type {{key: string, accessKeyId?: string, warning?: string}} */
+      const { key, accessKeyId, warning: text } =
+        await post("keys", { ...accountRequest(values), ses: Boolean(values.ses) });
       const credentials = properties({ "Access key ID": accessKeyId && copyable(accessKeyId), "Key": copyable(key) });
-      return { text: `Added the key ${values.name}`, details: [credentials, shownOnce()] };
+      return { text: `Added the key ${values.name}`, details: [credentials, shownOnce(), text ? warning(text) : null] };
     },
   };
 }
@@ -109,10 +104,11 @@ function addKeyPrompt() {
 function removeButton(kind, name) {
   return actionButton("administer", "Remove", () => ({
     title: `Remove the ${kind} ${name}?`,
-    details: [note("All nodes reject it from now on. Mail that is already queued is still delivered.")],
+    details: [note("All nodes reject it from now on.")],
+    fields: [{ name: "hold", label: "Hold its queued mail", type: "checkbox", hint: "Otherwise it is delivered." }],
     confirm: "Remove",
     isDestructive: true,
-    submit: posting(`${kind}s/remove`, { name }),
+    submit: ({ hold, ...values }) => posting(`${kind}s/remove`, { name, hold: Boolean(hold) })(values),
   }), `${kind} ${name}`);
 }
 

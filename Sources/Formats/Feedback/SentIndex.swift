@@ -26,6 +26,8 @@ package struct SentIndex: Sendable {
         package var isOwn: Bool
         /// The SMTP user or API key that submitted the message; empty if there is none.
         package var user: String
+        /// The address of the submitting client, with or without its port. It is kept only if there is no user.
+        package var client = ""
 
         package init(
             message: MessageID, journal: JournalID?, recipient: Int, at: WallTime, isOwn: Bool, user: String = ""
@@ -69,7 +71,7 @@ package struct SentIndex: Sendable {
 
     package mutating func add(_ sent: Sent, to address: some Collection<UInt8>, names: [Name]) {
         forget(before: sent.at)
-        let user = index(ofUser: sent.user)
+        let user = sent.user.isEmpty ? index(ofClient: sent.client) : index(ofUser: sent.user)
         var hashes = [0, 0, 0, 0]
         let number = first &+ UInt32(truncatingIfNeeded: entries.count)
         for (position, name) in names.prefix(SentIndex.maximumNames).enumerated() {
@@ -92,10 +94,18 @@ package struct SentIndex: Sendable {
         let entry = entries[position]
         let at = WallTime(milliseconds: entry.milliseconds)
         guard now - at <= SentIndex.lifetime else { return nil }
-        return Sent(
+        var sent = Sent(
             message: MessageID(entry.message), journal: entry.journal == .zero ? nil : JournalID(entry.journal),
             recipient: Int(entry.recipient),
             at: at, isOwn: entry.isOwn, user: users[Int(entry.user)])
+        if let client = sent.user.removing(prefix: "\0") { (sent.user, sent.client) = ("", client) }
+        return sent
+    }
+
+    /// Clients are in `users` too, marked by a NUL, and may fill half of it.
+    private mutating func index(ofClient client: String) -> UInt16 {
+        guard let name = IPAddress(client: client).map({ "\0\($0)" }) else { return 0 }
+        return users.count < 1 << 15 ? index(ofUser: name) : userIndices[name] ?? 0
     }
 
     /// The user's index in `users`. Once that holds 65,535 names, new users get 0 (unknown) until the process restarts.

@@ -40,6 +40,7 @@ package struct NodeConfiguration: Hashable, Sendable {
     package var routing = RoutingSettings()
     package var replyRules: ReplyRulesFile?
     package var suppressions = SuppressionSettings()
+    package var senderReputation = SenderReputationSettings(.off)
     /// Applied to the recipients of delivery reports. Queued mail to recipients that it does not permit is held.
     package var recipients = RecipientPolicy()
     /// The DKIM keys that sign this node's bounces and warnings.

@@ -223,13 +223,15 @@ package enum Note: Sendable {
         package let journal: JournalID?
         /// The SMTP user or API key that submitted the message.
         package let user: String
+        /// Without a user: the address and port of the client.
+        package let client: String
 
         init(
             id: MessageID, to: [UInt8], upstream: String, remote: String, status: Status, code: UInt16,
             enhanced: String, reply: [UInt8], attempt: UInt32, delay: Duration, queued: Duration, transaction: Duration,
             epoch: UInt64, next: Duration? = nil, replyClass: String = "", messageIDField: [UInt8] = [],
             recipient: UInt32 = 0,
-            journal: JournalID? = nil, user: String = ""
+            journal: JournalID? = nil, user: String = "", client: String = ""
         ) {
             self.id = id
             self.to = to
@@ -250,6 +252,7 @@ package enum Note: Sendable {
             self.recipient = recipient
             self.journal = journal
             self.user = user
+            self.client = client
         }
     }
 }

@@ -43,7 +43,7 @@ package struct BackupRecord: Codable, Hashable, Sendable {
     /// The record kinds that are backed up. The others describe nodes, disks or a temporary outage of this cluster only.
     static let kinds = [
         "ban", "count", "crash", "dkim", "dkim-active", "key", "rule", "spent", "suppression", "upstream", "user",
-        "warmup", "webhook",
+        "warmup", "webhook", "alert", "volume",
     ]
 
     package var key: String

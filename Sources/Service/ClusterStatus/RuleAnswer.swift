@@ -3,11 +3,13 @@ internal import Primitives
 
 /// An administrative rule for future mail, as JSON. The keys are stable.
 package struct RuleAnswer: Codable, Hashable, Sendable {
-    /// The kind of mail selector that `value` is for: `user`, `client`, `from` or `toDomain`.
+    /// The kind of mail selector that `value` is for: `user`, `client`, `from`, `toDomain` or `sender`.
     package var mail: String
     package var value: String
     /// Limits a user or client rule to mail for this mailbox provider or recipient domain.
     package var provider: String?
+    /// With `sender`: the mail that is held for its reputation.
+    package var sender: SenderScope?
     /// `reject`, `hold` or `redirect`.
     package var action: String
     package var upstream: String?
@@ -21,6 +23,7 @@ package struct RuleAnswer: Codable, Hashable, Sendable {
         (mail, value, provider) = rule.subject.named
         action = rule.action.word
         if case .redirect(let name) = rule.action { upstream = name }
+        if case .sender(let scope) = rule.subject { sender = scope }
         by = rule.by
         reason = rule.reason
         at = rule.at.rfc3339
@@ -29,7 +32,7 @@ package struct RuleAnswer: Codable, Hashable, Sendable {
 
     /// The affected mail in words, such as `mail of user shop`.
     package var subject: String {
-        let words = MailRule.Subject(mail, value, at: provider)?.words ?? "\(mail) \(value)"
+        let words = sender?.words ?? MailRule.Subject(mail, value, at: provider)?.words ?? "\(mail) \(value)"
         return "mail \(words)"
     }
 }
@@ -54,6 +57,7 @@ extension MailRule.Subject {
         case .toDomain(let domain): ("toDomain", domain, nil)
         case .userAt(let name, let provider): ("user", name, provider)
         case .clientAt(let address, let provider): ("client", address, provider)
+        case .sender(let scope): ("sender", scope.to ?? scope.user ?? scope.client ?? "", nil)
         }
     }
 }

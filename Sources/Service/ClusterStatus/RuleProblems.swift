@@ -11,7 +11,10 @@ struct RuleProblems {
     init(_ rules: [RuleAnswer]) { self.rules = rules }
 
     var problems: [ProblemAnswer] {
-        var problems = rules.prefix(RuleProblems.maximumListed).map(told)
+        // The newest first, so that each new hold causes an alert.
+        var problems = Array(
+            rules.sorted { $0.at > $1.at }.compactMap(heldSender).prefix(5 * RuleProblems.maximumListed))
+        problems += rules.filter { $0.sender == nil }.prefix(RuleProblems.maximumListed).map(told)
         let rest = rules.count - problems.count
         if rest > 0 {
             problems.append(
@@ -22,17 +25,36 @@ struct RuleProblems {
         return problems
     }
 
+    private func heldSender(_ rule: RuleAnswer) -> ProblemAnswer? {
+        guard let scope = rule.sender else { return nil }
+        var held = problem(
+            .senderHeld, "\(rule.subject) is held \(origin(of: rule))",
+            effect: "its queued and new mail is kept, but not delivered",
+            you: "see a sample and send it: baton reputation release \(scope.options)  ·  "
+                + "or fix the cause, then: baton reputation cancel \(scope.options)")
+        held.subject = scope.key
+        held.action = .init(
+            label: "Release held mail", path: "reputation/release",
+            body: Dictionary(uniqueKeysWithValues: scope.fields.map { ($0, $1) }))
+        return held
+    }
+
     private func told(_ rule: RuleAnswer) -> ProblemAnswer {
         var problem = words(rule)
+        problem.subject = rule.subject
         var body = ["mail": rule.mail, "value": rule.value, "action": rule.action]
         if let provider = rule.provider { body["provider"] = provider }
         problem.action = .init(label: "Remove rule", path: "rules/remove", body: body)
         return problem
     }
 
-    private func words(_ rule: RuleAnswer) -> ProblemAnswer {
+    private func origin(of rule: RuleAnswer) -> String {
         let why = rule.reason.isEmpty ? "" : ": \(rule.reason)"
-        let who = "by \(rule.by) since \(minute(rule.at))\(rule.until.map { " until \(minute($0))" } ?? "")\(why)"
+        return "by \(rule.by) since \(minute(rule.at))\(rule.until.map { " until \(minute($0))" } ?? "")\(why)"
+    }
+
+    private func words(_ rule: RuleAnswer) -> ProblemAnswer {
+        let who = origin(of: rule)
         switch rule.action {
         case "redirect":
             return problem(

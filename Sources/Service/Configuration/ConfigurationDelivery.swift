@@ -44,6 +44,21 @@ extension Configuration {
             section.duration("outageDeferral", in: .seconds(10)...Duration.days(3)) ?? suppressions.outageDeferral
     }
 
+    mutating func readSenderReputation(_ file: ConfigurationSection) {
+        let keys = ["policy", "exemptUsers", "exemptClients", "exemptRecipients"]
+        guard let section = file.section("senderReputation", keys: keys) else { return }
+        senderReputation.policy = section.choice("policy", of: SenderReputationSettings.Policy.allCases) ?? .warn
+        senderReputation.exemptUsers = Set(
+            section.values("exemptUsers", "the name of an API key or a user") { $0.isEmpty ? nil : $0 })
+        senderReputation.exemptClients = section.ranges(
+            "exemptClients", "an address or a network such as \"10.0.0.0/8\"")
+        senderReputation.exemptRecipients = section.values(
+            "exemptRecipients", "an address, or a pattern such as \"*@example.com\""
+        ) {
+            $0.contains(bytes: "@") ? Glob(($0.hasPrefix(bytes: "@") ? "*" : "") + $0.lowercased()) : nil
+        }
+    }
+
     private mutating func readDelayWarning(_ section: ConfigurationSection) {
         guard let value = section.value("delayWarning") else { return }
         if case .string("off") = value.kind { return }

@@ -28,7 +28,8 @@ extension Configuration {
         return [
             "cluster": canonical((cluster.name, cluster.replicas, cluster.lease, cluster.fastFailover)),
             "upstreams": canonical(upstreams), "routes": canonical(routes), "routing": canonical(routing),
-            "delivery": canonical(delivery), "rewrite": canonical(rewrites),
+            "delivery": canonical(delivery) + (senderReputation == .init(.warn) ? "" : canonical(senderReputation)),
+            "rewrite": canonical(rewrites),
             "recipients": recipients.aliases.listing
                 + canonical((recipients.archive, recipients.allowed, recipients.redirect)),
             "smtp.usersFile": users.joined(separator: "\n"), "dkim": keys.sorted().joined(separator: "\n"),

@@ -17,7 +17,7 @@ extension Configuration {
 
     private static let sections: Set<String> = [
         "node", "cluster", "smtp", "routing", "delivery", "dns", "feedback", "suppressions", "admin", "health", "log",
-        "history", "api", "events", "tracking",
+        "history", "api", "events", "tracking", "senderReputation",
     ]
     /// The configuration keys of those properties whose names differ from their keys.
     private static let keys = [

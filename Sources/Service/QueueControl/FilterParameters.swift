@@ -54,6 +54,7 @@ extension ActionRequest.Filter {
         result.from = from?.lowercased()
         result.user = user
         result.client = client
+        result.sender = sender
         result.provider = provider?.lowercased()
         result.messageID = messageId?.lowercased()
         result.upstream = upstream

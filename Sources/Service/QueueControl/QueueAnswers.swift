@@ -101,6 +101,8 @@ package struct ActionRequest: Codable, Hashable, Sendable {
         package var state: String?
         package var olderThan: String?
         package var uncertain: Bool?
+        /// Only between nodes, for bulk actions on the mail of a held sender.
+        package var sender: SenderScope?
 
         package init() {}
 

@@ -39,6 +39,7 @@ struct SetupTests {
         let single = Configuration.read(Array(alone.utf8))
         #expect(single.errors == [] && single.configuration?.cluster.listen == nil)
         #expect(single.configuration?.upstreams.isEmpty == true)
+        #expect(single.configuration?.senderReputation.policy == .hold)
     }
 
     @Test("a file written by version 0.1.0 is recognised, unless an operator changed a comment")
@@ -61,7 +62,7 @@ struct SetupTests {
         #expect(existing.plan.balancer == "10.0.0.9")
         let current = existing.plan.configuration(
             of: nil, hostname: "a.example.com", directory: "/etc/baton", data: "/data")
-        #expect(!current.contains("451"))
+        #expect(!current.contains("451") && !current.contains("senderReputation"))
         #expect(ExistingConfiguration(current, directory: "/etc/baton") == existing)
         for edited in [text + "// a note\n", text.replacing("balancer asks", with: "balancer asks, says Ann")] {
             #expect(ExistingConfiguration(edited, directory: "/etc/baton") == nil)

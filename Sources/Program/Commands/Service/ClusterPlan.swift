@@ -18,6 +18,7 @@ struct ClusterPlan: Codable, Equatable {
     // Optional, because invitations of earlier versions lack them.
     var provider: MailProvider?
     var oauth: MailProvider.OAuth?
+    var senderPolicy: String? = "hold"
 
     var invitation: String {
         // Encoding strings cannot fail.
@@ -70,6 +71,7 @@ struct ClusterPlan: Codable, Equatable {
             ]
         }
         lines += sections
+        if let senderPolicy { lines.append("  senderReputation: { policy: \(quoted(senderPolicy)) },") }
         if !balancer.isEmpty { lines.append("  health: { listen: \"0.0.0.0:7481\" },  \(ClusterPlan.healthComment)") }
         return (lines + ["}"]).joined(separator: "\n") + "\n"
     }

@@ -21,6 +21,7 @@ struct ExistingConfiguration: Equatable {
         plan.passwordFile = file.upstreams.first?.passwordFile ?? ""
         plan.provider = file.upstreams.first.flatMap { MailProvider(rawValue: $0.name) }
         plan.oauth = file.upstreams.first?.oauth
+        plan.senderPolicy = file.senderReputation?["policy"]
         plan.relayFrom = Array(file.smtp.relayFrom.dropFirst(ClusterPlan.loopback.count))
         plan.balancer = file.smtp.listeners.first?.proxyProtocol?.first ?? ""
         let rewritten = plan.configuration(of: host, hostname: hostname, directory: directory, data: data)
@@ -68,5 +69,6 @@ struct ExistingConfiguration: Equatable {
         var cluster: Cluster?
         var smtp: SMTP
         var upstreams: [Upstream]
+        var senderReputation: [String: String]?
     }
 }

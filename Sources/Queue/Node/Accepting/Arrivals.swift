@@ -15,6 +15,8 @@ struct Arrivals: Sendable {
         var pieces: [ContentPiece] = []
         /// The message's header, kept only if a bounce may have to quote it before the message is committed.
         var header: [UInt8] = []
+        /// Only for a message whose subject was seen recently.
+        var sketch: ContentSketch?
     }
 
     mutating func begin(in journal: JournalID) -> StreamID {
@@ -24,6 +26,8 @@ struct Arrivals: Sendable {
     }
 
     mutating func append(_ piece: ContentPiece, to stream: StreamID) { streams[stream]?.pieces.append(piece) }
+
+    mutating func keep(_ sketch: ContentSketch?, of stream: StreamID) { streams[stream]?.sketch = sketch }
 
     /// Keeps the header if `bytes` are the stream's first piece.
     mutating func keepHeader(in bytes: [UInt8], of stream: StreamID) {

@@ -61,6 +61,7 @@ extension Node {
         let end = append(
             .body(stream, bytes), to: journal, then: .piece(stream, bytes: UInt64(bytes.count)), now, &effects)
         if mayBounceSuppressed() { inbound.arrivals.keepHeader(in: bytes, of: stream) }
+        if watchesSenders { sketch(bytes, of: stream) }
         inbound.arrivals.append(ContentPiece(ofLast: bytes.count, before: end), to: stream)
     }
 
@@ -99,6 +100,7 @@ extension Node {
         }
         var record = AcceptRecord(submission, at: now.wall)
         let key: MessageKey
+        var sketch: ContentSketch?
         do throws(EncodingTooLong) {
             switch submission.content {
             case .inline(let content):
@@ -116,6 +118,7 @@ extension Node {
                 defer { endStream(in: arriving.journal, now, &effects) }
                 key = try acceptStream(&record, arriving, stream, prefix: submission.prefix, now, &effects)
                 holdOrBounce(key, submission, content: arriving.header, now, &effects)
+                sketch = arriving.sketch
             }
         } catch {
             return effects.append(.answer(ticket, .refused(Reply(envelopeTooLong: error))))
@@ -125,6 +128,7 @@ extension Node {
         inbound.arrivals.uncommitted.append((now.instant + Node.acceptTimeout, key))
         if has(.acceptBeforeCommit) { effects.append(.answer(ticket, .queued(submission.id))) }
         rollIfFull(now, &effects)
+        if watchesSenders { countCopy(submission, streamed: sketch, now, &effects) }
     }
 
     @inline(__always)

@@ -165,6 +165,7 @@ extension Node {
         let isConfirmed = confirmUnknownUser(
             address, reply, queue.jobs[job].provider, upstream: outbound.lanes[lane].upstream.name,
             user: queue[queue.jobs[job].message].userName, now, &effects)
+        if isConfirmed { countBounce(to: address, of: job, now, &effects) }
         return isConfirmed ? .failed(reply) : .deferred(reply)
     }
 }

@@ -314,7 +314,8 @@ extension Node {
                         epoch: journals.epoch(of: queue[key].journal),
                         next: result.due.map { max(.zero, $0 - now.wall) },
                         replyClass: replyClass?.rawValue ?? "", messageIDField: queue[key].messageIDField,
-                        recipient: result.recipient, journal: queue[key].journal, user: queue[key].userName))))
+                        recipient: result.recipient, journal: queue[key].journal, user: queue[key].userName,
+                        client: queue[key].clientAddress))))
     }
 
     private func replyClass(

@@ -65,7 +65,7 @@ extension Node {
 
     private static func outageKey(_ provider: String) -> String { "outage/" + provider }
 
-    private func outage(at provider: String, _ now: Now) -> ClusterRecord? {
+    func outage(at provider: String, _ now: Now) -> ClusterRecord? {
         recorded(Node.outageKey(provider), at: now)
     }
 

@@ -79,6 +79,7 @@ extension Node {
         if let id = transaction?.connection, !results.allSatisfy(\.isDelivered) {
             settlement.continuing = applyConcurrencyLimit(results, handed, on: id, lane, now, &effects)
         }
+        if watchesSenders, !isStale { countTried(handed, of: key, now) }
         var evidence = TransactionEvidence()
         let limited = settlement.continuing.isEmpty ? nil : Set(settlement.continuing)
         for (recipient, result) in zip(handed.recipients, results) {
@@ -222,6 +223,9 @@ extension Node {
             return verdict(
                 forUnknownUser: queue[key].recipients[Int(recipient)].address, reply, of: job, at: lane, now, &effects)
         case _ where concernsRecipient, _ where isDirect && meaning.replyClass == .sizeOrLimits:
+            if isFinal, meaning.replyClass == .badDomain {
+                countBounce(to: queue[key].recipients[Int(recipient)].address, of: job, now, &effects)
+            }
             return isFinal ? .failed(reply) : .deferred(reply)
         case _ where reply.isTransient && stage != .mail && (isDirect || meaning.isCertainGreylisting):
             return .deferred(reply)

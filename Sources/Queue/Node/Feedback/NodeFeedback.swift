@@ -22,7 +22,10 @@ package struct FeedbackEvent: Hashable, Sendable {
     package var user = ""
     /// The upstream itself calls the bounce hard.
     package var isHardBounce = false
-    /// When the upstream accepted the message.
+    /// The address of the client that submitted the message, with or without its port; empty if it is unknown.
+    package var client = ""
+    /// The message's journal, and the time of the outcome that recorded the upstream's 250; nil if they are unknown.
+    package var journal: JournalID?
     package var sentAt: WallTime?
 
     package init(
@@ -88,6 +91,9 @@ extension Node {
                     isConfirmed: isConfirmed,
                     now, &effects)
             }
+            if event.kind == .bounced, [.badRecipient, .badDomain].contains(found.replyClass) || isConfirmed {
+                countReport(event, provider, now, &effects)
+            }
             // Throttling counts against the upstream too: although the upstream retries by itself, the mail is delayed.
             guard found.against.isThrottling || isFaultOfUpstream(event) else { return }
             // One recipient, who can forge mailed reports or choose its server's replies, must not cause a block.
@@ -105,6 +111,7 @@ extension Node {
                     event.recipient, cause: .complaint, reason: "the recipient complained\(words)",
                     upstream: event.upstream, user: event.user, now, &effects)
             }
+            countReport(event, provider, now, &effects)
         }
     }
 }

@@ -157,6 +157,19 @@ struct Message: ~Copyable, Sendable {
     /// The client's IP address; empty if the client authenticated.
     var clientName: String { hasUser ? "" : IPAddress(client: origin)?.description ?? origin }
 
+    /// Like `clientName`, but with the port.
+    var clientAddress: String { hasUser ? "" : origin }
+
+    /// A hash of the user, or else of the client's address without its port. It is much cheaper than `clientName`.
+    var originKey: UInt64 {
+        var (hash, withoutPort) = (UInt64(hasUser ? 1 : 2), UInt64?.none)
+        for byte in origin.utf8 {
+            if byte == UInt8(ascii: ":"), !hasUser { withoutPort = hash }
+            hash = (hash ^ UInt64(byte)) &* 1_099_511_628_211
+        }
+        return withoutPort ?? hash
+    }
+
     /// The `FairKey.user`: a hash of the authenticated user, or else the sender's domain, or else the client.
     var user: UInt64 {
         if hasUser { return nameKey(origin.utf8, kind: 1) }

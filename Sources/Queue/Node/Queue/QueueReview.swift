@@ -46,6 +46,7 @@ extension Node {
         return generation != waits.review.generation
             && queue.jobs[key].recipients.contains {
                 generation < waits.review.rulesChanged[queue[message].recipients[Int($0)].address.domainKey] ?? 0
+                    || senderHold(on: queue[message].recipients[Int($0)], of: message) != nil
             }
     }
 

@@ -14,6 +14,8 @@ package struct MailRule: Hashable, Sendable {
         case userAt(String, provider: String)
         /// Like `userAt`, for an unauthenticated client's IP address.
         case clientAt(String, provider: String)
+        /// Mail that is held for its sender's reputation, including queued mail. It needs cluster version 3.
+        case sender(SenderScope)
     }
 
     package enum Action: Hashable, Sendable {
@@ -66,7 +68,10 @@ package struct MailRule: Hashable, Sendable {
         let isRedirection = record.key.hasPrefix(bytes: MailRule.redirection)
         guard isRedirection || record.key.hasPrefix(bytes: MailRule.suspension) else { return nil }
         let prefix = isRedirection ? MailRule.redirection : MailRule.suspension
-        guard let subject = record.key.removing(prefix: prefix).flatMap(Subject.init(key:)) else { return nil }
+        let scope = SenderScope(
+            user: texts[.user], client: texts[.client], to: texts[.address], broadcast: texts[.broadcast])
+        guard let subject = scope.map(Subject.sender) ?? record.key.removing(prefix: prefix).flatMap(Subject.init(key:))
+        else { return nil }
         switch texts[.action] {
         case "reject" where !isRedirection: action = .reject
         case "hold" where !isRedirection: action = .hold
@@ -85,6 +90,10 @@ package struct MailRule: Hashable, Sendable {
         var texts = RecordTexts()
         texts[.action] = action.word
         if case .redirect(let upstream) = action { texts[.upstream] = upstream }
+        if case .sender(let scope) = subject {
+            (texts[.user], texts[.client]) = (scope.user ?? "", scope.client ?? "")
+            (texts[.address], texts[.broadcast]) = (scope.to ?? "", scope.broadcast ?? "")
+        }
         texts[.by] = String(by.prefix(64))
         texts[.reason] = String(reason.prefix(400))
         texts.at = at
@@ -139,6 +148,7 @@ extension MailRule.Subject {
         case .toDomain(let domain): "to/" + domain
         case .userAt(let name, let provider): "userat/\(provider)/\(name)"
         case .clientAt(let address, let provider): "clientat/\(provider)/\(address)"
+        case .sender(let scope): "sender/" + scope.key
         }
     }
 
@@ -150,6 +160,7 @@ extension MailRule.Subject {
         case .toDomain(let domain): "to \(domain)"
         case .userAt(let name, let provider): "of user \(name) to \(provider)"
         case .clientAt(let address, let provider): "from client \(address) to \(provider)"
+        case .sender(let scope): scope.words
         }
     }
 }
@@ -158,6 +169,7 @@ struct MailRules: Sendable {
     private(set) var all: [String: MailRule] = [:]
     private var suspensions: [MailRule.Subject: MailRule] = [:]
     private var redirections: [MailRule.Subject: MailRule] = [:]
+    private(set) var senders: [SenderScope: MailRule] = [:]
     /// The earliest time at which a rule expires.
     private(set) var nextEnd: WallTime?
     /// The `ClusterRecords.changes(ofKind:)` at which the rules were read.
@@ -171,6 +183,8 @@ struct MailRules: Sendable {
             all[rule.key] = rule
             if case .redirect = rule.action {
                 redirections[rule.subject] = rule
+            } else if case .sender(let scope) = rule.subject {
+                senders[scope] = rule
             } else {
                 suspensions[rule.subject] = rule
             }
@@ -179,6 +193,8 @@ struct MailRules: Sendable {
     }
 
     var isEmpty: Bool { all.isEmpty }
+
+    func holds(_ scope: SenderScope) -> Bool { senders[scope] != nil || senders[scope.sender] != nil }
 
     private func suspension(_ subject: MailRule.Subject, at now: WallTime) -> MailRule? {
         suspensions[subject].flatMap { $0.isInForce(at: now) ? $0 : nil }

@@ -22,10 +22,13 @@ extension Node {
                 effects.append(.note(.ruleEnded(rule)))
             }
         }
+        for scope in before.senders.keys where shared.rules.senders[scope] == nil {
+            shared.senders.forgive(scope, at: now)
+        }
         applyNewRules(since: before, now, &effects)
     }
 
-    /// Routes queued and stalled mail again if its destination's rule has changed. Deferred mail meets the rule at its
+    /// Routes queued and stalled mail again if its destination's or sender's rule has changed. Deferred mail meets the rule at its
     /// next try, and running transactions continue.
     private mutating func applyNewRules(since before: MailRules, _ now: Now, _ effects: inout [NodeEffect]) {
         var domains: Set<String> = []
@@ -33,12 +36,15 @@ extension Node {
             guard case .toDomain(let domain)? = (shared.rules.all[key] ?? before.all[key])?.subject else { continue }
             domains.insert(domain)
         }
-        guard !domains.isEmpty, state == .serving else { return }
+        let holdsSender = shared.rules.senders.keys.contains { before.senders[$0] == nil }
+        guard !domains.isEmpty || holdsSender, state == .serving else { return }
         waits.review.generation += 1
         for domain in domains { waits.review.rulesChanged[domain] = waits.review.generation }
         waits.review.jobs = 0..<queue.jobs.places
-        reviewJobs(now, &effects)
         waits.stalled.look(returned: .max)
+        // A sender may be held while a transaction is being settled, so its jobs are reviewed in the next turn.
+        guard !domains.isEmpty else { return }
+        reviewJobs(now, &effects)
         attendStalled(now, &effects)
     }
 
@@ -112,6 +118,7 @@ extension Node {
     /// made.
     private func hold(on recipient: Recipient, of key: MessageKey, _ now: Now) -> MailRule? {
         guard !shared.rules.isEmpty else { return nil }
+        if let rule = senderHold(on: recipient, of: key) { return rule }
         func holds(_ rule: MailRule?) -> Bool { rule.map { $0.action == .hold && $0.at > recipient.released } ?? false }
         if let rule = shared.rules.suspension(to: recipient.address, at: now.wall), holds(rule) { return rule }
         let domain = recipient.address.domainKey

@@ -51,6 +51,7 @@ extension Node {
         if !isAlone { for lane in outbound.lanes.indices { outbound.lanes[lane].askLimits(at: now.instant) } }
         writeRoutingRecords(now, &effects)
         noteReputation(now, &effects)
+        if watchesSenders { reviewSenders(now, &effects) }
     }
 
     /// Tells the limits which nodes share them.
@@ -77,6 +78,8 @@ extension Node {
                 router.limits.absorb(from: name, key: record.key, value: record.value, at: now)
             } else if record.key == ClientBook.record {
                 inbound.clients.absorb(from: name, record.value)
+            } else if record.key == SenderGossip.record, watchesSenders {
+                shared.senders.absorb(record.value, from: name, at: now)
             } else if record.key == EgressReport.key {
                 egressReportReceived(record.value, from: peer)
             } else if record.key.hasPrefix(SharedKey.health) {

@@ -14,6 +14,8 @@ struct RecordTexts: Sendable {
         case address = 6
         case cause = 7
         case user = 8
+        case client = 9
+        case broadcast = 10
     }
 
     private var texts: [UInt64: String] = [:]

@@ -12,12 +12,14 @@ struct SharedState: Sendable {
     var quarantine = QuarantineState()
     var suppressions: SuppressionNotes
     var outages = ProviderOutages()
+    var senders: SenderWatch
 
     init(_ configuration: NodeConfiguration, at now: Instant) {
         records = ClusterRecords(me: configuration.replica)
         exchange = RecordsExchange(next: now)
         versions = configuration.versions
         routing = RoutingShare(at: now)
+        senders = SenderWatch(at: now)
         suppressions = SuppressionNotes(countedAt: now)
     }
 }

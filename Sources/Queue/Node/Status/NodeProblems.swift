@@ -17,7 +17,7 @@ extension Node {
                     you: "set upstreams in /etc/baton/baton.json5 (baton config example), then: baton reload"
                 ))
         }
-        problems += reputationProblems(at: now) + outageProblems(at: now)
+        problems += reputationProblems(at: now) + outageProblems(at: now) + senderProblems(at: now)
         if let problem = waits.destinations.problem(at: now) { problems.append(problem) }
         problems += [diskProblem, progressProblem(at: now)].compactMap { $0 }
         if storage.disk.isLow {

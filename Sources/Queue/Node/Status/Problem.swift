@@ -68,6 +68,9 @@ package struct Problem: Hashable, Sendable {
         case webhookFailing = "webhook-failing"
         case eventsLost = "events-lost"
         case complaintRate = "complaint-rate"
+        case senderReputation = "sender-reputation"
+        case senderHeld = "sender-held"
+        case alertFailing = "alert-failing"
         case broadcastStalled = "broadcast-stalled"
         case quarantined
         case nodeCrashed = "node-crashed"

@@ -10,6 +10,7 @@ package struct QueueFilter: Sendable {
     package var user: String?
     /// The exact IP address of an unauthenticated client.
     package var client: String?
+    package var sender: SenderScope?
     /// Either a recipient's domain, or the name of its mailbox provider.
     package var provider: String?
     package var messageID: String?
@@ -150,6 +151,7 @@ extension Node {
         if state == nil, walk.filter.unfinishedOnly { return false }
         return message.recipients.read(position) { recipient in
             if let to = walk.to, !to.matches(recipient.address.bytes) { return false }
+            if let scope = walk.filter.sender, !message.scopes(to: recipient.address).contains(scope) { return false }
             if let provider = walk.filter.provider, !isAt(provider, recipient.address) { return false }
             return walk.filter.upstream.map { $0 == recipient.upstream } ?? true
         }

@@ -158,9 +158,10 @@ package final class FeedbackDesk: Sendable {
             }
         }
         guard result.status == .sent, let journal = result.journal else { return }
-        let sent = SentIndex.Sent(
+        var sent = SentIndex.Sent(
             message: result.id, journal: journal, recipient: Int(result.recipient), at: Clock.wall(), isOwn: true,
             user: result.user)
+        sent.client = result.client
         let names = names(
             sent, upstream: result.upstream, reply: result.reply, messageID: result.messageIDField)
         guard !names.isEmpty else { return }

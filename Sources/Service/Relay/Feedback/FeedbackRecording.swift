@@ -33,6 +33,7 @@ struct MatchedReport: Sendable {
             remoteHost: record.remoteHost.isEmpty || record.source == "report" ? nil : record.remoteHost)
         (lesson.isHardBounce, lesson.user, lesson.sentAt) = (record.isHardBounce, user, sent?.at)
         lesson.endsListMail = endsListMail
+        (lesson.journal, lesson.client) = (sent?.journal, sent?.client ?? "")
         return lesson
     }
 

@@ -56,22 +56,24 @@ struct SentHistory: Sendable {
         for (id, path) in files() {
             guard !isOver() else { return }
             var writer = ""
-            var messages: [MessageID: (recipients: [[UInt8]], messageID: [UInt8], user: String)] = [:]
+            var messages: [MessageID: (recipients: [[UInt8]], messageID: [UInt8], user: String, client: String)] = [:]
             scan(id, path) { frame in
                 switch frame.record {
                 case .open(let record): writer = record.origin.node
                 case .takeover(let record): writer = record.owner.node
-                case .accept(let record): messages[record.id] = (record.recipients, record.messageIDField, record.user)
+                case .accept(let record):
+                    messages[record.id] = (record.recipients, record.messageIDField, record.user, record.clientAddress)
                 case .outcome(let record):
-                    if let notice = record.notice { messages[notice.id] = (notice.recipients, [], "") }
+                    if let notice = record.notice { messages[notice.id] = (notice.recipients, [], "", "") }
                     guard record.time > since, upstreams.contains(record.upstream),
                         let message = messages[record.message]
                     else { return true }
                     for result in record.results where result.status == .delivered {
                         guard Int(result.recipient) < message.recipients.count else { continue }
-                        let sent = SentIndex.Sent(
+                        var sent = SentIndex.Sent(
                             message: record.message, journal: id, recipient: Int(result.recipient), at: record.time,
                             isOwn: writer == directory.replica.node, user: message.user)
+                        sent.client = message.client
                         visit(sent, message.recipients[sent.recipient], record, result, message.messageID)
                     }
                 default: break

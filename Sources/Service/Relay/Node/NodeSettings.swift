@@ -29,6 +29,7 @@ extension Configuration {
         result.routing = routing
         result.keep = feedback.keep
         result.suppressions = suppressions
+        result.senderReputation = senderReputation
         result.recipients = recipients
         result.domainKeys = domainKeys
         if let minimumFree = node.minimumFree {

@@ -1,5 +1,6 @@
 // Queue actions on one message, a selection or a filter. A dry run comes first, so that the user confirms a count.
 
+import { posting } from "./actions.js";
 import { post } from "./api.js";
 import { element, incompleteWarning, note } from "./elements.js";
 import { capitalized, countOf, formatCount, formatRecipients, formatSender } from "./format.js";
@@ -49,6 +50,30 @@ function describe(verb, { outcomes, remaining, silent }) {
   const isComplete = parts.length === 1 && "done" in outcomes;
   const text = `${capitalized(verb)}: ${parts.join("; ") || "no message matched"}.`;
   return { text, tone: isComplete ? "good" : "warn" };
+}
+
+/**
+ * Shows a sample of the mail that is held for its sender's reputation, and ends the hold.
+ * @param {"release" | "cancel"} verb
+ * @param {object} sender
+ * @returns {Promise<import("./actions.js").Prompt>}
+ */
+export async function heldSenderPrompt(verb, sender) {
+  /** @type {{holds: string[], matched: number, samples: string[]}} */
+  const { holds, matched, samples } = await post(`reputation/${verb}`, { ...sender, dryRun: true });
+  const label = `${capitalized(verb)} ${countOf(matched, "message")}`;
+  return {
+    title: `${label}?`,
+    details: [
+      ...holds.map(hold => element("p", {}, capitalized(hold))),
+      element("ul", {}, ...samples.map(sample => element("li", {}, sample))),
+      note(`${QUEUE_VERBS[verb]} The hold ends, so new mail is delivered.`),
+      verb === "cancel" ? note("A broadcast that the hold has stopped is cancelled permanently.") : null,
+    ],
+    confirm: label,
+    isDestructive: verb === "cancel",
+    submit: posting(`reputation/${verb}`, sender),
+  };
 }
 
 /** @param {Selection} selection */

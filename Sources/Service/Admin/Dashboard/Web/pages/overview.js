@@ -2,12 +2,13 @@
 
 import { actionButton, posting } from "../actions.js";
 import {
-  badge, columns, element, figures, heading, incompleteWarning, link, messageLink, note, pageURL, properties, section,
+  badge, buttons, columns, element, figures, heading, incompleteWarning, link, messageLink, note, pageURL, properties,
+  section,
 } from "../elements.js";
 import { formatDecimal, formatDuration, formatPercent, formatShortCount, formatSize } from "../format.js";
 import { loadTimeline, periodTabs, recentPeriod, timelineSections } from "../history.js";
 import { live } from "../live.js";
-import { queueActionPrompt } from "../queue-actions.js";
+import { heldSenderPrompt, queueActionPrompt } from "../queue-actions.js";
 import { latestStatus } from "../status.js";
 import { table } from "../table.js";
 
@@ -16,10 +17,30 @@ function problemCard({ name, severity, summary, says, effect, baton, you, action
   return element("div", { class: `problem ${severity === "degraded" ? "bad" : "warn"}` },
     element("h3", {}, `${name}: ${summary}`),
     properties({ "Server reply": says, "Effect": effect, "What Baton does": baton, "What to do": you }),
-    name === "upstream-silent" ? actionButton("operate", "Resend unconfirmed mail",
-      () => queueActionPrompt("resend", () => ({ filter: { upstream: subject, olderThan: "15s" } })), `of ${subject}`) : null,
-    action ? actionButton("operate", action.label,
-      () => ({ title: `${action.label}?`, submit: posting(action.path, action.body) }), `(${summary})`) : null);
+    name === "upstream-silent" ? resendButton(subject) : null,
+    action ? remedy(name, action, `(${summary})`) : null);
+}
+
+/**
+ * @param {string} name
+ * @param {{label: string, path: string, body: object}} action
+ * @param {string} target
+ */
+function remedy(name, { label, path, body }, target) {
+  if (name !== "sender-held") {
+    return actionButton("operate", label, () => ({ title: `${label}?`, submit: posting(path, body) }), target);
+  }
+  return buttons(
+    actionButton("operate", label, () => heldSenderPrompt("release", body), target),
+    actionButton("operate", "Cancel held mail", () => heldSenderPrompt("cancel", body), target));
+}
+
+/** @param {string | undefined} upstream */
+function resendButton(upstream) {
+  // The reports on younger mail are not overdue yet.
+  const filter = { upstream, olderThan: "15s" };
+  return actionButton("operate", "Resend unconfirmed mail",
+    () => queueActionPrompt("resend", () => ({ filter })), `of ${upstream}`);
 }
 
 /** @param {import("../status.js").QueueStatus} queue */

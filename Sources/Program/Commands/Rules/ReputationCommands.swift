@@ -1,0 +1,68 @@
+internal import AdminTypes
+internal import Primitives
+
+private let scopeOptions = [
+    OptionSpec("user", "NAME", "mail of this API key or user"),
+    OptionSpec("client", "ADDRESS", "mail submitted from this IP address without a login"),
+    OptionSpec("to", "ADDRESS", "only its mail to this recipient"),
+    OptionSpec("broadcast", "ID", "only this broadcast"),
+    OptionSpec("reason", "TEXT", "a reason for the audit log"),
+]
+
+let reputationCommands =
+    [
+        CommandSpec(
+            ["reputation", "hold"], "holds a sender's queued and new mail", options: scopeOptions + AdminClient.options,
+            examples: ["baton reputation hold --user shop --reason 'leaked key'"]
+        ) { arguments in
+            let request = try ScopeRequest(arguments)
+            return try AdminClient(arguments).perform("/api/v1/reputation/hold", request, arguments)
+        }
+    ]
+    + ["release", "cancel"].map { verb in
+        CommandSpec(
+            ["reputation", verb], "shows a sample of a held sender's mail, and \(verb)s it",
+            options: scopeOptions + [
+                OptionSpec("dry-run", nil, "shows the sample, and changes nothing"),
+                OptionSpec("yes", nil, "skips the confirmation"),
+            ] + AdminClient.options,
+            examples: ["baton reputation \(verb) --user shop --to ann@example.com"], run: { try endHold(verb, $0) })
+    }
+
+private struct ScopeRequest: Encodable {
+    let user, client, to, broadcast, reason: String?
+    let by = invoker
+    var dryRun: Bool?
+
+    init(_ arguments: Arguments) throws {
+        _ = try arguments.plain(0...0, "options only")
+        guard arguments.has("user") != arguments.has("client") else {
+            throw UsageError("expected either --user or --client")
+        }
+        (user, client, to) = (arguments.text("user"), arguments.text("client"), arguments.text("to"))
+        (broadcast, reason) = (arguments.text("broadcast"), arguments.text("reason"))
+    }
+}
+
+private func endHold(_ verb: String, _ arguments: Arguments) throws -> Int32 {
+    let (request, client, path) = try (ScopeRequest(arguments), AdminClient(arguments), "/api/v1/reputation/\(verb)")
+    if arguments.has("dry-run") || !arguments.has("yes") {
+        var question = request
+        question.dryRun = true
+        let preview: ReputationAnswer = try client.post(path, question)
+        let lines =
+            preview.holds + ["\(verb): \(counted(preview.matched, "message"))"] + preview.samples.map { "  " + $0 }
+        let text = lines.map { printable($0) }.joined(separator: "\n")
+        if arguments.has("dry-run") {
+            try arguments.output(preview) { Output.line(text) }
+            return 0
+        }
+        Output.error(text)
+        try requireTerminal()
+        guard Output.confirmChange("\(verb)?") else { return 1 }
+    }
+    var (answer, left): (ReputationAnswer, Int) = (try client.post(path, request), .max)
+    while (1..<left).contains(answer.remaining) { (left, answer) = (answer.remaining, try client.post(path, request)) }
+    try arguments.output(answer) { Output.line(answer.text) }
+    return answer.done ? 0 : 1
+}

@@ -1,0 +1,72 @@
+/// A sender's recipients, grouped by the time at which they were tried.
+///
+/// A late bounce is added to the cohort in which its message was sent. So reports that arrive in a burst cannot inflate the
+/// rate, and earlier good mail cannot hide a bad list.
+struct Cohorts: Sendable {
+    struct Counts: Sendable {
+        /// `first` is the part of `tried` that is new mail.
+        var tried = 0, first = 0, bounced = 0, complained = 0
+
+        mutating func add(_ other: Counts) {
+            tried += other.tried
+            first += other.first
+            bounced += other.bounced
+            complained += other.complained
+        }
+    }
+
+    static let maximumCount = 64
+    /// The send time in a report can be this many seconds later than the try.
+    private static let commitDelay = 2
+
+    /// Oldest first. A cohort lasts until the next one starts. Times are Unix seconds.
+    private(set) var all: [(start: Int, counts: Counts)] = []
+    private var lastTry = 0
+
+    var tried: Int { all.reduce(0) { $0 + $1.counts.tried } }
+
+    func covers(_ time: Int) -> Bool { time >= all.first?.start ?? .max && time <= lastTry + Cohorts.commitDelay }
+
+    /// Returns the cohort's index; nil for a report on mail that was not counted.
+    mutating func add(_ counts: Counts, at time: Int) -> Int? {
+        if counts.tried > 0, time > all.last?.start ?? .min {
+            if all.count == Cohorts.maximumCount { merge(at: time) }
+            all.append((time, Counts()))
+        } else if counts.tried > 0, time < all[0].start {
+            all[0].start = time
+        }
+        if counts.tried > 0 { lastTry = max(lastTry, time) }
+        guard let index = all.lastIndex(where: { $0.start <= time }) else { return nil }
+        all[index].counts.add(counts)
+        return index
+    }
+
+    /// Merges the two neighbours that are smallest for their age, which keeps recent mail in fine detail.
+    private mutating func merge(at time: Int) {
+        let costs = all.indices.dropFirst().map {
+            (index: $0, cost: Double(all[$0 - 1].counts.tried + all[$0].counts.tried) / Double(time - all[$0].start))
+        }
+        guard let index = costs.min(by: { $0.cost < $1.cost })?.index else { return }
+        let removed = all.remove(at: index)
+        all[index - 1].counts.add(removed.counts)
+    }
+
+    mutating func keep(_ times: ClosedRange<Int>) { all.removeAll { !times.contains($0.start) } }
+
+    /// Finds consecutive cohorts, including the one at `index`, in which `measure` reaches both the count and the rate.
+    func run(around index: Int, count least: Int, rate: Double, of measure: (Counts) -> Int) -> (count: Int, of: Int)? {
+        var (end, count, tried) = (0, 0, 0)
+        for start in 0...index {
+            while end < all.count, end <= index || count < least {
+                (count, tried, end) = (count + measure(all[end].counts), tried + all[end].counts.tried, end + 1)
+            }
+            guard count >= least else { return nil }
+            let isClose = start > 0 && all[start].start - all[start - 1].start <= Cohorts.commitDelay
+            if Double(count) >= rate * Double(tried + (isClose ? all[start - 1].counts.tried : 0)) {
+                return (count, max(count, tried))
+            }
+            (count, tried) = (count - measure(all[start].counts), tried - all[start].counts.tried)
+        }
+        return nil
+    }
+}

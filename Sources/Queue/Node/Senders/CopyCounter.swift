@@ -1,0 +1,66 @@
+/// Counts the copies of one message to one recipient, by their hash, in tables of a fixed size.
+///
+/// Each count is a leaky bucket that loses a little more than one copy per minute, so a cron job never fills it.
+struct CopyCounter: Sendable {
+    private struct Bucket {
+        var key: UInt64 = 0
+        var level = 0.0
+        /// In seconds: when the count began, and when it was last updated.
+        var start = 0.0
+        var time = 0.0
+        /// The last copy that this node accepted: when, and the time of day in its `Date` field.
+        var arrival = 0.0
+        var date: Int32?
+        /// This node's copies of about the last two seconds, which its peers may not know yet.
+        var burst = 0.0
+    }
+
+    static let limit = 50.0
+    private static let secondsPerLeak = 55.0
+
+    /// Both tables are allocated on first use.
+    private var seen: [UInt32] = []
+    private var buckets: [Bucket] = []
+
+    /// Whether the hash was passed recently. It keeps the great majority of messages away from further work.
+    mutating func recurs(_ key: UInt64) -> Bool {
+        if seen.isEmpty { seen = Array(repeating: 0, count: 1 << 17) }
+        let (slot, tag) = (Int(key >> 47), UInt32(truncatingIfNeeded: key))
+        defer { seen[slot] = tag }
+        return seen[slot] == tag
+    }
+
+    /// Counts a copy that this node accepted, and returns whether the message loops. Nil if the copy does not count.
+    mutating func add(_ key: UInt64, date: Int32?, nodes: Int, at time: Double) -> Bool? {
+        guard let slot = slot(of: key, at: time) else { return nil }
+        let (elapsed, previous) = (time - buckets[slot].arrival, buckets[slot].date)
+        (buckets[slot].arrival, buckets[slot].date) = (time, date)
+        // Copies that were written much further apart than they arrive are a client's backlog.
+        if let date, let previous, Double(abs(date - previous)) - elapsed >= 30 { return nil }
+        buckets[slot].level = min(buckets[slot].level + 1, CopyCounter.limit)
+        buckets[slot].burst = buckets[slot].burst * max(0, 1 - elapsed / 2) + 1
+        return buckets[slot].level >= CopyCounter.limit || buckets[slot].burst >= Double(max(10, 75 / nodes))
+    }
+
+    mutating func addFromPeer(_ count: Int, of key: UInt64, at time: Double) {
+        if let slot = slot(of: key, at: time) { buckets[slot].level += Double(count) }
+    }
+
+    /// Discards a count that began before this time.
+    mutating func forget(_ key: UInt64, before time: Double) {
+        let slot = Int(key >> 51)
+        if !buckets.isEmpty, buckets[slot].key == key, buckets[slot].start < time { buckets[slot] = Bucket() }
+    }
+
+    /// A message that competes for an occupied bucket drains it, so the more frequent one keeps it.
+    private mutating func slot(of key: UInt64, at time: Double) -> Int? {
+        if buckets.isEmpty { buckets = Array(repeating: Bucket(), count: 1 << 13) }
+        let slot = Int(key >> 51)
+        let leaked = (time - buckets[slot].time) / CopyCounter.secondsPerLeak + (buckets[slot].key == key ? 0 : 0.25)
+        (buckets[slot].level, buckets[slot].time) = (max(0, buckets[slot].level - leaked), time)
+        if buckets[slot].key != key, buckets[slot].level == 0 {
+            buckets[slot] = Bucket(key: key, start: time, time: time)
+        }
+        return buckets[slot].key == key ? slot : nil
+    }
+}

@@ -1,0 +1,216 @@
+internal import Cluster
+internal import Journal
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// Feeds the `SenderWatch`, and turns its findings into warnings and rules.
+extension Node {
+    /// With this many loops or broadcasts of one sender on hold, the next finding holds all of its mail.
+    private static let partialHoldsPerSender = 10
+
+    var watchesSenders: Bool { configuration.senderReputation.policy != .off }
+
+    // MARK: Loops
+
+    /// Each test is cheaper than the next, and few messages pass it: a recent recipient, subject, and then body.
+    mutating func countCopy(
+        _ submission: Submission, streamed: ContentSketch?, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        var (sketch, hasBody) = (streamed, streamed != nil)
+        for address in submission.envelope.recipients.prefix(2 * Node.partialHoldsPerSender) {
+            let recipient = nameKey(address.bytes)
+            guard shared.senders.copies.recurs(recipient), !mayGetCopies(address) else { continue }
+            let inline: [UInt8]? = if case .inline(let content) = submission.content { content } else { nil }
+            guard var known = sketch ?? inline.map(ContentSketch.init(header:)) else { continue }
+            defer { sketch = known }
+            guard shared.senders.copies.recurs(known.subjectKey ^ recipient) else { continue }
+            if !hasBody, let inline {
+                let isTracked = [StoredField.events, .list].contains { !$0.values(in: submission.headerFields).isEmpty }
+                if isTracked { known.add(tracked: inline) } else { known.add(inline) }
+                hasBody = true
+            }
+            guard shared.senders.copies.recurs(known.key ^ recipient),
+                IPAddress(client: submission.clientAddress) != nil,
+                let sender = watched(user: submission.user, client: submission.clientAddress)
+            else { continue }
+            shared.senders.count(
+                copy: known.key, date: known.date, sender.part(to: address), nodes: cluster.otherNodes.count + 1,
+                at: now)
+        }
+        holdSenders(now, &effects)
+    }
+
+    /// Call this before the piece is appended to the stream. Its recipients are not known yet.
+    mutating func sketch(_ piece: [UInt8], of stream: StreamID) {
+        var sketch = inbound.arrivals.streams[stream]?.sketch
+        if inbound.arrivals.streams[stream]?.pieces.isEmpty == true {
+            let new = ContentSketch(header: piece)
+            if shared.senders.copies.recurs(new.subjectKey) { sketch = new }
+        }
+        sketch?.add(piece)
+        inbound.arrivals.keep(sketch, of: stream)
+    }
+
+    private func mayGetCopies(_ address: Address) -> Bool {
+        configuration.recipients.isArchive(address) || address == configuration.recipients.redirect
+            || configuration.senderReputation.exemptRecipients.contains { $0.matches(address.lookupKey.utf8) }
+    }
+
+    // MARK: Bounces and complaints
+
+    /// Counts a transaction's recipients whatever their replies, so that an outage that defers the valid ones does not raise
+    /// the bounce rate.
+    mutating func countTried(_ handed: LaneConnection.Handed, of key: MessageKey, _ now: Now) {
+        var tried = handed.recipients.count
+        if !configuration.recipients.archive.isEmpty {
+            tried -= handed.recipients.count {
+                configuration.recipients.isArchive(queue[key].recipients[Int($0)].address)
+            }
+        }
+        // A backlog is not new volume.
+        let isNew = !handed.isRetry && now.wall.milliseconds - queue[key].start.milliseconds < 3_600_000
+        let (first, time) = (isNew ? tried : 0, now.wall.unixSeconds)
+        let hash = (queue[key].originKey ^ queue[key].journal.ulid.low) &* 0x1_0000_0001 &+ UInt64(clamping: time)
+        if shared.senders.count(tried: tried, first: first, key: hash) { return }
+        shared.senders.count(
+            .init(scope: watched(key), time: time, counts: .init(tried: tried, first: first)), key: hash, at: now)
+    }
+
+    mutating func countBounce(to address: Address, of job: JobKey, _ now: Now, _ effects: inout [NodeEffect]) {
+        let key = queue.jobs[job].message
+        guard blamesSender(address, queue.jobs[job].provider, now) else { return }
+        shared.senders.report(
+            .init(scope: watched(key), time: now.wall.unixSeconds, counts: .init(bounced: 1)),
+            accepted: queue[key].accepted,
+            at: now)
+        holdSenders(now, &effects)
+    }
+
+    /// Counts a complaint, or a late hard bounce.
+    mutating func countReport(_ event: FeedbackEvent, _ provider: ProviderID, _ now: Now, _ effects: inout [NodeEffect])
+    {
+        guard let sentAt = event.sentAt, let sender = watched(user: event.user, client: event.client),
+            blamesSender(event.recipient, provider, now)
+        else { return }
+        let entry = SenderWatch.Entry(
+            scope: shared.senders.scope(of: sender, journal: event.journal, sentAt: sentAt), time: sentAt.unixSeconds,
+            counts: event.kind == .complained ? .init(complained: 1) : .init(bounced: 1))
+        shared.senders.report(entry, accepted: event.message?.ulid.time ?? sentAt, at: now)
+        holdSenders(now, &effects)
+    }
+
+    private func blamesSender(_ address: Address, _ provider: ProviderID, _ now: Now) -> Bool {
+        watchesSenders && !configuration.recipients.isArchive(address)
+            && outage(at: provider == .other ? address.domainKey : router.providers.name(provider), now) == nil
+    }
+
+    private func watched(_ key: MessageKey) -> SenderScope? {
+        let journal = queue[key].journal
+        return watched(user: queue[key].userName, client: queue[key].clientName)?
+            .part(broadcast: journals[journal]?.producer.isUsed == true ? journal : nil)
+    }
+
+    /// Nil for an exempt sender.
+    private func watched(user: String, client: String) -> SenderScope? {
+        let settings = configuration.senderReputation
+        if user.isEmpty, let address = IPAddress(client: client),
+            settings.exemptClients.contains(where: { $0.contains(address) })
+        {
+            return nil
+        }
+        return watchesSenders && !settings.exemptUsers.contains(user) ? SenderScope(user: user, client: client) : nil
+    }
+
+    // MARK: Sharing, and volume
+
+    /// Once per heartbeat.
+    mutating func reviewSenders(_ now: Now, _ effects: inout [NodeEffect]) {
+        shared.senders.flush(at: now)
+        let nodes = cluster.otherNodes.count + 1
+        if let value = shared.senders.gossip.publish(incarnation: configuration.incarnation, nodes: nodes) {
+            cluster.describe(SenderGossip.record, value)
+        }
+        holdSenders(now, &effects)
+        guard now.instant >= shared.senders.nextReview else { return }
+        shared.senders.nextReview = now.instant + .seconds(10)
+        for (sender, count) in shared.senders.volumes where count >= UsualVolume.leastUnusual {
+            guard let usual = usualVolume(of: sender, now), usual.isExceeded(by: count, at: now.wall) else { continue }
+            let reason = "\(count) recipients in this hour, against at most \(usual.peak) before"
+            shared.senders.find(sender, reason, isSevere: false, at: now)
+        }
+        let volumes = shared.senders.expire(at: now)
+        if !volumes.isEmpty, clock.isAgreed { store(volumes, now, &effects) }
+    }
+
+    private func usualVolume(of sender: SenderScope, _ now: Now) -> UsualVolume? {
+        shared.records.value(UsualVolume.key(sender), at: now.wall).flatMap { UsualVolume($0) }
+    }
+
+    private mutating func store(_ volumes: [SenderScope: Int], _ now: Now, _ effects: inout [NodeEffect]) {
+        var room = SenderWatch.maximumSenders - shared.records.count(ofKind: UsualVolume.kind, at: now.wall)
+        var writes: [RecordWrite] = []
+        for (sender, count) in volumes.sorted(by: { $0.value > $1.value }) {
+            let (key, old) = (UsualVolume.key(sender), usualVolume(of: sender, now))
+            var new = old ?? UsualVolume(count, at: now.wall)
+            new.add(hour: count, at: now.wall)
+            if old == nil { room -= 1 }
+            guard new != old, old != nil || room >= 0 else { continue }
+            writes.append(RecordWrite(key: key, value: new.value, expiry: now.wall + UsualVolume.memory * 2))
+        }
+        // If the records are full, status reports `records-full`.
+        if !writes.isEmpty, (try? shared.records.set(writes, at: now.wall)) != nil { recordsChanged(now, &effects) }
+    }
+
+    // MARK: Holds and warnings
+
+    private mutating func holdSenders(_ now: Now, _ effects: inout [NodeEffect]) {
+        while var (scope, reason) = shared.senders.urgent.popLast() {
+            // Older nodes would ignore the rule. The finding then remains a warning, as it does without room for a rule.
+            guard configuration.senderReputation.policy == .hold, mayWrite(3), !shared.rules.holds(scope),
+                shared.rules.all.count < MailRule.maximumCount / 2
+            else { continue }
+            // A broadcast that has finished has no mail to hold.
+            if let id = scope.broadcast.flatMap({ ULID(text: $0) }), journals[JournalID(id)] == nil { continue }
+            if scope != scope.sender,
+                shared.rules.senders.keys.count(where: scope.sender.contains) >= Node.partialHoldsPerSender
+            {
+                (scope, reason) = (scope.sender, "\(reason), and \(Node.partialHoldsPerSender) other holds exist")
+            }
+            let rule = MailRule(.sender(scope), .hold, by: Node.ownName, reason: reason, at: now.wall)
+            if (try? shared.records.set([rule.write], at: now.wall)) != nil { recordsChanged(now, &effects) }
+        }
+    }
+
+    /// The rule that holds this recipient because of its sender, unless the operator has released it since.
+    func senderHold(on recipient: Recipient, of key: MessageKey) -> MailRule? {
+        guard !shared.rules.senders.isEmpty else { return nil }
+        return queue[key].scopes(to: recipient.address).compactMap { shared.rules.senders[$0] }
+            .first { $0.at > recipient.released }
+    }
+
+    func senderProblems(at now: Now) -> [Problem] {
+        shared.senders.findings.sorted { $0.key.key < $1.key.key }.compactMap { scope, finding in
+            guard finding.until > now.instant, !shared.rules.holds(scope),
+                watched(user: scope.user ?? "", client: scope.client ?? "") != nil
+            else { return nil }
+            let isTooOld = configuration.senderReputation.policy == .hold && !mayWrite(3)
+            return Problem(
+                .senderReputation, severity: .warning, subject: scope.key,
+                summary: "mail \(scope.words): \(finding.reason)",
+                effect: "providers may suspend the accounts through which all senders' mail goes",
+                baton: "keeps delivering" + (isTooOld ? "; holds need: \(VersionGate.finalizeCommand)" : ""),
+                you:
+                    "stop it: baton reputation hold \(scope.options)  ·  if it is expected, exempt it in senderReputation"
+            )
+        }
+    }
+}
+
+extension Message {
+    /// The scopes that include this message's copy for a recipient.
+    func scopes(to address: Address) -> [SenderScope] {
+        guard let sender = SenderScope(user: userName, client: clientName) else { return [] }
+        return [sender, sender.part(to: address), sender.part(broadcast: journal)]
+    }
+}

@@ -1,0 +1,98 @@
+internal import Primitives
+
+/// The gossip record `senders`: a node's latest counts, in numbered batches. Gossip delivers only a record's newest value, so
+/// each value repeats the batches before it.
+package struct SenderGossip: Sendable {
+    package struct News {
+        var entries: [SenderWatch.Entry] = []
+        var copies: [(key: UInt64, count: Int)] = []
+        /// Some of the peer's counts were missed.
+        var hasGap = false
+
+        package var isEmpty: Bool { entries.isEmpty && copies.isEmpty }
+    }
+
+    static let record = "senders"
+    private static let maximumBatches = 16
+    /// For all nodes together. More could crowd heartbeats out of a gossip message.
+    private static let maximumBytes = 24 << 10
+
+    private var entries: [SenderWatch.Entry] = []
+    private var copies: [UInt64: Int] = [:]
+    private var batches: [[UInt8]] = []
+    private var next: UInt64 = 0
+    private var heard: [String: (incarnation: UInt64, next: UInt64)] = [:]
+
+    package init() {}
+
+    mutating func add(_ entry: SenderWatch.Entry) {
+        if let index = entries.suffix(64).lastIndex(where: { $0.time == entry.time && $0.scope == entry.scope }) {
+            entries[index].counts.add(entry.counts)
+        } else if entries.count < 4096 {
+            if entry.scope != nil { entries.append(entry) }
+        } else if entry.counts.tried > 0 {
+            // A skipped number tells the peers that their totals are incomplete.
+            (entries, batches, next) = ([], [], next + 1)
+        }
+    }
+
+    mutating func add(copy key: UInt64) { if copies.count < 256 || copies[key] != nil { copies[key, default: 0] += 1 } }
+
+    /// The record's next value; nil if there is nothing new.
+    mutating func publish(incarnation: UInt64, nodes: Int) -> [UInt8]? {
+        guard !entries.isEmpty || !copies.isEmpty else { return nil }
+        var batch = ByteWriter()
+        let budget = max(1024, SenderGossip.maximumBytes / nodes)
+        let frequent = copies.sorted { ($0.value, $0.key) > ($1.value, $1.key) }.prefix(budget / 100)
+        batch.writeVariable(UInt64(frequent.count))
+        for (key, count) in frequent {
+            batch.write(key)
+            batch.writeVariable(UInt64(count))
+        }
+        var written = 0
+        for entry in entries where batch.bytes.count < budget / 4 {
+            let (scope, counts) = (entry.scope, entry.counts)
+            for text in [scope?.user, scope?.client, scope?.broadcast] { batch.writeString(text ?? "") }
+            for number in [entry.time, counts.tried, counts.first, counts.bounced, counts.complained] {
+                batch.writeVariable(UInt64(clamping: number))
+            }
+            written += 1
+        }
+        (entries, copies, next) = (Array(entries[written...]), [:], next + 1)
+        batches = batches.suffix(SenderGossip.maximumBatches - 1) + [batch.bytes]
+        while batches.reduce(0, { $0 + $1.count }) > budget { batches.removeFirst() }
+        var value = ByteWriter()
+        value.write(incarnation)
+        for (number, batch) in zip((next - UInt64(batches.count))..., batches) { value.writeField(number, batch) }
+        return value.bytes
+    }
+
+    /// The batches of a peer's record that were not read before.
+    package mutating func read(_ value: [UInt8], from node: String) -> News {
+        var (news, reader) = (News(), ByteReader(value))
+        do throws(MalformedBytes) {
+            let incarnation = try reader.read(UInt64.self)
+            while !reader.isAtEnd {
+                let (number, range) = (try reader.readCounter(), try reader.readStringRange())
+                let expected = heard[node].flatMap { $0.incarnation == incarnation ? $0.next : nil } ?? 0
+                guard number >= expected else { continue }
+                if number > expected { news.hasGap = true }
+                heard[node] = (incarnation, number &+ 1)
+                var batch = ByteReader(value, in: range)
+                func count() throws(MalformedBytes) -> Int { Int(UInt32(clamping: try batch.readVariable())) }
+                for _ in 0..<(try count()) { news.copies.append((try batch.read(UInt64.self), try count())) }
+                while !batch.isAtEnd {
+                    let scope = try SenderScope(
+                        user: batch.readText(), client: batch.readText(), broadcast: batch.readText())
+                    try news.entries.append(
+                        .init(
+                            scope: scope, time: count(),
+                            counts: .init(tried: count(), first: count(), bounced: count(), complained: count())))
+                }
+            }
+        } catch {
+            return News(hasGap: true)
+        }
+        return news
+    }
+}

@@ -1,0 +1,36 @@
+internal import Primitives
+
+/// A sender's busiest recent hour: the cluster record `volume/SENDER`.
+struct UsualVolume: Equatable {
+    static let kind = "volume"
+    /// Long enough to remember a monthly newsletter.
+    static let memory = Duration.days(40)
+    static let leastUnusual = 1000
+
+    static func key(_ sender: SenderScope) -> String { "\(kind)/\(sender.key)" }
+
+    /// In Unix seconds: when the sender was first seen, and when it reached `peak`.
+    private var since, time: Int
+    private(set) var peak: Int
+
+    init(_ recipients: Int, at now: WallTime) { (since, time, peak) = (now.unixSeconds, now.unixSeconds, recipients) }
+
+    init?(_ value: [UInt8]) {
+        let numbers = String(decoding: value, as: UTF8.self).split(bytes: " ").compactMap { UInt32($0) }
+        guard numbers.count >= 3 else { return nil }
+        (since, time, peak) = (Int(numbers[0]), Int(numbers[1]), Int(numbers[2]))
+    }
+
+    var value: [UInt8] { Array("\(since) \(time) \(peak)".utf8) }
+
+    /// A new sender has no past to compare with.
+    func isExceeded(by recipients: Int, at now: WallTime) -> Bool {
+        now.unixSeconds - since >= 86400 && recipients >= max(UsualVolume.leastUnusual, 5 * peak)
+    }
+
+    /// A peak that is not reached again within `memory` is halved.
+    mutating func add(hour recipients: Int, at now: WallTime) {
+        guard recipients > peak || .seconds(now.unixSeconds - time) > UsualVolume.memory else { return }
+        (time, peak) = (now.unixSeconds, max(recipients, peak / 2))
+    }
+}

@@ -1,0 +1,115 @@
+internal import AdminTypes
+internal import Campaigns
+internal import Cluster
+internal import HTTP
+internal import MailAPI
+internal import Node
+internal import NodeServices
+internal import Primitives
+internal import QueueControl
+internal import SMTP
+
+/// Holds on a sender's queued and future mail (ops/docs/reputation.md).
+extension AdminAPI {
+    func holdSender(_ request: HTTPRequest) async throws(ServiceError) -> DoneAnswer {
+        let (scope, status, caller) = (try request.senderScope().scope, await services.state.status(), caller(request))
+        guard status.versions.mayWrite(3) else {
+            throw ServiceError("this hold needs cluster version 3: \(VersionGate.finalizeCommand)", .conflict)
+        }
+        guard status.rules.count < MailRule.maximumCount else {
+            throw ServiceError("the limit of \(MailRule.maximumCount) rules is reached; remove one first", .conflict)
+        }
+        let rule = MailRule(.sender(scope), .hold, by: caller.name, reason: caller.reason, at: status.time)
+        try await confirm(services.records.write([rule.write], by: rule.by), as: .init("mail \(scope.words)"), request)
+        return DoneAnswer(text: "queued and new mail \(scope.words) is held")
+    }
+
+    /// Releases or cancels the mail of each hold within the request's scope, and ends these holds.
+    func endSenderHolds(_ verb: Command.Verb, _ request: HTTPRequest) async throws(ServiceError) -> ReputationAnswer {
+        let (asked, isDryRun) = try request.senderScope()
+        let holds: [(scope: SenderScope, rule: MailRule)] = await services.state.status().rules.compactMap { rule in
+            if case .sender(let scope) = rule.subject, asked.contains(scope) { (scope, rule) } else { nil }
+        }
+        guard !holds.isEmpty else {
+            throw ServiceError("no hold is for mail \(asked.words); see baton status", .notFound)
+        }
+        let scopes = holds.contains { $0.scope == asked } ? [asked] : holds.map(\.scope)
+        var answer = ReputationAnswer(
+            holds: holds.map { "mail \($0.words) is held by \($1.by)\($1.reason.isEmpty ? "" : ": ")\($1.reason)" })
+        if verb == .cancel, !isDryRun { try await campaigns(request).cancelBroadcasts(in: scopes) }
+        // The rules stay until their mail is dealt with, so that a failure leaves the problem in `status`. A cancellation
+        // includes deferred mail, which a rule holds only at its next try.
+        let isComplete = try await act(
+            verb, on: scopes, onlyHeld: verb == .release, isDryRun: isDryRun, request, &answer)
+        guard isComplete, !isDryRun else {
+            answer.text =
+                isDryRun ? "nothing was changed" : "some messages remain, and so does the hold; repeat the action"
+            return answer
+        }
+        let removals = holds.map { RecordWrite(key: $0.rule.key, value: nil) }
+        try await confirm(
+            services.records.write(removals, by: caller(request).name), as: .init("mail \(asked.words)"), request)
+        // More mail is held until every node has seen the removal. Sleep fails only on cancellation.
+        try? await Task.sleep(for: .seconds(1))
+        answer.done = try await act(verb, on: scopes, onlyHeld: true, isDryRun: false, request, &answer)
+        answer.text =
+            "the hold has ended; messages \(verb == .cancel ? "cancelled" : "released"): \(answer.matched)"
+            + (answer.done ? "" : "; some may still be held: baton queue list --state held")
+        return answer
+    }
+
+    /// Returns whether the action reached every message.
+    private func act(
+        _ verb: Command.Verb, on scopes: [SenderScope], onlyHeld: Bool, isDryRun: Bool, _ request: HTTPRequest,
+        _ answer: inout ReputationAnswer
+    ) async throws(ServiceError) -> Bool {
+        let (queue, caller) = (QueueService(services, reach: .cluster), caller(request))
+        var isComplete = true
+        for scope in scopes {
+            var (action, filter) = (ActionRequest(verb: verb.rawValue), ActionRequest.Filter())
+            (filter.sender, filter.user, filter.client, filter.state) = (
+                scope, scope.user, scope.client, onlyHeld ? "held" : nil
+            )
+            (action.filter, action.dryRun, action.reason) = (filter, isDryRun, caller.reason)
+            let result = try await queue.act(
+                action, for: Caller(name: caller.name, reason: caller.reason, origin: caller.origin, action: "queue"))
+            answer.matched += result.matched
+            answer.remaining += result.remaining
+            // The journals of a dead node have other owners.
+            let isUnanswered = await services.otherNodes().contains {
+                $0.status.isAlive && result.silent.contains($0.name)
+            }
+            if isUnanswered || result.remaining > 0
+                || result.outcomes["tryAgain"] ?? result.outcomes["undecided"] != nil
+            {
+                isComplete = false
+            }
+            for sample in result.samples where isDryRun && answer.samples.count < 6 {
+                let subject = (try? await queue.content(sample.id)).map(DecodedText.subject) ?? "(cannot be read)"
+                answer.samples.append(
+                    "\(sample.id)  \(sample.sender) to \(sample.matchedRecipients?.first ?? ""): \(subject)")
+            }
+        }
+        return isComplete
+    }
+}
+
+extension HTTPRequest {
+    fileprivate func senderScope() throws(ServiceError) -> (scope: SenderScope, isDryRun: Bool) {
+        let (user, client, to, broadcast, isDryRun) = try fields { fields throws(RequestError) in
+            try (
+                fields.text("user"), fields.text("client"), fields.text("to"), fields.text("broadcast"),
+                fields.boolean("dryRun")
+            )
+        }
+        try RequestLimits.check(user, "user", atMost: RequestLimits.name)
+        if let to { _ = try Parse.mailbox(to, "to") }
+        let id = try broadcast.map { text throws(ServiceError) in try Parse.id(text, "broadcast").description }
+        guard user == nil || client == nil, to == nil || id == nil,
+            let scope = SenderScope(user: user ?? "", client: client ?? "", to: to ?? "", broadcast: id ?? "")
+        else {
+            throw ServiceError("expected either user or client (an IP address), and at most one of to and broadcast")
+        }
+        return (scope, isDryRun == true)
+    }
+}

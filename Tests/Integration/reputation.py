@@ -1,0 +1,175 @@
+#!/usr/bin/env python3
+"""Mail loops and bad lists are contained, and ordinary mail is not."""
+
+import json
+import re
+from email.message import EmailMessage
+from email.utils import formatdate, make_msgid
+
+import broadcasts
+from event_support import ANN, BOB, Service, request
+from provider_outage import Provider, send_to
+from support import Stage, Upstream, check, command, connect, equal, main, submit, until
+
+HOLD = {"senderReputation": {"policy": "hold"}, "delivery": {"bounces": {"send": False}}}
+
+
+class Mailboxes(Upstream):
+    """Rejects the addresses that begin with `unknown`."""
+
+    def __init__(self, stage, unknown="gone"):
+        self.unknown, self.rejected = unknown, set()
+        super().__init__(stage, self.answer)
+
+    def answer(self, _, step, address):
+        if step != "RCPT" or not address.startswith(self.unknown):
+            return None
+        self.rejected.add(address)
+        return "550 5.1.1 no such user"
+
+    def count(self, address):
+        """Without the duplicates that a killed node causes."""
+        return len({mail.content for mail in list(self.mail) if address in mail.recipients})
+
+
+def invoice(text="Please pay.", date=None, size=10):
+    """Each copy has its own Message-ID, Date and MIME boundary."""
+    message = EmailMessage()
+    message["From"], message["Subject"] = "app@example.com", "Your invoice"
+    message["Message-ID"], message["Date"] = make_msgid(domain="example.com"), formatdate(date)
+    message.set_content(text)
+    message.add_attachment(bytes(size), "application", "pdf")
+    return message
+
+
+def send_all(node, to, messages):
+    with connect(node) as client:
+        for message in messages:
+            client.send_message(message, to_addrs=[to])
+
+
+def findings(node, name="sender-held"):
+    return [problem for problem in until(node.status, "the status")["problems"] if problem["name"] == name]
+
+
+def holds(node):
+    return [problem["action"]["body"] for problem in findings(node)]
+
+
+def await_rest(node):
+    def is_resting():
+        queue = until(node.status, "the status")["queue"]
+        return queue["messages"] == queue["held"]
+
+    until(is_resting, "only held mail is queued", 120)
+
+
+def incidents():
+    """On three nodes, of which one is killed midway, a loop and a bought list are held while other mail flows"""
+    with Stage() as stage:
+        upstream = Mailboxes(stage)
+        service = Service(stage, 3, upstream=upstream, tracking=False, **HOLD).start()
+        nodes = list(service.nodes)
+        until(lambda: service.node.status()["version"]["active"] >= 3, "the cluster is finalized")
+        for number in range(100):
+            if number == 10:
+                nodes.pop().kill()
+            node = nodes[number % len(nodes)]
+            service.send("Offer", [f"{'gone' if n % 5 else 'real'}{number}-{n}@example.net" for n in range(10)], node)
+            send_all(node, ANN, [invoice(), invoice()])
+            submit(node, f"Subject: code {number}.\r\n\r\nHi\r\n".encode(), to=[BOB])
+            upstream.find(f"code {number}.".encode())
+        command(service.node, "queue", "retry", "--all", "--yes")
+        await_rest(service.node)
+        equal(sorted(holds(nodes[1]), key=len), [{"user": "shop"}, {"client": "127.0.0.1", "to": ANN}], "holds")
+        copies, bounces = upstream.count(ANN), len(upstream.rejected)
+        check(copies <= 100 and bounces <= 300, f"{copies} copies and {bounces} bounces")
+
+        sample = service.run("reputation", "cancel", "--user", "shop", "--dry-run")
+        check("bounced as unknown" in sample and ": Offer" in sample, sample)
+        service.run("reputation", "cancel", "--user", "shop", "--yes")
+        service.run("reputation", "release", "--client", "127.0.0.1", "--yes")
+        send_all(nodes[1], ANN, [invoice()])
+        service.send("Fixed", ["gone@example.net", BOB])
+        upstream.find(b"Fixed")
+        until(lambda: upstream.count(ANN) == 201, "the released mail arrives", 60)
+        equal((len(upstream.rejected), holds(service.node)), (bounces + 1, []), "bounces and holds afterwards")
+        return f"{copies} copies, {bounces} bounces"
+
+
+def late_bounces():
+    """Late bounces hold a key and a relay client with their queued mail, and the holds survive a restart"""
+    with Stage() as stage:
+        service, events = Service(stage, feedback=True, **HOLD).start(), []
+        for number in range(4):
+            to, name = [f"r{number}-{n}@example.net" for n in range(100)], f"<{number}@example.com>"
+            submit(service.node, f"Message-ID: {name}\r\n\r\nOffer\r\n".encode(), to=to[:50])
+            names = [name] * 50 + [service.send("Offer", to[50:])["messageId"]] * 50
+            report = {"event": "bounced", "reason": "550 5.1.1 no such user"}
+            events += [{**report, "messageId": names[n], "recipient": to[n]} for n in range(100)]
+        service.node.await_empty()
+        service.run("upstreams", "disable", "up1", "--reason", "to keep mail queued")
+        service.send("Waiting")
+        headers = {"Authorization": "Bearer a-secret-for-feedback"}
+
+        def is_reported():
+            response = request(service.feedback[0], "POST", "/feedback/up1", json.dumps(events), headers)
+            return response.status == 200 and len(holds(service.node)) == 2
+
+        until(is_reported, "both senders are held")
+        service.run("upstreams", "enable", "up1")
+        await_rest(service.node)
+        service.node.kill()
+        service.node.start()
+        equal((len(holds(service.node)), service.node.queued()), (2, 1), "holds and messages after a restart")
+
+
+def broadcast():
+    """A broadcast to a bad list is held without its key's other mail, and can be cancelled"""
+    with Stage() as stage:
+        upstream = Mailboxes(stage, unknown="c")
+        service = Service(stage, upstream=upstream, **HOLD).start()
+        broadcasts.prepare(service, 500)
+        identifier = broadcasts.start(service)
+        equal(until(lambda: holds(service.node), "a hold", 120), [{"user": "shop", "broadcast": identifier}], "holds")
+        service.send("Receipt")
+        upstream.find(b"Receipt")
+        service.run("reputation", "cancel", "--user", "shop", "--yes")
+        broadcasts.await_broadcast(service, identifier, lambda found: found["state"] == "cancelled", "it is cancelled")
+        check(len(upstream.rejected) <= 300, f"{len(upstream.rejected)} bounces")
+
+
+def warning():
+    """By default, loops of tracked or large mail only cause a warning, whose remedy holds them"""
+    with Stage() as stage:
+        service = Service(stage, tracking={"opens": ["shop"], "clicks": ["shop"]}).start()
+        for _ in range(60):
+            service.send("Again")
+        send_all(service.node, BOB, (invoice(size=200_000) for _ in range(60)))
+        until(lambda: len(service.upstream.mail) == 120, "all copies arrive", 60)
+        warnings = findings(service.node, "sender-reputation")
+        equal(len(warnings), 2, "warnings")
+        service.run(*warnings[1]["you"].split("baton ")[1].split("·")[0].split())
+        equal(holds(service.node), [{"user": "shop", "to": ANN}], "holds")
+
+
+def ordinary_mail():
+    """Alerts, a client's backlog, the archive copy, an exempt recipient and a provider's outage cause no finding"""
+    with Stage() as stage:
+        provider = Provider(stage)
+        settings = {**HOLD, "senderReputation": {"policy": "hold", "exemptRecipients": ["pager@*"]}}
+        node = stage.node([provider.port], recipients={"archive": ["gone@example.org"]}, **settings).start()
+        send_all(node, ANN, (invoice(f"host {number} is down") for number in range(70)))
+        send_all(node, BOB, (invoice(date=1_700_000_000 + 60 * minute) for minute in range(70)))
+        send_all(node, "Pager@example.net", (invoice() for _ in range(70)))
+        send_to([node], "user", 60)
+        node.await_empty()
+        provider.is_failing = True
+        send_to([node], "user", 240)
+        until(lambda: len(re.findall("gmail.com.* status=(?:bounced|deferred)", node.log())) >= 240, "all are tried")
+        check("provider-outage" in node.problems(), "the outage is not recognised")
+        equal(findings(node) + findings(node, "sender-reputation"), [], "findings")
+
+
+if __name__ == "__main__":
+    main(incidents, late_bounces, broadcast, warning, ordinary_mail)

@@ -192,6 +192,12 @@ let service = layer(
         """),
     part("ClusterStatus", "Primitives Cluster Node EventStore SendingAPI Relay NodeServices History"),
     part(
+        "Alerts",
+        """
+        Primitives Platform EventLoop HTTP SMTP MailAPI MailEvents Cluster Node Configuration EventStore Submission
+        NodeServices ClusterStatus
+        """, settings: unoptimised),
+    part(
         "AdminTypes", "Primitives SMTP Routing Node MailHistory Configuration Relay Backup ClusterStatus",
         settings: unoptimised),
     part(
@@ -199,7 +205,7 @@ let service = layer(
         """
         CEmbeddedFiles Primitives Crashes Platform EventLoop HTTP SMTP Cluster Routing Node MailHistory
         Configuration Submission SendingAPI Relay NodeServices QueueControl History Campaigns Events Accounts Backup
-        ClusterStatus AdminTypes
+        ClusterStatus Alerts AdminTypes MailAPI
         """, exclude: ["Dashboard/Web"]))
 
 let programs = layer(
@@ -216,7 +222,7 @@ let programs = layer(
         Primitives SMTP Journal Cluster Node Routing Authentication Platform EventLoop DNS HTTP Configuration Logging
         Relay CEmbeddedFiles MailHistory SQLiteDatabase EventStore Submission Templates PostfixImport MailAPI
         MailEvents Contacts CommandSupport ListFiles LoadGenerator Sendmail CLinux NodeServices QueueControl History
-        Campaigns Events Accounts Backup ClusterStatus AdminTypes
+        Campaigns Events Accounts Backup ClusterStatus Alerts AdminTypes
         """, settings: unoptimised),
     program(
         "baton",
@@ -263,7 +269,7 @@ let testTargets: [Target] = [
         "AdminTests",
         """
         Crashes Cluster Feedback Relay Node EventLoop Primitives NodeServices QueueControl Events ClusterStatus
-        AdminTypes Admin MailHistory
+        Alerts AdminTypes Admin MailHistory
         """),
     tests(
         "BatonTests",

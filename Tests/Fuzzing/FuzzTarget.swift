@@ -17,6 +17,8 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
     case frames
     /// The gossip record for egress failover.
     case egress
+    /// The gossip record for sender reputation, and a message that may be a copy.
+    case senders
     /// A replication message from another node's store.
     case store
     /// The message history that another node sends.
@@ -56,6 +58,7 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
         case .proxy: try fuzzProxyHeader(bytes)
         case .frames: try fuzzFrames(bytes)
         case .egress: try fuzzEgressReport(bytes)
+        case .senders: try fuzzSenders(bytes)
         case .store: try fuzzStoreMessage(bytes)
         case .history: try fuzzHistoryCopy(bytes)
         case .journal: try fuzzJournal(bytes)

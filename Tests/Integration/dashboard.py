@@ -413,6 +413,20 @@ def domains(page):
 
 
 @browser_test
+def held_sender(page):
+    """a held sender's mail is shown, and then released or cancelled"""
+    for label, result in (("Cancel held mail", "cancelled: 1"), ("Release held mail", "released: 1")):
+        page.run("reputation", "hold", "--client", "127.0.0.1", "--to", "loop@example.net")
+        page.send("loop@example.net", MARKUP)
+        page.open("overview")
+        page.click(".action", label)
+        page.expect_text("dialog li", MARKUP)
+        page.inspect("held-sender")
+        page.confirm()
+        page.expect_text("#notice.good", result)
+
+
+@browser_test
 def webhooks(page):
     """a webhook can be added, tested, replayed and removed"""
     endpoint = Endpoint(page.stage)
@@ -581,4 +595,4 @@ if __name__ == "__main__":
     isolate()
     with Stage() as shared_stage:
         main(files, sign_in, overview, reports, search, message_actions, bulk_actions, router, cluster, suppressions,
-             users, sender, domains, webhooks, broadcasts, roles, layout, outage)
+             users, sender, domains, webhooks, broadcasts, roles, layout, held_sender, outage)

@@ -67,9 +67,11 @@ package struct Webhook: Codable, Hashable, Sendable {
         return shown.split(atFirst: "?").map { $0.before + "?***" } ?? shown
     }
 
+    /// The host and port.
+    package var host: String { (authority.split(atLast: "@")?.after ?? authority).lowercased() }
+
     /// Why the URL cannot be used; nil if it can. Host names are checked when they are resolved.
     package var urlProblem: String? {
-        let host = (authority.split(atLast: "@")?.after ?? authority).lowercased()
         guard url.hasPrefix(bytes: "https://") || url.hasPrefix(bytes: "http://"), !host.isEmpty,
             url.utf8.count <= 1000,
             url.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7f })

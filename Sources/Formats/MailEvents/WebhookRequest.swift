@@ -58,6 +58,13 @@ package struct WebhookRequest: Sendable {
         }
     }
 
+    /// A request with any JSON body. It is signed like the standard format if the webhook has a secret.
+    package init(_ json: JSON, for webhook: Webhook, at now: WallTime) {
+        body = json.bytes
+        guard !webhook.secret.isEmpty else { return }
+        sign(as: "webhook", id: hexadecimal(Array(SHA256.hash(body).prefix(16))), webhook, now)
+    }
+
     /// Adds the signature headers of Standard Webhooks 1.0.0, 'Signature scheme'.
     private mutating func sign(as prefix: String, id: String, _ webhook: Webhook, _ now: WallTime) {
         let timestamp = now.milliseconds / 1000

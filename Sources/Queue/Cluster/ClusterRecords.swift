@@ -33,7 +33,9 @@ package struct ClusterRecords: Sendable {
     /// How long an expired record is kept, so that it still overrides older values on nodes that were down.
     package static let retention = Duration.days(7)
     /// The kinds whose removals are never deleted, so that a node cannot revive a record however long it was away.
-    static let permanentKinds: Set = ["key", "user", "dkim", "dkim-active", "rule", "webhook", "upstream", "drain"]
+    static let permanentKinds: Set = [
+        "key", "user", "dkim", "dkim-active", "rule", "webhook", "alert", "upstream", "drain",
+    ]
     /// The latest valid time, 31 December 9999. A clock beyond it is wrong, and the limit keeps versions from
     /// overflowing.
     package static let latestWall = WallTime(milliseconds: 253_402_300_799_999)

@@ -1,4 +1,5 @@
 internal import Accounts
+internal import Alerts
 internal import Backup
 package import Campaigns
 internal import Events
@@ -125,6 +126,7 @@ extension AdminAPI: CampaignAPI {
     }
     func templates(_ request: HTTPRequest) -> TemplateService { .init(services, for: caller(request)) }
     func webhooks(_ request: HTTPRequest) -> WebhookService { .init(services, for: caller(request)) }
+    func alerts(_ request: HTTPRequest) -> AlertService { .init(services, for: caller(request)) }
     func unsubscribes(_ request: HTTPRequest) -> UnsubscribeService { .init(services, for: caller(request)) }
     func backups(_ request: HTTPRequest) -> BackupService { .init(services, for: caller(request)) }
     package func campaigns(_ request: HTTPRequest) -> CampaignService {

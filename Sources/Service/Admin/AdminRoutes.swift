@@ -10,12 +10,13 @@ extension AdminAPI {
     static let routes = RouteTable(
         prefix: "/api/v1/",
         cluster + upstreams + queue + history + policy + credentials + templates + campaignRoutes + events
-            + backup + quarantine + replication
+            + alerts + backup + quarantine + replication
     )
 
     private static let queueFilters =
         "to, from, user, client, provider, messageId, upstream, state, olderThan, uncertain"
     private static let actionKeys = "verb, ids[], filter{}, all, reason, upstream, now"
+    private static let senderKeys = "user, client, to, broadcast, reason"
 
     private static let cluster: Routes = [
         .get("me", .read, "the token's user and role") { try $0.currentUser($1) },
@@ -144,6 +145,13 @@ extension AdminAPI {
         .post("rules/remove", .operate, audit: "queue resume", takes: "mail, value, action, provider") {
             try await $0.removeRule($1)
         },
+        .post("reputation/hold", .operate, audit: "reputation hold", takes: senderKeys) { try await $0.holdSender($1) },
+        .post("reputation/release", .operate, audit: "reputation release", dryRun: .supported, takes: senderKeys) {
+            try await $0.endSenderHolds(.release, $1)
+        },
+        .post("reputation/cancel", .operate, audit: "reputation cancel", dryRun: .supported, takes: senderKeys) {
+            try await $0.endSenderHolds(.cancel, $1)
+        },
         .get("bans", .read, "baton bans") { api, _ in await api.bans() },
         .post("bans/lift", .operate, audit: "bans lift", takes: "addresses[]") { try await $0.liftBans($1) },
         .get("suppressions", .read, "baton suppressions list", takes: "match, cause, olderThan, after, limit, count") {
@@ -266,6 +274,19 @@ extension AdminAPI {
         .post("tracking/rotate", .administer, audit: "tracking rotate") {
             try await $0.unsubscribes($1).rotateTrackingKey()
         },
+    ]
+
+    private static let alerts: Routes = [
+        .get("alerts", .read, "baton alert list") { await $0.alerts($1).all() },
+        .post("alerts", .administer, audit: "alert add", takes: "name, url, format, allowPrivate, to[], from, severity")
+        {
+            try await $0.alerts($1).add($1)
+        },
+        .post("alerts/{name}/test", .operate, audit: "alert test") { try await $0.alerts($1).test($1.parameter) },
+        .post("alerts/{name}/remove", .administer, audit: "alert remove") {
+            try await $0.alerts($1).remove($1.parameter)
+        },
+        .peer("GET", "alerts/ledgers") { api, _ in api.features.alerts.ledgers },
     ]
 
     private static let backup: Routes = [

@@ -1,9 +1,11 @@
 package import Accounts
 internal import AdminTypes
+internal import Alerts
 internal import Backup
 package import Campaigns
 internal import EventLoop
 internal import Events
+internal import HTTP
 internal import History
 internal import MailHistory
 internal import Node
@@ -22,6 +24,7 @@ package struct Features: Sendable {
     let sweeper: ErasureSweeper
     let complaints: ComplaintWatch
     let domains: DomainWatch
+    let alerts: AlertWatch
     private let rescue: MailRescue
 
     init(_ services: NodeServices, node: any NodeOperations) {
@@ -29,6 +32,7 @@ package struct Features: Sendable {
         (replicator, sweeper) = (HistoryReplicator(services), ErasureSweeper(services))
         (complaints, domains) = (ComplaintWatch(services), DomainWatch(services))
         rescue = MailRescue(services)
+        alerts = AlertWatch(services)
         broadcasts = BroadcastHost(services)
         sending = SendingBackend(services, broadcasts)
     }
@@ -37,8 +41,12 @@ package struct Features: Sendable {
     var backgroundWork: [@Sendable () async -> Void] {
         [
             replicator.run, complaints.run, domains.run, sweeper.run, broadcasts.run, broadcasts.runUpkeep, rescue.run,
-            migrate, SenderLog(services).run,
+            migrate, SenderLog(services).run, sendAlerts,
         ]
+    }
+
+    private func sendAlerts() async {
+        await alerts.run { await AdminAPI(self, scope: .local).status(HTTPRequest(method: "GET", path: "")) }
     }
 
     /// Keeps `audit.db` and `requests.db` in step with the peers' until cluster version 3, and then moves them into their stores.
@@ -101,6 +109,7 @@ extension Features {
         var status = await services.state.status()
         if services.audit.legacy.isMoving || services.idempotencyLog.legacy.isMoving { status.isStoreCurrent = false }
         status.problems += complaints.problems + domains.problems + broadcasts.problems + rescue.problems
+        status.problems += alerts.problems
         for case (let error?, let effect) in databases {
             status.problems.append(
                 Problem(

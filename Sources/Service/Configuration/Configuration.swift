@@ -244,6 +244,7 @@ package struct Configuration: Hashable, Sendable {
     package var dns = DNS()
     package var feedback = Feedback()
     package var suppressions = Suppressions()
+    package var senderReputation = SenderReputationSettings(.warn)
     package var history = MailHistory.Limits()
     package var admin = Admin()
     package var health = Health()

@@ -185,6 +185,14 @@ extension Configuration {
             outageDeferral: "12h",              // how long a provider that rejects known addresses is not believed
           },
 
+          // Watches each sender for loops, hard bounces, complaints and unusual volume; see baton reputation.
+          senderReputation: {
+            policy: "warn",                     // "hold" also stops the mail until you release it; "off"
+            exemptUsers: [],                    // names of API keys and users
+            exemptClients: [],                  // networks of clients that do not log in
+            exemptRecipients: [],               // may get any number of copies, such as "pager@example.com"
+          },
+
           // Receives bounces, complaints and delivery events for mail that an upstream has accepted.
           // feedback: {
           //   listen: "0.0.0.0:7443",          // serves only POST /feedback/UPSTREAM

@@ -31,6 +31,7 @@ extension Configuration {
             "node", "cluster", "smtp", "upstreams", "routes", "routing", "delivery", "suppressions", "admin", "health",
             "http",
             "log", "feedback", "dns", "dkim", "history", "api", "rewrite", "events", "tracking", "recipients",
+            "senderReputation",
         ]
         if let file = ConfigurationSection(root, at: "", keys: keys, report) {
             configuration.read(file, directory: directory)
@@ -52,6 +53,7 @@ extension Configuration {
         readDelivery(file, directory)
         readDNS(file, directory)
         readSuppressions(file)
+        readSenderReputation(file)
         readFeedback(file, directory)
         readHistory(file)
         readEvents(file)

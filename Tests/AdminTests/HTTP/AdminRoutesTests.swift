@@ -17,6 +17,7 @@ struct AdminRoutesTests {
     func policy() {
         #expect(
             names { $0.access == .role(.administer) } == [
+                "POST alerts", "POST alerts/{name}/remove",
                 "POST nodes/{name}/forget", "POST salvage", "POST reload", "POST cluster/finalize", "POST queue/import",
                 "POST keys/rotate", "POST users/rotate",
                 "POST mail/erase", "POST keys", "POST keys/remove", "POST backup", "GET backup/{part}", "POST restore",
@@ -32,6 +33,7 @@ struct AdminRoutesTests {
             ])
         #expect(
             names { $0.dryRun == .supported } == [
+                "POST reputation/release", "POST reputation/cancel",
                 "POST queue/actions", "POST queue/exact-actions", "POST suppressions", "POST suppressions/remove",
                 "POST restore", "POST unsubscribes", "POST unsubscribes/remove", "POST broadcasts",
             ])

@@ -56,7 +56,7 @@ package enum Baton {
         + reportCommands + auditCommands + upstreamCommands + routingCommands + classifyCommands + journalCommands
         + backupCommands + userCommands + banCommands + keyCommands + templateCommands + listCommands + segmentCommands
         + broadcastCommands + webhookCommands + unsubscribeCommands + dkimCommands + domainCommands
-        + domainCheckCommands + loadGeneratorCommands + miscellaneousCommands
+        + alertCommands + reputationCommands + domainCheckCommands + loadGeneratorCommands + miscellaneousCommands
 
     /// Runs the command line that follows the program's name, and returns the exit status.
     package static func run(_ words: [String], serve: Serve) async -> Int32 {

@@ -17,7 +17,7 @@ extension AdminAPI {
         let example = #"{"verb": "retry", "ids": ["01J…"]}"#
         let asked: ActionRequest = try request.json(like: example)
         // Ignoring a misspelled key would select more mail than was meant.
-        if let key = try (request.json(like: example) as FilterKeys).unknown {
+        if let key = try (request.json(like: example) as FilterKeys).unknown, !(isPeer && key == "sender") {
             throw ServiceError("filter: unknown key \(key); expected \(FilterKeys.known.joined(separator: ", "))")
         }
         var answer = try await queue(request).act(asked, for: caller(request))
@@ -65,6 +65,7 @@ private struct FilterKeys: Decodable {
     }
 
     static let known: [String] = Mirror(reflecting: ActionRequest.Filter()).children.compactMap { $0.label }
+        .filter { $0 != "sender" }
 
     let filter: [String: AnyValue]?
 

@@ -25,7 +25,10 @@ package struct WebhookClient: Sendable {
     package func stop() { pool.stop() }
 
     package func post(_ events: [MailEvent]) async -> Outcome {
-        let request = WebhookRequest(events, for: webhook, at: Clock.wall())
+        await post(WebhookRequest(events, for: webhook, at: Clock.wall()))
+    }
+
+    package func post(_ request: WebhookRequest) async -> Outcome {
         switch await pool.post(to: webhook.url, headers: request.headers, body: request.body) {
         case .failure(let failure): return .unavailable(failure.text, retryAfter: .zero)
         case .success(let response):

@@ -115,7 +115,14 @@ extension RelayHandle {
     package func watch(_ listeners: [HTTPClients]) async { await onLoop { [host] in host.watch(listeners) } }
 
     /// Returns when the clients have left and the journals are handed over, or soon after `delivery.drainTimeout`.
-    package func drainToStop() async { await onLoopAsync { await $0.drainToStop() } }
+    package func drainToStop() async {
+        if configuration.cluster.listen != nil, await read({ !$0.records(prefix: "alert/", at: $1).isEmpty }) {
+            // An idle node stops faster than gossip spreads, and its peers would raise an alert. Wait for three heartbeats.
+            await onLoop { [host] in host.feed(.describe("stopping", [1])) }
+            try? await Task.sleep(for: min(presentConfiguration.cluster.lease * 3 / 8, .seconds(4)))
+        }
+        await onLoopAsync { await $0.drainToStop() }
+    }
 
     package func drainProgress() async -> DrainProgress? { await onLoop { [host] in host.drainProgress } }
 }

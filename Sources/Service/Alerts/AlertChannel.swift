@@ -1,0 +1,45 @@
+internal import EventLoop
+internal import EventStore
+internal import MailEvents
+internal import Node
+internal import NodeServices
+internal import Primitives
+internal import SMTP
+internal import Submission
+
+/// Where alerts are sent: the cluster record `alert/NAME`.
+struct AlertChannel: RecordValue {
+    enum Format: String, Codable, CaseIterable { case json, slack, alertmanager, heartbeat, mail }
+
+    static let kind = "alert"
+
+    /// The name, id and creator; and, except for mail, the URL and secret.
+    var endpoint: Webhook
+    var format: Format
+    var from: String
+    var to: [String]
+    var onlyDegraded: Bool
+
+    var recordName: String { endpoint.name }
+    /// It omits a URL's path, which is the secret at Slack and at heartbeat services.
+    var target: String { format == .mail ? to.joined(separator: ", ") : endpoint.host }
+
+    /// Returns the reason for a failure. A webhook needs nothing of the node but its network.
+    func send(_ alerts: [Alert], _ services: NodeServices) async -> String? {
+        let configuration = services.relay.configuration
+        let notice = AlertNotice(alerts: alerts, cluster: configuration.cluster.name, node: configuration.node.name)
+        guard format != .mail else {
+            let answer = await services.relay.pipeline.submit(
+                notice: notice.lines.joined(separator: "\r\n"), subject: notice.subject,
+                from: Address(parsed: Array(from.utf8)), to: to.map { Address(parsed: Array($0.utf8)) })
+            return if case .refused(let reply) = answer { reply.description } else { nil }
+        }
+        let body = format == .slack ? notice.slack : format == .alertmanager ? notice.alertmanager : notice.json
+        let client = WebhookClient(endpoint)
+        defer { client.stop() }
+        return switch await client.post(WebhookRequest(body, for: endpoint, at: Clock.wall())) {
+        case .delivered: nil
+        case .refused(let reason), .unavailable(let reason, _): reason
+        }
+    }
+}

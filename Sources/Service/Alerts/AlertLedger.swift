@@ -1,0 +1,45 @@
+internal import Primitives
+
+/// What a channel was told. The nodes exchange it, so that another can continue without repeating a notice.
+struct AlertLedger: Codable, Sendable {
+    private static let maximumOpen = 200
+    private static let perNotice = 20
+    private static let flapMemory = Duration.minutes(30)
+
+    private var told: [Alert.Key: Alert] = [:]
+    /// This node's failed attempts since its last success.
+    var failures = 0
+    var lastError: String?
+
+    var open: [Alert] { told.values.filter { $0.ended == nil }.sorted { $0.key.text < $1.key.text } }
+
+    mutating func merge(_ other: AlertLedger) { record(Array(other.told.values)) }
+
+    mutating func record(_ alerts: [Alert]) {
+        for alert in alerts where alert.version > told[alert.key]?.version ?? .min { told[alert.key] = alert }
+    }
+
+    /// The beginnings and ends to send next. Record them once they are sent.
+    mutating func news(_ sightings: Sightings, onlyDegraded: Bool, at now: Now) -> [Alert] {
+        let time = now.wall.milliseconds
+        told = told.filter { $0.value.ended ?? time > time - AlertLedger.flapMemory.milliseconds }
+        let open = open
+        var news: [Alert] = []
+        for var alert in sightings.due {
+            if let known = told[alert.key], known.ended == nil {
+                // Keep the wording and the nodes current.
+                (alert.started, alert.version, alert.isFlapping) = (known.started, known.version, known.isFlapping)
+                told[alert.key] = alert
+            } else if alert.key.severity == "degraded" || !onlyDegraded && open.count < AlertLedger.maximumOpen {
+                alert.isFlapping = told[alert.key] != nil
+                news.append(alert)
+            }
+        }
+        for var alert in open where sightings.hasEnded(alert, at: now.instant) {
+            alert.ended = max(time, alert.started)
+            news.append(alert)
+        }
+        for index in news.indices { news[index].version = max(time, (told[news[index].key]?.version ?? 0) &+ 1) }
+        return Array(news.prefix(AlertLedger.perNotice))
+    }
+}

@@ -1,0 +1,66 @@
+internal import Primitives
+
+/// One request or mail, in each format.
+struct AlertNotice {
+    let alerts: [Alert]
+    let cluster, node: String
+
+    var json: JSON {
+        let items = alerts.map { alert in
+            JSON.object(["status": .text(alert.status), "name": .text(alert.key.name), "nodes": .texts(alert.nodes)])
+                .merging(alert.labels).merging(alert.annotations).merging(alert.times)
+        }
+        return .object(["cluster": .text(cluster), "node": .text(node), "alerts": .list(items)])
+    }
+
+    /// The body of `POST /api/v2/alerts`. The labels identify an alert, so they omit the node that sends it.
+    var alertmanager: JSON {
+        .list(
+            alerts.map { alert in
+                let labels = JSON.object([
+                    "alertname": .text(alert.key.name), "service": .text("baton"), "cluster": .text(cluster),
+                ])
+                return JSON.object(["labels": labels.merging(alert.labels), "annotations": alert.annotations])
+                    .merging(alert.times)
+            })
+    }
+
+    /// Escaped and in a code block, so that a server's reply cannot mention people or add links.
+    var slack: JSON {
+        let text = lines.map { $0.xmlEscaped.replacing(bytes: "`", with: "'") }.joined(separator: "\n")
+        return .object(["text": .text("\(subject.xmlEscaped)\n```\n\(text)```")])
+    }
+
+    var subject: String {
+        let first = alerts.first.map { "\($0.key.name) \($0.status)" } ?? ""
+        return "[baton \(cluster.percentEncoded.prefix(64))] \(first)"
+            + (alerts.count > 1 ? " and \(alerts.count - 1) more" : "")
+    }
+
+    var lines: [String] {
+        alerts.flatMap { alert in
+            let details = [("reply", alert.reply), ("effect", alert.effect), ("remedy", alert.remedy)]
+            return ["\(alert.ended == nil ? alert.key.severity : "resolved") \(alert.key.name): \(alert.summary)"]
+                + details.filter { alert.ended == nil && !$1.isEmpty }.map { "  \($0): \($1)" } + [""]
+        }.map { $0.escapingScalars { $0.isTerminalControl ? " " : nil } }
+    }
+}
+
+extension Alert {
+    fileprivate var status: String { ended == nil ? "firing" : "resolved" }
+    fileprivate var labels: JSON { .object(["severity": .text(key.severity), "subject": .optional(key.subject)]) }
+
+    fileprivate var annotations: JSON {
+        .object([
+            "summary": .text(summary), "reply": .optional(reply), "effect": .optional(effect),
+            "remedy": .optional(remedy),
+        ])
+    }
+
+    fileprivate var times: JSON {
+        .object([
+            "startsAt": .text(WallTime(milliseconds: started).rfc3339),
+            "endsAt": ended.map { .text(WallTime(milliseconds: $0).rfc3339) } ?? .absent,
+        ])
+    }
+}

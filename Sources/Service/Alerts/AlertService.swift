@@ -1,0 +1,141 @@
+internal import Cluster
+internal import Configuration
+package import HTTP
+internal import MailAPI
+internal import MailEvents
+package import NodeServices
+internal import Platform
+internal import Primitives
+internal import Submission
+
+/// `GET /api/v1/alerts`. The keys are stable.
+package struct AlertsAnswer: Codable, Sendable {
+    package struct Channel: Codable, Sendable {
+        package var name, format, target, severity, by, at: String
+    }
+
+    package var channels: [Channel]
+}
+
+/// `POST /api/v1/alerts`.
+package struct AddedAlertAnswer: Codable, Sendable {
+    package var text: String
+    /// Only the format `json` is signed.
+    package var secret: String?
+}
+
+/// Manages the alert channels.
+package struct AlertService: Service {
+    /// The most channels, and the most addresses of one.
+    private static let maximumCount = 10
+
+    package let services: NodeServices
+    package let caller: Caller
+
+    package init(_ services: NodeServices, for caller: Caller) { (self.services, self.caller) = (services, caller) }
+
+    package func all() async -> AlertsAnswer {
+        let channels = await services.stored(AlertChannel.self).sorted { $0.recordName < $1.recordName }
+        return AlertsAnswer(
+            channels: channels.map {
+                .init(
+                    name: $0.recordName, format: $0.format.rawValue, target: $0.target,
+                    severity: $0.onlyDegraded ? "degraded" : "warning", by: $0.endpoint.by,
+                    at: WallTime(milliseconds: $0.endpoint.created).rfc3339)
+            })
+    }
+
+    package func add(_ request: HTTPRequest) async throws(ServiceError) -> AddedAlertAnswer {
+        let (status, all) = await (services.state.status(), services.stored(AlertChannel.self))
+        let channel = try AlertService.channel(request, by: caller.name, at: status.time)
+        let name = channel.recordName
+        // An older node would count as a watcher, and send nothing.
+        guard status.versions.mayWrite(3) else {
+            throw ServiceError("alerts need cluster version 3: \(VersionGate.finalizeCommand)", .conflict)
+        }
+        guard !all.contains(where: { $0.recordName == name }) else {
+            throw ServiceError("an alert channel named \(name) already exists; remove it first", .conflict)
+        }
+        guard all.count < AlertService.maximumCount else {
+            throw ServiceError("the limit of \(all.count) alert channels is reached; remove one first", .conflict)
+        }
+        try await confirm(
+            services.records.write([channel.write], by: caller.name), as: .init("\(name): \(channel.target)"))
+        let caveat = "mail needs a majority, disk space and a working upstream, so add a channel with --url too; "
+        return AddedAlertAnswer(
+            text:
+                "\(name) is added; \(channel.format == .mail ? caveat : "")try it: baton alert test \(name.shellQuoted)",
+            secret: channel.format == .json ? channel.endpoint.secret : nil)
+    }
+
+    package func remove(_ name: String) async throws(ServiceError) -> DoneAnswer {
+        let channel = try await channel(named: name)
+        let writes = [channel.removal, OpenAlerts(recordName: channel.endpoint.id).removal]
+        try await confirm(services.records.write(writes, by: caller.name), as: .init(name))
+        return DoneAnswer(text: "the alert channel \(name) is removed")
+    }
+
+    package func test(_ name: String) async throws(ServiceError) -> DoneAnswer {
+        let channel = try await channel(named: name)
+        let sample = Alert(
+            key: .init(name: "test", subject: name, severity: "warning"),
+            summary: "\(caller.name) is testing this channel",
+            started: await services.state.time().milliseconds)
+        let error = await channel.send(channel.format == .heartbeat ? [] : [sample], services)
+        await audit(.init(name))
+        if let error { return DoneAnswer(done: false, text: "\(name) did not accept a test: \(error)") }
+        return DoneAnswer(
+            text: channel.format == .mail ? "a test is queued for \(channel.target)" : "\(name) accepted a test")
+    }
+
+    private func channel(named name: String) async throws(ServiceError) -> AlertChannel {
+        guard let channel = await services.stored(AlertChannel.self).first(where: { $0.recordName == name }) else {
+            throw ServiceError("no alert channel is named \(name); see baton alert list", .notFound)
+        }
+        return channel
+    }
+
+    private static func channel(_ request: HTTPRequest, by: String, at now: WallTime) throws(ServiceError)
+        -> AlertChannel
+    {
+        var endpoint = Webhook(name: "", id: hexadecimal(randomBytes(8)), by: by, at: now)
+        let (word, from, to, severity) = try request.fields { fields throws(RequestError) in
+            (endpoint.name, endpoint.url) = try (fields.text("name") ?? "", fields.text("url") ?? "")
+            endpoint.allowsPrivate = try fields.boolean("allowPrivate") ?? false
+            return try (
+                fields.text("format"), fields.text("from"), fields.texts("to"), fields.text("severity") ?? "warning"
+            )
+        }
+        if let problem = UsersFile.problem(of: endpoint.name) { throw ServiceError("name: \(problem)") }
+        guard !endpoint.name.contains(bytes: "/") else { throw ServiceError("name: cannot contain a slash") }
+        guard let format = AlertChannel.Format(rawValue: word ?? (to.isEmpty ? "json" : "mail")) else {
+            let names = AlertChannel.Format.allCases.map(\.rawValue).joined(separator: ", ")
+            throw ServiceError("format: expected one of \(names), got \(word ?? "")")
+        }
+        guard ["warning", "degraded"].contains(severity) else {
+            throw ServiceError("severity: expected warning or degraded, got \(severity)")
+        }
+        if format == .mail {
+            guard let from, endpoint.url.isEmpty, (1...maximumCount).contains(to.count) else {
+                throw ServiceError("mail needs from, 1 to \(maximumCount) addresses in to, and no url")
+            }
+            for (field, address) in [("from", from)] + to.map({ ("to", $0) }) {
+                guard try Parse.mailbox(address, field).lowercased() == address.lowercased(),
+                    address.allSatisfy(\.isASCII)
+                else { throw ServiceError("\(field): expected a plain ASCII address, got \(address)") }
+            }
+        } else {
+            guard from == nil, to.isEmpty else {
+                throw ServiceError("from and to are valid only for mail, without url")
+            }
+            if let problem = endpoint.urlProblem { throw ServiceError("url: \(problem)") }
+        }
+        if format == .alertmanager, !endpoint.url.contains(bytes: "/api/v2/alerts") {
+            throw ServiceError(
+                "url: expected Alertmanager's API, such as http://alertmanager.example.com:9093/api/v2/alerts")
+        }
+        if format == .json { endpoint.secret = endpoint.newSecret(randomBytes(32)) }
+        return AlertChannel(
+            endpoint: endpoint, format: format, from: from ?? "", to: to, onlyDegraded: severity == "degraded")
+    }
+}

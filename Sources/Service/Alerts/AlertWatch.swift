@@ -1,0 +1,156 @@
+internal import Cluster
+package import ClusterStatus
+internal import EventLoop
+package import HTTP
+package import Node
+package import NodeServices
+internal import Platform
+internal import Primitives
+internal import Submission
+internal import Synchronization
+
+/// Sends the cluster's problems to the alert channels (ops/docs/alerts.md).
+///
+/// The first three live nodes by name watch the status and exchange their ledgers. For each channel, the one with the fewest
+/// failures sends. Nothing here waits for a disk or a majority.
+package final class AlertWatch: Sendable {
+    private struct ChannelState {
+        let name: String
+        var ledger = AlertLedger()
+        var isSending = false
+        /// Whether every watcher has failed repeatedly.
+        var isFailing = false
+        var attempted: Instant?
+    }
+
+    private static let watchers = 3
+    /// How often a heartbeat is sent, and Alertmanager is reminded: it resolves an alert that is not repeated.
+    private static let repeatInterval = Duration.seconds(30)
+
+    private let services: NodeServices
+    /// By the channel's id.
+    private let states = Mutex<[String: ChannelState]>([:])
+    private let sleeper = Sleeper("alert-timer")
+
+    package init(_ services: NodeServices) { self.services = services }
+
+    /// The response to a peer.
+    package var ledgers: HTTPResponse { .json(states.withLock { $0.mapValues(\.ledger) }) }
+
+    package var problems: [Problem] {
+        states.withLock { Array($0.values) }.filter(\.isFailing).map {
+            Problem(
+                .alertFailing, severity: .warning, subject: $0.name, summary: "alerts cannot be sent to \($0.name)",
+                says: $0.ledger.lastError, effect: "this channel does not hear of problems",
+                baton: "keeps trying, also from other nodes",
+                you: "check the receiver, then: baton alert test \($0.name.shellQuoted)")
+        }
+    }
+
+    /// Returns when its task is cancelled.
+    package func run(status: @Sendable () async -> StatusAnswer) async {
+        var sightings = Sightings(at: Clock.instant())
+        while await !sleeper.sleep(seconds: 2), !Task.isCancelled {
+            let channels = await services.stored(AlertChannel.self)
+            let (me, others) = (
+                services.relay.configuration.node.name, channels.isEmpty ? [] : await services.otherNodes()
+            )
+            let live = others.filter(\.status.isAlive)
+            guard !channels.isEmpty, live.count(where: { $0.name < me }) < AlertWatch.watchers else {
+                states.withLock { $0 = [:] }
+                sightings = Sightings(at: Clock.instant())
+                continue
+            }
+            let status = await status()
+            var planned: [String: Duration] = [:]
+            for node in others where node.says("stopping") != nil { planned[node.name] = .minutes(5) }
+            for name in status.drainedNodes where status.nodes.contains(where: { $0.name == name }) {
+                planned[name] = .hours(4)
+            }
+            sightings.observe(
+                status.problems.map { Alert($0, at: Clock.wall()) }, planned: planned, silent: status.silent,
+                at: Clock.instant())
+            var answers = await services.askPeers(
+                HTTPRequest(method: "GET", path: "/api/v1/alerts/ledgers"), Array(live.prefix(AlertWatch.watchers)),
+                PeerTimeout.listing)
+            let peers = answers.decoded(as: [String: AlertLedger].self)
+            states.withLock { $0 = $0.filter { id, _ in channels.contains { $0.endpoint.id == id } } }
+            for channel in channels {
+                let ledgers = peers.compactMap { peer in peer.answer[channel.endpoint.id].map { (peer.node, $0) } }
+                await review(channel, sightings, me: me, peers: ledgers)
+            }
+        }
+    }
+
+    private func review(_ channel: AlertChannel, _ sightings: Sightings, me: String, peers: [(String, AlertLedger)])
+        async
+    {
+        let (id, now) = (channel.endpoint.id, Clock.now())
+        guard states.withLock({ $0[id] != nil }) else {
+            // Send nothing in the first round, in which the peers learn that this node takes part.
+            var state = ChannelState(name: channel.recordName)
+            if peers.isEmpty {
+                state.ledger.record(
+                    await services.stored(OpenAlerts.self).first { $0.recordName == id }?.alerts(at: now.wall) ?? [])
+            }
+            return states.withLock { $0[id] = state }
+        }
+        let notice: [Alert]? = states.withLock { states in
+            guard var state = states[id] else { return nil }
+            defer { states[id] = state }
+            for (_, ledger) in peers { state.ledger.merge(ledger) }
+            let failures = state.ledger.failures
+            let isSender = peers.allSatisfy { (failures, me) < ($1.failures, $0) }
+            state.isFailing = peers.reduce(failures) { min($0, $1.1.failures) } > 1
+            var news =
+                channel.format == .heartbeat
+                ? [] : state.ledger.news(sightings, onlyDegraded: channel.onlyDegraded, at: now)
+            let pause = news.isEmpty && failures == 0 ? AlertWatch.repeatInterval : .seconds(min(30, 2 * failures))
+            guard isSender, !state.isSending, state.attempted.map({ now.instant - $0 >= pause }) ?? true else {
+                return nil
+            }
+            if channel.format == .alertmanager {
+                news += state.ledger.open.filter { !news.map(\.key).contains($0.key) }
+            }
+            guard !news.isEmpty || channel.format == .heartbeat else {
+                state.ledger.failures = 0
+                return nil
+            }
+            (state.isSending, state.attempted) = (true, now.instant)
+            return news
+        }
+        // In a task of its own, so that a receiver that hangs delays no other channel.
+        if let notice { Task(executorPreference: TaskPool.shared) { await self.send(notice, to: channel) } }
+    }
+
+    private func send(_ alerts: [Alert], to channel: AlertChannel) async {
+        let (id, error) = (channel.endpoint.id, await channel.send(alerts, services))
+        let changed: [Alert.Key]? = states.withLock { states in
+            guard var state = states[id] else { return nil }
+            defer { states[id] = state }
+            let before = state.ledger.open.map(\.key)
+            if error == nil { state.ledger.record(alerts) }
+            (state.isSending, state.ledger.lastError) = (false, error)
+            state.ledger.failures = error == nil ? 0 : state.ledger.failures + 1
+            let after = state.ledger.open.map(\.key)
+            return after == before ? nil : after
+        }
+        guard var open = changed.map({ OpenAlerts(recordName: id, keys: $0) }) else { return }
+        while open.write.value.count > ClusterRecords.maximumValue { open.keys.removeLast() }
+        // If this fails, a restart of all nodes at worst repeats a notice or omits an end.
+        _ = await services.records.write([open.keys.isEmpty ? open.removal : open.write], by: "baton")
+    }
+}
+
+/// The problems whose end a channel still has to be told, for a restart of all nodes.
+struct OpenAlerts: RecordValue {
+    static let kind = "alert-open"
+
+    /// The channel's id.
+    var recordName: String
+    var keys: [Alert.Key] = []
+
+    func alerts(at now: WallTime) -> [Alert] {
+        keys.map { Alert(key: $0, summary: $0.subject, started: now.milliseconds) }
+    }
+}

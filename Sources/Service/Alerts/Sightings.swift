@@ -1,0 +1,46 @@
+internal import Node
+internal import Primitives
+
+/// The problems that one node has seen lately, and for how long.
+struct Sightings: Sendable {
+    /// What a planned drain, restart or upgrade causes.
+    private static let ofMaintenance: Set<Problem.Kind?> = [
+        .noneMayFail, .noAnswer, .partition, .storeBehind, .versionSkew, .configurationSkew,
+    ]
+    private static let beginDelay = Duration.seconds(8)
+    private static let endDelay = Duration.seconds(10)
+    private static let flappingEndDelay = Duration.minutes(10)
+
+    private var seen: [Alert.Key: (first: Instant, last: Instant)] = [:]
+    private var maintenanceEnd: Instant
+    private var silent: Set<String> = []
+    private let start: Instant
+    /// The present problems that have lasted long enough to be sent.
+    private(set) var due: [Alert] = []
+
+    init(at now: Instant) { (start, maintenanceEnd) = (now, now) }
+
+    /// - Parameters:
+    ///   - planned: The nodes that were drained or stopped on purpose, and how long each may be down.
+    ///   - silent: The nodes whose own problems are unknown.
+    mutating func observe(_ alerts: [Alert], planned: [String: Duration], silent: [String], at now: Instant) {
+        seen = seen.filter { now - $0.value.last < Sightings.flappingEndDelay }
+        if !planned.isEmpty { maintenanceEnd = now + .minutes(5) }
+        (due, self.silent) = ([], Set(silent))
+        for alert in alerts where seen[alert.key]?.last != now {
+            let first = seen[alert.key].flatMap { now - $0.last < Sightings.endDelay * 3 ? $0.first : nil } ?? now
+            seen[alert.key] = (first, now)
+            let kind = Problem.Kind(rawValue: alert.key.name)
+            var delay = kind == .nodeDown ? planned[alert.key.subject] : nil
+            if now < maintenanceEnd, Sightings.ofMaintenance.contains(kind) { delay = .minutes(15) }
+            if kind != .nodeDrained, now - first >= delay ?? Sightings.beginDelay { due.append(alert) }
+        }
+    }
+
+    func hasEnded(_ alert: Alert, at now: Instant) -> Bool {
+        // A node's death does not solve its problems.
+        if !alert.nodes.isEmpty, silent.isSuperset(of: alert.nodes) { return false }
+        return now - (seen[alert.key]?.last ?? start)
+            >= (alert.isFlapping ? Sightings.flappingEndDelay : Sightings.endDelay)
+    }
+}

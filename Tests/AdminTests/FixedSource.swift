@@ -186,7 +186,7 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
         }
     }
 
-    func catchUpRecords() async {}
+    func catchUpRecords() async -> Bool { true }
 
     func giveUp(_ disks: [ReplicaID]) async -> RecordOutcome {
         state.withLock {

@@ -64,11 +64,15 @@ package struct AdminAPI: HTTPService {
             var request = request
             if case .remote = scope, case .user(let name, _) = caller { request.user = name }
             // A change is decided by the local records, such as whether the key to remove exists.
-            if request.method == "POST", !isPeer { await services.records.catchUpRecords() }
-            return await AdminAPI.routes.respondWithinLimits(to: request, from: caller, in: self) {
+            let isCurrent = request.method == "POST" && !isPeer ? await services.records.catchUpRecords() : true
+            let response = await AdminAPI.routes.respondWithinLimits(to: request, from: caller, in: self) {
                 () throws(ServiceError) in
                 try AdminAPI.checkFields(of: request, from: caller)
             }
+            guard isCurrent || response.status != 404 else {
+                return .error(503, "not found on this node, which has not caught up with a majority: try again")
+            }
+            return response
         } catch {
             return error.response
         }

@@ -75,8 +75,8 @@ package protocol NodeQueue: Sendable {
 package protocol RecordService: Sendable {
     /// The live records whose key has this prefix, in any order.
     func records(prefix: String) async -> [ClusterRecord]
-    /// Waits briefly for the records that other nodes have confirmed.
-    func catchUpRecords() async
+    /// Waits briefly for the records that other nodes have confirmed. Returns false if they did not arrive.
+    func catchUpRecords() async -> Bool
     /// Writes a record, or removes it if `value` is nil.
     func record(_ key: String, _ value: [UInt8]?) async -> RecordOutcome
     /// Writes all of the records or none.

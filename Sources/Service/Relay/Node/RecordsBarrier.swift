@@ -14,8 +14,8 @@ final class RecordsBarrier {
 
     init(_ host: NodeHost) { self.host = host }
 
-    /// Gives up after `timeout`, because an operator must be able to act while peers hang.
-    func wait() async {
+    /// Returns false after `timeout`, because an operator must be able to act while peers hang.
+    func wait() async -> Bool {
         let (host, peers, deadline) = (host, host.livePeers, Clock.instant() + RecordsBarrier.timeout)
         for peer in peers {
             host.loop.spawnLocal {
@@ -30,8 +30,9 @@ final class RecordsBarrier {
         let needed = min(host.clusterSize / 2, peers.count)
         // The digests' records arrive by the regular exchange.
         while digests.count(where: { digest in host.borrow { $0.hasRecords(in: digest) } }) < needed {
-            guard Clock.instant() < deadline, await host.pause(.milliseconds(2)) else { return }
+            guard Clock.instant() < deadline, await host.pause(.milliseconds(2)) else { return false }
         }
+        return true
     }
 
     /// Nil for any other request.

@@ -82,7 +82,7 @@ extension RelayHandle {
 
     package func isStoreCurrent() async -> Bool { await onLoop { [host] in host.store?.isCurrent ?? false } }
 
-    package func catchUpRecords() async { await onLoopAsync { await RecordsBarrier($0).wait() } }
+    package func catchUpRecords() async -> Bool { await onLoopAsync { await RecordsBarrier($0).wait() } }
 
     package func catchUpStore() async -> Bool { await onLoopAsync { await $0.store?.catchUp() ?? true } }
 

@@ -211,13 +211,13 @@ extension Node {
 
     /// The kept messages in one part of the index, of all journals. Returns the start of the next part, or nil after the last.
     package func keptEnvelopes(from start: Int) -> (found: [KeptEnvelope], next: Int?) {
-        guard !kept.lines.isEmpty, start < queue.places else { return ([], nil) }
+        guard !kept.lines.isEmpty || kept.messages > 0, start < queue.places else { return ([], nil) }
         let end = min(queue.places, start + QueueReview.perTurn)
         var found: [KeptEnvelope] = []
         queue.forEach(in: start..<end) { _, message in
-            guard message.keptCount > 0, let since = message.recipients.lazy.compactMap(\.keptSince).min() else {
-                return
-            }
+            // This includes a message whose last `discard` is not committed yet, which a checkpoint would still list.
+            guard message.keptCount > 0 || message.isOnlyKept else { return }
+            let since = message.recipients.lazy.compactMap(\.keptSince).min() ?? message.accepted
             let options = message.options
             let others =
                 [message.reversePath] + message.recipients.indices.map { options.recipient($0).originalAddress }

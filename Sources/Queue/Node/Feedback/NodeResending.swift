@@ -21,9 +21,9 @@ package struct DeliveryClaim: Sendable {
 
 /// The response to a `DeliveryClaim`.
 package enum KeptVerdict: Hashable, Sendable, Codable {
-    /// This node keeps no such recipient.
+    /// This node does not know the message.
     case notKept
-    /// The report is the recipient's result.
+    /// The journal's owner has not resent the recipient, as far as it remembers.
     case stands
     /// The recipient was queued again for another upstream, now or earlier, so the report is not its result.
     case resent
@@ -71,7 +71,7 @@ extension Node {
         guard mayChangeKeptMail(in: journal) else { return respond(.tryAgain) }
         let (position, event) = (claim.recipient, claim.event)
         guard let key = queue.key(of: claim.message), queue[key].recipients.indices.contains(position) else {
-            return respond(.notFound)
+            return respond(.nothingToDo)
         }
         let recipient = queue[key].recipients[position]
         guard recipient.keptSince != nil, recipient.upstream == event.upstream else {
@@ -79,7 +79,7 @@ extension Node {
             var isUndecided = queue[key].uncommitted > 0
             if recipient.openAttempt != 0, recipient.upstream == event.upstream { isUndecided = true }
             let isSuperseded = recipient.failedUpstreams.contains(event.upstream) && event.kind != .complained
-            return respond(isUndecided ? .tryAgain : isSuperseded ? .done : .notFound)
+            return respond(isUndecided ? .tryAgain : isSuperseded ? .done : .nothingToDo)
         }
         let stands = Asker(ticket: ticket, answer: .sent)
         switch event.kind {

@@ -69,9 +69,12 @@ package final class ErasureSweeper: Sendable {
                 return !Task.isCancelled && (Clock.instant() < patientUntil || history.erasures.unswept == due)
             }
             let time = WallTime(milliseconds: latest)
-            guard try await catchUp(openedBy: time, goesOn),
-                try await compact(openedBy: time, goesOn)
-            else { return }
+            guard try await catchUp(openedBy: time, goesOn) else { return }
+            activity.withLock { $0 = "discarding kept mail" }
+            while await !relay.discardErasedMail(history.erasures, keptBy: time) {
+                guard await goesOn() else { return }
+            }
+            guard try await compact(openedBy: time, goesOn) else { return }
             activity.withLock { $0 = "rewriting the event log" }
             try await services.state.eventServices()?.log.applyErasures()
             guard try await sweepStore(history.erasures, goesOn) else { return }

@@ -5,7 +5,7 @@ internal import Routing
 struct DayReport {
     /// A link of a broadcast, or else its origin, as in `MailNote.publicText`.
     private static let publicLink = """
-        CASE WHEN \(MailNote.hasTag("GLOB 'broadcast-*'")) THEN words ELSE substr(words, 1,
+        CASE WHEN \(MailNote.hasTag("GLOB 'broadcast-[0-7]*' AND length(words) = 36")) THEN words ELSE substr(words, 1,
             instr(words, '://') + 1 + instr(substr(replace(words, '?', '/') || '/', instr(words, '://') + 3), '/')) END
         """
 

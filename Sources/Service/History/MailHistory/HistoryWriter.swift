@@ -275,6 +275,7 @@ package final class HistoryWriter {
         (note.upstream, note.serial) = (upstream, command.time.milliseconds)
         for recipient in command.recipients {
             guard let row = try day.row(command.message, recipient), !row.isErased else { continue }
+            note.text = row.queueID ?? ""
             try day.add(note, on: row.noteSubject)
             try day.change(command.message, recipient) { row in
                 guard row.state == .delivered, row.upstream == upstream else { return false }

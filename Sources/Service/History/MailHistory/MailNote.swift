@@ -8,7 +8,7 @@ package struct MailNote: Codable, Hashable, Sendable {
     package enum Kind: String, Codable, Sendable {
         case delivered, deferred, bounced, complained
         case opened, clicked, unsubscribed, resubscribed
-        /// The recipient was queued again after `upstream` had accepted it.
+        /// The recipient was queued again after `upstream` had accepted it under the id in `text`.
         case resent
         /// Stored once for the whole message, under the empty address.
         case tag

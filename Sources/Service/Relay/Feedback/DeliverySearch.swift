@@ -52,8 +52,11 @@ extension FeedbackDesk {
         for ((index, query), rows) in zip(queries, rows ?? []) where found[index].sent == nil {
             // Baton's own id needs no outcome, which the sending node may have taken with it.
             let row = rows.first { row in
-                query.ids != nil || row.state == .delivered && row.upstream == upstream
-                    || row.notes(.resent).contains { $0.upstream == upstream }
+                let resend = row.notes(.resent).first { $0.upstream == upstream }
+                guard query.queueID != nil || query.messageID != nil else {
+                    return query.ids != nil || resend?.text == events[index].remoteID
+                }
+                return resend != nil || row.state == .delivered && row.upstream == upstream
             }
             found[index].sent = row.map {
                 SentIndex.Sent(
@@ -105,6 +108,8 @@ extension ReportedEvent {
         }
         var (byRemoteID, byMessageID) = (query, query)
         (byRemoteID.queueID, byMessageID.messageID) = (remoteID, messageID)
-        return (remoteID.isEmpty ? [] : [byRemoteID]) + (messageID.isEmpty ? [] : [byMessageID])
+        // After a resend, the former upstream's id is only in a note of one of the recipient's rows.
+        let byRecipient = query.to == nil ? [] : [query]
+        return (remoteID.isEmpty ? [] : [byRemoteID] + byRecipient) + (messageID.isEmpty ? [] : [byMessageID])
     }
 }

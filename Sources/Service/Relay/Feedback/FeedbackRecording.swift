@@ -63,9 +63,8 @@ extension FeedbackDesk {
         }
         for (var report, verdict) in zip(reserved, await settle(reserved, batch)) {
             switch verdict {
-            case .stands: break
             case .resent: report.record.isSuperseded = true
-            case .notKept:
+            case .stands, .notKept:
                 report.record.isSuperseded = report.notes.contains {
                     $0.upstream == batch.upstream && ($0.kind == .resent || $0.isSuperseded)
                 }

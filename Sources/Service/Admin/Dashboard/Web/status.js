@@ -36,7 +36,7 @@ import { markRegionsStale, refreshRegions } from "./live.js";
  *   ejectedFor: string[], ejectedSeconds?: number, movedTo: string[]}} Trouble
  * @typedef {{name: string, state: string, share?: number, wantedShare: number, sentPerSecond: number,
  *   connections: number, maximumConnections: number, transientShare: number, permanentShare: number,
- *   medianSeconds?: number, trust: number, blind: boolean, failure?: string, trouble?: Trouble,
+ *   medianSeconds?: number, trust: number, blind: boolean, failure?: string, trouble?: Trouble, silentSeconds?: number,
  *   limits: {name: string, limit: number, used: number}[]}} UpstreamStatus
  * @typedef {{name: string, state: string, version?: string, upSeconds?: number, silentSeconds?: number,
  *   acceptedPerSecond?: number, sentPerSecond?: number, syncP99Seconds?: number, diskFreeBytes?: number,

@@ -16,7 +16,7 @@ import { table } from "../table.js";
  * @typedef {import("../history.js").DeliveryReport} DeliveryReport
  * @typedef {{name: string, trust: number, state: string, returningPercent?: number, sinceSeconds?: number,
  *   refusedInBlock: number, resultsInBlock: number, nextProbeSeconds?: number, lastReply: string}} Reputation
- * @typedef {UpstreamStatus & {reputations: Reputation[], delivered: Map<string, number>}} Upstream
+ * @typedef {UpstreamStatus & {reputations: Reputation[], rows: Map<string, DeliveryReport["rows"][number]>}} Upstream
  *   Providers that hold nothing against the upstream have no entry in `reputations`.
  * @typedef {{route: string, provider: string, next?: string, opensAt?: string, rewrite?: string, mailHosts?: string[],
  *   upstreams: {name: string, tier: number, configured: number, health: number, reputation: number, headroom: number,
@@ -86,6 +86,8 @@ async function upstreamSections() {
         { title: "Actions", layout: "controls", value: switchButton },
       ]),
       ...upstreams.map(troubleWarning),
+      ...upstreams.map(({ name, silentSeconds }) =>
+        silentSeconds ? warning(`${name} has reported on no mail for ${formatDuration(silentSeconds)}.`) : null),
       ...upstreams.map(({ name, failure }) => failure ? warning(`Last failure of ${name}: ${failure}`) : null),
       note("Shares and replies cover the last 5 minutes.", blindNote(upstreams))),
     limits.length === 0 ? null : section(heading("Limits"), table("limits", limits, [
@@ -114,20 +116,23 @@ function blindNote(upstreams) {
  */
 function matrixCell(upstream, provider, total) {
   const { trust = 100, state = "open" } = upstream.reputations.find(({ name }) => name === provider) ?? {};
-  const share = total > 0 ? (upstream.delivered.get(provider) ?? 0) / total : undefined;
+  const { delivered = 0, confirmation } = upstream.rows.get(provider) ?? {};
+  const share = total > 0 ? delivered / total : undefined;
+  const time = confirmation?.p50Seconds === undefined ? "" : `, median ${formatDuration(confirmation.p50Seconds)}`;
   const obstacle = ["down", "disabled", "refusing"].includes(upstream.state) ? upstream.state : state;
   return element("div", { class: "pair" },
     element("div", { class: "gauge" }, meter(share ?? 0, "Share"), element("b", {}, formatPercent(share))),
     element("small", { class: trust < 50 ? "bad" : trust < 90 ? "warn" : undefined }, `reputation ${trust}`),
+    confirmation ? element("div", {}, element("small", {}, `${formatPercent(confirmation.share)} confirmed${time}`)) : null,
     obstacle === "open" ? null : badge(obstacle));
 }
 
 /** @param {Upstream[]} upstreams */
 function matrix(upstreams) {
   const notable = new Set(upstreams.flatMap(({ reputations }) => reputations.map(({ name }) => name)));
-  const names = new Set([...notable, ...upstreams.flatMap(({ delivered }) => [...delivered.keys()])]);
+  const names = new Set([...notable, ...upstreams.flatMap(({ rows }) => [...rows.keys()])]);
   const providers = [...names]
-    .map(name => ({ name, total: upstreams.reduce((sum, { delivered }) => sum + (delivered.get(name) ?? 0), 0) }))
+    .map(name => ({ name, total: upstreams.reduce((sum, { rows }) => sum + (rows.get(name)?.delivered ?? 0), 0) }))
     .sort((a, b) => b.total - a.total || a.name.localeCompare(b.name))
     .filter(({ name }, rank) => rank < BUSIEST_PROVIDERS || notable.has(name));
   return table("matrix", providers, [
@@ -184,7 +189,7 @@ async function providerSections() {
   const upstreams = status.upstreams.map((upstream, index) => ({
     ...upstream,
     reputations: trusts[index].providers,
-    delivered: new Map(reports[index]?.rows.map(row => [row.key, row.delivered])),
+    rows: new Map(reports[index]?.rows.map(row => [row.key, row])),
   }));
   return [
     typeof result === "string" ? warning(`The shares are not available: ${result}`) : null,

@@ -1,5 +1,6 @@
 import Cluster
 import Crashes
+import MailHistory
 import Primitives
 import SMTP
 import Synchronization
@@ -8,8 +9,7 @@ import Synchronization
 @testable import AdminTypes
 @testable import ClusterStatus
 @testable import Logging
-@testable import MailHistory
-import Node
+@testable import Node
 @testable import NodeServices
 @testable import Relay
 @testable import Routing

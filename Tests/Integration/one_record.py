@@ -376,7 +376,7 @@ def overtaking():
 
 
 def superseded():
-    """after the operator's resend has been confirmed, the first upstream's bounce changes nothing, even after a crash"""
+    """after a confirmed resend by the operator, the first upstream's bounce changes nothing, even after a crash"""
     with Stage() as stage:
         providers = [Provider(stage, name) for name in ("up1", "up2")]
         service = Service(stage, upstream=providers[0], **SETTINGS)

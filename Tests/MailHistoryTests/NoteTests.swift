@@ -95,7 +95,8 @@ struct NoteTests {
         try HistoryWriter(bench.history, classifier: .standard).store(self.bench().1)
         // This instance has not loaded the erasures, so it shows what is stored.
         let stored = try MailHistory(directory: bench.path, node: "a").notes(on: bench.id(1))
-        #expect(stored.count == 5 && !"\(stored) \(try bench.report(.cause))".contains("ann@"))
+        let text = "\(stored) \(try bench.report(.cause))"
+        #expect(stored.count == 5 && !text.contains("ann@"))
         try expectTotals(bench)
     }
 

@@ -13,6 +13,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from urllib.parse import urlencode
 
+import resending
 from browser import isolate
 from dashboard_support import ANN, BLOCK, BUSY, FORMULA, GONE, MARKUP, QUOTED, REPLIES, TOKENS, Dashboard
 from event_support import Endpoint, request
@@ -20,7 +21,7 @@ from selenium.common.exceptions import WebDriverException
 from selenium.webdriver import Keys
 from selenium.webdriver.common.by import By
 from stage import Failed
-from support import ROOT, Stage, check, equal, main, until, write_file
+from support import ROOT, Stage, check, equal, free_port, main, until, write_file
 
 PAGES = ("overview", "mail", "queue", "report", "broadcasts", "router", "cluster", "suppressions", "users", "domains",
          "webhooks", "changes")
@@ -427,6 +428,30 @@ def held_sender(page):
 
 
 @browser_test
+def silent_upstream(page):
+    """the router shows confirmations and a silence, and the overview resends the unconfirmed mail"""
+    shared_url, listen = page.url, f"127.0.0.1:{free_port()}"
+    with Stage() as stage:
+        (node,), first, second = resending.start(stage, admin=page.node.configuration["admin"] | {"listen": listen})
+        lost = resending.fall_silent(node, first)
+        try:
+            page.url, page.user = f"http://{listen}/", None
+            page.open("router")
+            page.expect_text("#matrix", "% confirmed, median")
+            page.expect_text("main", "first has reported on no mail")
+            page.inspect("silent-upstream")
+            listed = "/api/v1/queue?state=unconfirmed&olderThan=15s"
+            until(lambda: json.loads(node.get(listed)[1])["matched"] == len(lost), "all of the mail is overdue")
+            page.open("overview")
+            page.act("Resend unconfirmed mail")
+            page.expect_text("#notice.good", "6 done")
+            until(lambda: second.recipients() == lost, "the mail is resent")
+        finally:
+            page.url, page.user = shared_url, None
+            page.open("overview")
+
+
+@browser_test
 def webhooks(page):
     """a webhook can be added, tested, replayed and removed"""
     endpoint = Endpoint(page.stage)
@@ -595,4 +620,4 @@ if __name__ == "__main__":
     isolate()
     with Stage() as shared_stage:
         main(files, sign_in, overview, reports, search, message_actions, bulk_actions, router, cluster, suppressions,
-             users, sender, domains, webhooks, broadcasts, roles, layout, held_sender, outage)
+             users, sender, domains, webhooks, broadcasts, roles, layout, held_sender, silent_upstream, outage)

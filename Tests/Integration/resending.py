@@ -17,12 +17,13 @@ BLOCK = "550 5.7.1 Messages from [192.0.2.1] weren't sent, since part of their n
 ROUTES = [{"upstreams": ["first"], "fallback": ["second"]}]
 
 
-def start(stage, count=1, form="plain", **feedback):
+def start(stage, count=1, form="plain", admin=None, **feedback):
     """Nodes that prefer the first of two providers."""
     providers = Provider(stage, "first", form), Provider(stage, "second")
     nodes = stage.cluster([], count).nodes if count > 1 else [stage.node([])]
     for node in nodes:
         node.configuration |= {"upstreams": [provider.settings() for provider in providers], "routes": ROUTES,
+                               "admin": admin or {},
                                "feedback": {"listen": f"127.0.0.1:{free_port()}", **feedback}}
         node.write()
         node.launch()
@@ -149,20 +150,26 @@ def limits():
         await_kept(nodes[0], 0)
 
 
+def fall_silent(node, first):
+    """The provider confirms twelve messages and then none of six, whose recipients are returned."""
+    for number in range(12):
+        send(node, f"early{number}@example.net")
+        first.report(node, f"early{number}@example.net", "delivered")
+    until(lambda: node.status()["upstreams"][0].get("confirmationSeconds"), "the usual time is learned")
+    # Mail that directly follows a report does not count towards a silence.
+    time.sleep(2.1)
+    lost = [f"lost{number}@example.net" for number in range(6)]
+    for recipient in lost:
+        send(node, recipient)
+    equal(until(lambda: node.problems().get("upstream-silent"), "silence is noticed", 60)["messages"], 6, "overdue")
+    return lost
+
+
 def silence():
     """new mail leaves a silent upstream, also after a restart, and only the operator resends the rest"""
     with Stage() as stage:
         (node,), first, second = start(stage)
-        for number in range(12):
-            send(node, f"early{number}@example.net")
-            first.report(node, f"early{number}@example.net", "delivered")
-        until(lambda: node.status()["upstreams"][0].get("confirmationSeconds"), "the usual time is learned")
-        # Mail that directly follows a report does not count towards a silence.
-        time.sleep(2.1)
-        lost = [f"lost{number}@example.net" for number in range(6)]
-        for recipient in lost:
-            send(node, recipient)
-        equal(until(lambda: node.problems().get("upstream-silent"), "silence is noticed", 60)["messages"], 6, "overdue")
+        lost = fall_silent(node, first)
         node.stop()
         node.configuration["feedback"]["keepFor"] = "1s"
         node.write()
@@ -208,4 +215,5 @@ def by_mail():
         return f"{node.log().count(' resent ')} of 30 resent"
 
 
-main(formats, takeover, final_results, rules, limits, silence, by_mail)
+if __name__ == "__main__":
+    main(formats, takeover, final_results, rules, limits, silence, by_mail)

@@ -39,6 +39,18 @@ struct SalvageTests {
         CommandRecord(message: message(number), recipients: recipients, time: wall, by: "operator")
     }
 
+    @Test("a kept recipient is salvaged only if it was resent")
+    func keptMail() throws {
+        var records: [Record] = []
+        for number in UInt64(1)...3 {
+            guard case .outcome(var kept) = outcome(number, 1, .delivered) else { continue }
+            kept.results[0].isKept = true
+            records += [accept(number), attempt(number, 1), .outcome(kept)]
+        }
+        records += [.discard(command(1, [0])), .resend(command(2, [0]), upstream: "up")]
+        #expect(try salvage(records).messages.map(\.accept.id) == [message(2)])
+    }
+
     private enum Harm { case header, body, zeros }
 
     /// The report after the frames at these indices were damaged.

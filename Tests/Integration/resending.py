@@ -119,8 +119,9 @@ def rules():
         await_kept(node, 2)
         run(node, "suppressions", "add", "ann@example.net")
         run(node, "queue", "hold", "--to-domain", "example.org", "--yes")
-        for recipient in ("ann@example.net", "bob@example.org"):
-            first.report(node, recipient, "bounced", BLOCK)
+        throttled = "421 4.7.0 [TSS04] Messages from 192.0.2.1 temporarily deferred due to unexpected volume"
+        first.report(node, "ann@example.net", "bounced", BLOCK)
+        first.report(node, "bob@example.org", "bounced", throttled)
         first.find(b"ann@example.net", bounce=True)
         until(lambda: node.status()["queue"]["held"] == 1, "the other recipient is held")
         equal(second.recipients(), ["eve@hotmail.com"] * 12, "resent")
@@ -188,6 +189,20 @@ def silence():
         until(lambda: "upstream-silent" not in node.problems(), "the problem ends")
 
 
+def late_confirmation():
+    """a confirmation that arrives before the resend has left makes the recipient delivered, without a second copy"""
+    with Stage() as stage:
+        (node,), first, second = start(stage)
+        send(node, "ann@example.net")
+        await_kept(node, 1)
+        run(node, "upstreams", "disable", "second", "--reason", "test")
+        run(node, "queue", "resend", "--unconfirmed", "--upstream", "first", "--yes")
+        first.report(node, "ann@example.net", "delivered")
+        await_kept(node, 0)
+        until(lambda: "confirmed" in command(node, "find", "--state", "delivered").stdout, "the history agrees")
+        equal(second.recipients(), [], "resent")
+
+
 def by_mail():
     """with two Postfix upstreams, mail that the first bounces as blocked arrives by the second, without a bounce"""
     if not postfix.is_possible():
@@ -216,4 +231,4 @@ def by_mail():
 
 
 if __name__ == "__main__":
-    main(formats, takeover, final_results, rules, limits, silence, by_mail)
+    main(formats, takeover, final_results, rules, limits, silence, late_confirmation, by_mail)

@@ -23,6 +23,7 @@ extension Configuration {
     private static let keys = [
         "smtp.users": "smtp.usersFile", "smtp.otherCertificates": "smtp.certificates",
         "delivery.replyRules": "delivery.replyRulesFile", "domainKeys": "dkim",
+        "feedback.keep": "feedback.keepFor, keepSize or keepRecipients",
         "history.hasSubjects": "history.subjects",
         "history.size": "history.maximumSize", "rewrites": "rewrite", "dns.settings": "dns",
         "dns.isValidationDemanded": "dns.trustAnchorFile",

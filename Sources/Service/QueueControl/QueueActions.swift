@@ -69,7 +69,7 @@ extension QueueService {
         guard status.versions.mayWrite(3) else {
             throw ServiceError("no mail is kept until the upgrade is complete: baton cluster finalize", .conflict)
         }
-        guard isByID || filter.upstream != nil else {
+        guard isByID || status.upstreams.contains(where: { $0.name == filter.upstream }) else {
             let names = status.upstreams.map(\.name).joined(separator: ", ")
             throw ServiceError("upstream: expected the upstream that has not confirmed the mail, one of \(names)")
         }

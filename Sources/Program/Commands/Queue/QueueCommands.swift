@@ -76,10 +76,10 @@ private func action(_ verb: String, _ summary: String, example: String? = nil) -
         guard isRedirect, option.name == "upstream" else { return option }
         return OptionSpec("upstream", "NAME", "the upstream to send the messages through")
     }
+    let all = verb == "resend" ? [] : [OptionSpec("all", nil, "selects every message")]
     return CommandSpec(
         ["queue", verb], summary, arguments: "[ID…]",
-        options: own + chosen + [
-            OptionSpec("all", nil, "selects every message"),
+        options: own + chosen + all + [
             OptionSpec("dry-run", nil, "shows what would be done, and changes nothing"),
             OptionSpec("yes", nil, "skips the confirmation"),
             OptionSpec("reason", "TEXT", "a reason to record in the message's history"),

@@ -48,7 +48,7 @@ extension Node {
     /// Keeps the recipients that the outcome's upstream has accepted, if it reports back and another upstream could take them.
     mutating func keepDelivered(_ outcome: inout OutcomeRecord, of key: MessageKey, _ now: Now) {
         // A bounce is not kept, because erasure could not find the addresses that it quotes.
-        guard configuration.keep.duration != nil, mayWrite(3), queue[key].reversePath != nil,
+        guard configuration.keep.duration != nil, mayWrite(3), queue[key].reversePath != nil, outcome.attempt > 0,
             let lane = outbound.lanes.index(of: outcome.upstream), outbound.lanes[lane].upstream.isConfirmed
         else { return }
         for index in outcome.results.indices where outcome.results[index].status == .delivered {

@@ -49,12 +49,13 @@ package struct FeedbackEvent: Hashable, Sendable {
 }
 
 extension Node {
-    /// Whether the upstream's address is blocked or its account is stopped, so that another upstream may succeed.
+    /// Whether the upstream's address is blocked or throttled, or its account is stopped, so that another upstream may succeed.
     mutating func isFaultOfUpstream(_ event: FeedbackEvent) -> Bool {
         let against = classify(event).against
         // The recipient's own server can deny access too, as to a closed mailing list.
         let text = event.reply.lowercased()
         return against == .upstream || against == .account
+            || against.isThrottling && Reply(451, nil, text: event.text).namesIPAddress
             || against == .access && (text.contains("account") || text.contains("sending"))
     }
 

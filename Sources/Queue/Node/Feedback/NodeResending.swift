@@ -23,7 +23,9 @@ package struct DeliveryClaim: Sendable {
 package enum KeptVerdict: Hashable, Sendable, Codable {
     /// This node does not know the message.
     case notKept
-    /// The journal's owner has not resent the recipient, as far as it remembers.
+    /// The journal's owner keeps no such recipient, but may have resent it earlier.
+    case finished
+    /// The report is the recipient's result.
     case stands
     /// The recipient was queued again for another upstream, now or earlier, so the report is not its result.
     case resent
@@ -36,7 +38,8 @@ package enum KeptVerdict: Hashable, Sendable, Codable {
         case .done: self = .resent
         case .notFound: self = .notKept
         case .tryAgain, .undecided: self = .tryAgain
-        case .sent, .unanswered, .nothingToDo, .scheduled, .quarantined: self = .stands
+        case .sent: self = .stands
+        case .unanswered, .nothingToDo, .scheduled, .quarantined: self = .finished
         }
     }
 }
@@ -79,6 +82,7 @@ extension Node {
             var isUndecided = queue[key].uncommitted > 0
             if recipient.openAttempt != 0, recipient.upstream == event.upstream { isUndecided = true }
             let isSuperseded = recipient.failedUpstreams.contains(event.upstream) && event.kind != .complained
+            if isSuperseded, !isUndecided, withdrawResend(for: claim, key, ticket, now, &effects) { return }
             return respond(isUndecided ? .tryAgain : isSuperseded ? .done : .nothingToDo)
         }
         let stands = Asker(ticket: ticket, answer: .sent)
@@ -92,6 +96,24 @@ extension Node {
         case .bounced, .delivered, .complained:
             appendToKept(Record.discard, [position], of: key, reason: event.kind.rawValue, stands, now, &effects)
         }
+    }
+
+    /// If the former upstream confirms the delivery after all, a resend that is not in a transaction yet is no longer needed.
+    private mutating func withdrawResend(
+        for claim: DeliveryClaim, _ key: MessageKey, _ ticket: Ticket, _ now: Now, _ effects: inout [NodeEffect]
+    ) -> Bool {
+        let state = queue[key].recipients.state(claim.recipient)
+        guard claim.event.kind == .delivered, claim.mayResend, !state.isFinished, queue[key].pendingCommand == nil,
+            !outbound.isSettlingLate(key)
+        else { return false }
+        if case .busy(let job) = state, !withdrawWhole(job, of: key, now) { return false }
+        leaveParked([claim.recipient], of: key, now)
+        let settlement = Settlement(
+            message: key, upstream: claim.event.upstream,
+            verdicts: [(UInt32(claim.recipient), .delivered(Reply(250, 2, 0, 0, "Confirmed before it was resent")))],
+            asker: Asker(ticket: ticket, answer: .sent))
+        write(settlement, original: [], now, &effects)
+        return true
     }
 
     /// `baton queue resend`.

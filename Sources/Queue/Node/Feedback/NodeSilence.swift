@@ -80,8 +80,8 @@ extension Node {
         let age = silence.end.map { " --older-than \(max(1, Int((now.wall - $0).inSeconds)))s" } ?? ""
         return Problem(
             .upstreamSilent, severity: state.isSilent ? .degraded : .warning, subject: name,
-            summary: silence.end.map { "\(name) reports again, but was silent for \(($0 - silence.start).short)" }
-                ?? "\(name) accepts mail, but has reported on none for \((now.wall - silence.start).short); "
+            summary: silence.end.map { "\(name) reports again, but was silent for up to \(($0 - silence.start).short)" }
+                ?? "\(name) accepts mail, but has reported on none for up to \((now.wall - silence.start).short); "
                 + "it usually takes \((state.usual ?? .zero).short)",
             messages: overdue, effect: "kept messages are unconfirmed, and may not have arrived",
             baton: "\(routing); never resends this mail by itself",

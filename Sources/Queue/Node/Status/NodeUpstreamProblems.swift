@@ -113,12 +113,14 @@ extension Node {
             effect = "\(percent) % of its share at \(provider) is sent via \(name) again"
             baton = "restores its share in steps of 10 %, each after 20 successful deliveries"
         }
-        if fed > 0 { effect = "messages that it accepted were not delivered, and Baton cannot resend them; " + effect }
+        if fed > 0 {
+            effect += "; mail that it reports as failed is resent if it was kept (baton report --by upstream)"
+        }
         var problem = Problem(
             .upstreamBlocked, severity: .warning, subject: "\(name) at \(provider)",
             summary: "\(provider) is blocking \(name): \(trust.refusedInBlock) of the last "
                 + "\(trust.resultsInBlock) results failed\(since)",
-            says: trust.lastReply.isEmpty ? nil : "\(trust.lastReply) (\(source))", messages: fed > 0 ? fed : nil,
+            says: trust.lastReply.isEmpty ? nil : "\(trust.lastReply) (\(source))",
             effect: effect, baton: baton,
             you:
                 "baton upstreams show \(name) --at \(provider.shellQuoted) · once it is fixed: "

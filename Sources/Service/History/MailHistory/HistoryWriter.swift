@@ -230,7 +230,8 @@ package final class HistoryWriter {
                 id: accept.id, recipient: UInt32(index), local: String(lowercasing: recipient[..<at]),
                 domain: String(lowercasing: recipient[at...].dropFirst()), sender: sender,
                 user: index < ownCount ? accept.user : "", size: accept.size, messageID: messageID, subject: subject,
-                changed: accept.id.ulid.time, isReport: accept.concerns != nil)
+                changed: accept.id.ulid.time,
+                isReport: accept.concerns != nil || accept.reversePath == nil && accept.clientAddress == "baton")
             erasures.redact(&row)
             day.add(row)
             // The restored totals already include a restored message.

@@ -64,7 +64,8 @@ extension FeedbackDesk {
         for (var report, verdict) in zip(reserved, await settle(reserved, batch)) {
             switch verdict {
             case .resent: report.record.isSuperseded = true
-            case .stands, .notKept:
+            case .stands: break
+            case .finished, .notKept:
                 report.record.isSuperseded = report.notes.contains {
                     $0.upstream == batch.upstream && ($0.kind == .resent || $0.isSuperseded)
                 }
@@ -227,7 +228,7 @@ extension KeptVerdict {
         switch self {
         case .notKept: 0
         case .askOwner, .tryAgain: 1
-        case .stands: 2
+        case .stands, .finished: 2
         case .resent: 3
         }
     }

@@ -296,7 +296,7 @@ def bodies():
             "keys/remove": {"name": "none"},
             "users": {**limits, "maximumMessageSize": 2000, "password": "secret"},
             "users/remove": {"name": "none"},
-            "keys/rotate": {"name": "shop", "finish": True, "keep": "1d"},
+            "keys/rotate": {"name": "shop", "finish": True, "keep": "0"},
             "domains": {"name": "UNIQUE.example.com", "selector": "s", "key": "not a key"},
             "domains/{name}/rotate": {"selector": "s"},
             "templates": {"name": "UNIQUE", "key": "shop", "ids": ["id-UNIQUE"], "tag": "t", "content": content},

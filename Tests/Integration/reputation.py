@@ -149,7 +149,13 @@ def warning():
         until(lambda: len(service.upstream.mail) == 120, "all copies arrive", 60)
         warnings = findings(service.node, "sender-reputation")
         equal(len(warnings), 2, "warnings")
-        service.run(*warnings[1]["you"].split("baton ")[1].split("·")[0].split())
+        text = service.run(*warnings[1]["you"].split("baton ")[1].split("·")[0].split())
+        check("warning" not in text, text)
+        text = service.run("reputation", "cancel", "--user", "shop", "--dry-run")
+        check("unrelated mail" in text, text)
+        text = service.run("reputation", "hold", "--user", "shpo")
+        check("no key or user is named shpo" in text, text)
+        service.run(*text.split("baton ")[-1].split(), "--yes")
         equal(holds(service.node), [{"user": "shop", "to": ANN}], "holds")
 
 

@@ -107,6 +107,8 @@ def rotation():
         fail(a, "keep: expected", "key", "rotate", "shop", "--keep", "soon")
         fail(a, "already", "user", "rotate", "crm", "--take-over", stdin=passwords[0])
         fail(a, "key rotate shop", "key", "add", "shop", *SENDER)
+        for kind, name in ("key", "shop"), ("user", "crm"):
+            fail(a, "excludes keep", kind, "rotate", name, "--finish", "--keep", "2d")
 
 
 def settings():
@@ -137,6 +139,9 @@ def settings():
         until(lambda: not send(api, key, subject="tracked", html="<p>Hello</p>"), "any network sends")
         check("t.example.com/o/" in stage.upstream.find(b"tracked").parsed().get_body().get_content(), "no pixel")
         equal(login(node, "apikey", key), 535, "a key without --smtp")
+        equal(scram(node, key, key), 535, "that key as the user name")
+        until(lambda: "(a key)" in node.log(), "the failed login is logged")
+        check(key not in node.log(), "the key is in the log")
         change("--smtp", "on")
         await_login(node, "apikey", key)
         with connect(node) as client:
@@ -181,6 +186,23 @@ def removal():
         equal(query(node, "broadcast", "list")["broadcasts"][0]["state"], "paused", "the broadcast")
 
 
+def removal_in_outage():
+    """With a node down, removing a key either holds all of its mail, or fails and says so"""
+    with Stage() as stage:
+        a, b, c = start(stage, 3)
+        for name in "early", "late":
+            key = query(a, "key", "add", name, *SENDER)["key"]
+            until(lambda key=key: not send(b.api, key, sendAt=TOMORROW), "the key sends")
+        b.kill()
+        done = command(a, "key", "remove", "early", "--hold")
+        outcome = done.returncode, "now held: 1" in done.stdout, "incomplete" in done.stdout
+        check(outcome in ((0, True, False), (1, False, True)), done.stdout + done.stderr)
+        until(lambda: all("node-down" in node.problems() for node in (a, c)), "the node counts as down", 60)
+        until(lambda: command(a, "queue", "cancel", "--user", "early", "--yes").returncode == 0, "the takeover", 60)
+        text = succeed(a, "key", "remove", "late", "--hold")
+        check("now held: 1" in text and "queue hold" not in text, text)
+
+
 def fields():
     """The admin API names misspelt, mistyped and unknown fields"""
     with Stage() as stage:
@@ -197,12 +219,14 @@ def fields():
             ("keys", {**key, "messagesPerHour": 1.5}, "messagesPerHour: must be a whole number"),
             ("keys", {**key, "senders": "*"}, "senders: must be a list"),
             ("keys", {}, "name: missing"),
+            ("reputation/cancel", {"user": "shop", "recipient": "a@example.net"}, "recipient"),
             ("queue/actions", {"verb": "cancel", "all": True, "filters": {}}, "did you mean filter"),
             ("suppressions", {"suppressions": [{"address": "a@example.net", "untill": "1d"}]}, "suppressions.untill"),
             ("suppressions", {"suppressions": [{"address": 1}]}, "suppressions[0].address: must be a string"),
         ):
             status, response = post(node.admin, path, TOKEN, body)
             check(status == 400 and expected in response["error"], f"{body}: {response}")
+            check("fieldWarnings" not in response, response)
         response = post(node.admin, "keys", TOKEN, {**key, "note": "x"})[1]
         equal((response["name"], response["fieldWarnings"]), ("shop", ["note: unknown field, which was ignored"]), "")
 
@@ -261,6 +285,24 @@ def refusals():
             check(expected in succeed(node, "find", f"--{option}", "Invoice"), f"--{option} does not say why")
 
 
+def refusal_reasons():
+    """Refusals for different reasons are counted separately"""
+    with Stage() as stage:
+        (node,) = start(stage)
+        key = query(node, "key", "add", "shop", *SENDER, "--network", "127.0.0.50")["key"]
+        until(lambda: "may not be used" in send(node.api, key), "the network is refused")
+        send(node.api, key)
+        succeed(node, "key", "rotate", "shop", "--keep", "0")
+        until(lambda: "expired" in send(node.api, key, "127.0.0.50"), "the secret expires")
+        send(node.api, key)
+
+        def count(reply):
+            rows = query(node, "find", "--state", "refused", "--reply", reply).get("refused", [])
+            return sum(row["count"] for row in rows if row["client"] == "127.0.0.1")
+
+        equal((until(lambda: count("expired"), "the last refusal"), count("may not be used")), (1, 2), "the counts")
+
+
 def stale_password():
     """Retrying one password with SCRAM locks only that name, and still limits guesses"""
     with Stage() as stage, ThreadPoolExecutor(12) as pool:
@@ -277,4 +319,4 @@ def stale_password():
 
 
 if __name__ == "__main__":
-    main(rotation, settings, removal, fields, refusals, stale_password)
+    main(rotation, settings, removal, removal_in_outage, fields, refusals, refusal_reasons, stale_password)

@@ -8,7 +8,7 @@ internal import Primitives
 extension RouteTable {
     /// Rejects a request that exceeds `RequestLimits`, and otherwise routes it.
     ///
-    /// - Parameter check: Throws to reject the request, or returns the warnings to add to its response.
+    /// - Parameter check: Throws to reject the request, or returns the warnings to add to a successful response.
     package func respondWithinLimits(
         to request: HTTPRequest, from caller: Caller, in context: Context,
         check: () throws(ServiceError) -> [String] = { [] }
@@ -25,7 +25,7 @@ extension RouteTable {
             return error.response.withShortError
         }
         var response = await respond(to: request, from: caller, in: context).withShortError
-        if !warnings.isEmpty, response.body.starts(with: #"{""#.utf8) {
+        if !warnings.isEmpty, response.status < 300, response.body.starts(with: #"{""#.utf8) {
             response.body.insert(
                 contentsOf: Array(#""fieldWarnings":"#.utf8) + JSON.texts(warnings).bytes + [0x2c], at: 1)
         }

@@ -58,6 +58,8 @@ struct RefusalTable {
         total.mail.count += kind == .detail ? 0 : max(1, rejection.recipients.count)
         (total.mail.at, total.mail.code) = (time, key.code)
         changed.totals[total.id] = total.mail
+        // Replies that differ only in a size or a waiting time must not use up the rows.
+        key.reply = String(decoding: reply.utf8.filter { !(0x30...0x39).contains($0) }, as: UTF8.self)
         key.sender = rejection.sender?.truncated(toBytes: Address.Limit.path)
         let recipients: [String?] = rejection.recipients.prefix(Self.rowsPerSender).map(\.abbreviated)
         for recipient in recipients.isEmpty ? [nil] : recipients {

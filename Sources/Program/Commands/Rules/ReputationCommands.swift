@@ -50,8 +50,11 @@ private func endHold(_ verb: String, _ arguments: Arguments) throws -> Int32 {
         var question = request
         question.dryRun = true
         let preview: ReputationAnswer = try client.post(path, question)
-        let lines =
+        var lines =
             preview.holds + ["\(verb): \(counted(preview.matched, "message"))"] + preview.samples.map { "  " + $0 }
+        if verb == "cancel" {
+            lines.append("this cancels all mail under the hold; after a loop, also unrelated mail to that recipient")
+        }
         let text = lines.map { printable($0) }.joined(separator: "\n")
         if arguments.has("dry-run") {
             try arguments.output(preview) { Output.line(text) }

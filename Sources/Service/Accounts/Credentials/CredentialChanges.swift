@@ -49,6 +49,9 @@ extension Credential {
         guard let keep = text == "0" ? .zero : Duration(text: text), keep <= .days(365) else {
             throw ServiceError("keep: expected 0, or a duration of up to 365d such as 24h; got \(text)")
         }
+        guard secret != nil || keep == .zero else {
+            throw ServiceError("finish ends the old secrets now, so it excludes keep; nothing was changed")
+        }
         var expiring = CredentialRequest(name)
         expiring.expires = asked.expires
         // A later expiry must not revive an old secret.

@@ -1,4 +1,5 @@
 internal import Campaigns
+internal import Configuration
 internal import Events
 internal import MailHistory
 internal import Node
@@ -59,19 +60,22 @@ extension CredentialService {
         (action.filter, action.dryRun, action.reason) = (.init(), !hold, "\(name) was removed")
         action.filter?.user = name
         let selection = "--user \(name.shellQuoted)"
+        let live = await services.otherNodes().filter(\.status.isAlive).map(\.name)
         do throws(ServiceError) {
             let result = try await QueueService(services, reach: .cluster).act(action, for: caller)
             (answer.queued, answer.silent) = (result.matched, result.silent)
             answer.held = ["done", "nothingToDo"].reduce(0) { $0 + result.outcomes[$1, default: 0] }
-            if answer.held > 0 {
+            // A dead node's mail is counted by the nodes that have its copies, if any is left.
+            let hasCopies = result.silent.count < services.relay.presentConfiguration.cluster.replicas
+            let missing = result.silent.filter { !hasCopies || live.contains($0) }
+            if answer.queued > answer.held || !missing.isEmpty {
+                answer.done = !hold
+                answer.text +=
+                    (hold ? "; the hold is incomplete" : "; messages still queued: \(answer.queued)")
+                    + "\(PeerAnswers.note(silent: missing)); to keep its mail from being sent: baton queue hold \(selection)"
+            } else if answer.held > 0 {
                 answer.text +=
                     "; queued messages now held: \(answer.held) (baton queue cancel \(selection), or release)"
-            }
-            if answer.queued > answer.held || !answer.silent.isEmpty {
-                answer.done = !hold || answer.queued == answer.held
-                answer.text +=
-                    "; messages still queued: \(answer.queued - answer.held)\(PeerAnswers.note(silent: answer.silent))"
-                    + "; to keep them from being sent: baton queue hold \(selection)"
             }
             answer.broadcasts = credential is SendingKey ? try await unfinishedBroadcasts(of: name) : []
             for id in answer.broadcasts where hold { _ = try await campaigns.pauseBroadcast(id, isPaused: true) }

@@ -58,13 +58,18 @@ extension AdminAPI {
         if let name = query.upstream, !configuration.upstreams.contains(where: { $0.name == name }) {
             notes.append("no upstream is named \(name); see baton upstreams list")
         }
-        if let name = query.user, !name.isEmpty, IPAddress(client: name) == nil, !services.relay.keys.has(name: name),
-            configuration.smtp.users[name] == nil,
-            await !services.stored(StoredUser.self).contains(where: { $0.name == name })
-        {
-            notes.append("no key or user is named \(name); see baton key list and baton user list")
+        if let name = query.user, !name.isEmpty, IPAddress(client: name) == nil, let note = await unknownSender(name) {
+            notes.append(note)
         }
         return notes
+    }
+
+    /// A note for the operator; nil if a key or user has this name.
+    func unknownSender(_ name: String) async -> String? {
+        guard !services.relay.keys.has(name: name), services.relay.presentConfiguration.smtp.users[name] == nil,
+            await !services.stored(StoredUser.self).contains(where: { $0.name == name })
+        else { return nil }
+        return "no key or user is named \(name); see baton key list and baton user list"
     }
 
     func reportWithRefusals(_ request: HTTPRequest) async throws(ServiceError) -> any Encodable {

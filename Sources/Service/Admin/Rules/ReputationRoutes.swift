@@ -21,7 +21,12 @@ extension AdminAPI {
         }
         let rule = MailRule(.sender(scope), .hold, by: caller.name, reason: caller.reason, at: status.time)
         try await confirm(services.records.write([rule.write], by: rule.by), as: .init("mail \(scope.words)"), request)
-        return DoneAnswer(text: "queued and new mail \(scope.words) is held")
+        var text = "queued and new mail \(scope.words) is held"
+        // Only a warning, because a removed sender may still have queued mail.
+        if let name = scope.user, let note = await unknownSender(name) {
+            text += "; warning: \(note). To undo the hold: baton reputation release \(scope.options)"
+        }
+        return DoneAnswer(text: text)
     }
 
     /// Releases or cancels the mail of each hold within the request's scope, and ends these holds.

@@ -39,9 +39,11 @@ def checks():
         for html, text in {"Use {{coupon}}": "for 1 of 2000 contacts, such as c0@example.net, the message has no value",
                            'Hi {{#equals plan "p8"}}{{gift}}{{/equals}}': "for 222 of 2000", "{{coupon}}": "empty body",
                            "Hi {$name}": "{$name}", "Hi %FIRSTNAME%": "%FIRSTNAME%", "{% if a %}": "{% if a %}",
+                           "[firstname,fallback=x]": "fallback=x]", "<unsubscribe>a</unsubscribe>": "<unsubscribe>",
                            '<a href="www.example.com">a</a>': "not a complete URL"}.items():
             check(text in warnings(html), f"no warning for {html}")
         for html, text in {"<style>p {}</style><p>&nbsp;</p>": "empty", '<a href="[Unsubscribe]">a</a>': "would not",
+                           '<a href="{{ unsubscribe_link }}">a</a>': "would not",
                            '<a href="%7B%7Bunsubscribe_url%7D%7D">a</a>': "would not"}.items():
             save(service.node, "issue", html=html)
             fails(service, text, *SEND, "--yes")

@@ -26,9 +26,13 @@ def scope():
             sent = service.send(address, address, **fields)["messageId"]
             service.copies(address)
             until(lambda sent=sent, address=address: complain(service.feedback[0], sent, address), "the complaint")
+        for body in "leave=all", "undo=all", "undo=1":
+            shown = service.visit(links(service.copies(BOB)[BOB])["u"], "POST", body).body
+            check(b"You are unsubscribed" in shown and b"Undo" not in shown, f"after {body}: {shown}")
         equal(left(service), [(BOB, "*")], "unsubscribes")
         until(lambda: "eve@" in service.run("suppressions", "export"), "the other complaint suppresses")
-        equal(service.send("deals", BOB, list="deals", bypassUnsubscribes=True)["suppressed"], [BOB], "skipped")
+        for name in "deals", "*":
+            equal(service.send("deals", BOB, list=name, bypassUnsubscribes=True)["suppressed"], [BOB], name)
         service.send("reset", BOB)
         save(service.node, "code", text="1234 {{unsubscribe_url}}")
         service.send("code", BOB, template="code", bypassUnsubscribes=True)
@@ -90,6 +94,20 @@ def any_content():
             tree = html5lib.parse(mail.get_body().get_content(), namespaceHTMLElements=False)
             equal([anchor.get("href") for anchor in tree.iter("a")], [link], f"the links with {html}")
             check(link in mail.get_body(("plain",)).get_content(), f"the text has no link with {html}")
+
+        anchor = '<a href="{{unsubscribe_url}}">'
+        for number, (html, has_footer) in enumerate({
+            '<a href="{{unsubscribe_url}}&utm_source=x">Leave</a>': True, f"{anchor} &nbsp;</a> Bye": True,
+            f'<div style="DISPLAY: none"><div></div>{anchor}Leave</a></div>': True,
+            f"{anchor}<b hidden>Leave</b></a>": True, f'<p hidden>Hi</p>{anchor}<img src="cid:a"></a>': False,
+            '<a href="{{unsubscribe_url}}?utm_source=x">Leave</a>': False,
+        }.items()):
+            save(service.node, "issue", "--subject", f"Link {number}", html="<p>News</p>" + html)
+            await_sent(service, start(service))
+            mail = service.copies(f"Link {number}")[ANN]
+            equal(">Unsubscribe</a>" in mail.parsed().get_body().get_content(), has_footer, f"a footer with {html}")
+        path = "/u/" + mail.parsed()["List-Unsubscribe"].strip("<>").split("/u/")[1]
+        equal(service.visit(path + "&utm_source=x").status, 200, "a link with a parameter")
 
         def send(mail):
             return service.call("POST", "/api/v1/messages", {"raw": base64.b64encode(wire(mail)).decode(), "list": "a"})

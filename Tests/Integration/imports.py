@@ -101,6 +101,50 @@ def doubts():
         equal([entry["address"] for entry in service.json("suppressions", "export")], [BOB], "suppressions")
 
 
+def hidden_opt_outs():
+    """No option, heading, title or malformed row hides an opt-out"""
+    with Stage() as stage:
+        service = Service(stage, tracking=False).start()
+        for code in "0", "2":
+            text = f"Email,Status,Unsubscribed\n{ANN},1,0\n{BOB},1,1\nc@example.net,{code},0\n"
+            load(service, text, "--value", "1=subscribed", "--value", f"{code}=unsubscribed", name=code)
+            equal(list(origins(service, code)), [BOB, "c@example.net"], f"unsubscribes with the code {code}")
+        dated = f"\n{ANN},\n{BOB},2024-01-01\n"
+        for heading in ("DNC", "Removed on", "Stop Time", "Withdrawn", "Revoked at", "Date left", "Cancel date",
+                        "Archived at", "Ausgetragen am", "Gekündigt am", "Werbeverbot seit", "退会日"):
+            fails(service, f"{heading}=opt-out", *IMPORTS[0], "-", stdin=f"Email,{heading}{dated}")
+        for heading, warns in ("Tarehe", True), ("Birthday", False):
+            done = command(service.node, *IMPORTS[0], "-", stdin=f"Email,{heading}{dated}")
+            equal((done.returncode, "=opt-out" in done.stderr), (0, warns), heading)
+        for text in (f"Unsubscribed contacts\nEmail,Name\n{ANN},Ann\n", f"# Opt-outs\n{ANN}\n", f"Bounced\n{ANN}\n"):
+            fails(service, "unsubscribes import", *IMPORTS[0], "-", stdin=text)
+            service.run(*IMPORTS[1], "-", stdin=text)
+        load(service, f"Subscribed contacts\nEmail,Name\n{ANN},Ann\n")
+        for text in (f"Email,Status\n{ANN},subscribed\n{ANN},unsubscribed,extra\n",
+                     f"Email,Name,Opt out\n{ANN},Doe, Ann,yes\n", f"Email,Name,Opt out\n{ANN},{'x' * 20000},yes\n"):
+            fails(service, "opt-out was not recorded", *IMPORTS[0], "-", stdin=text)
+
+
+def older_files():
+    """Importing a list's export changes nothing, and an older file does not undo a withdrawal"""
+    with Stage() as stage:
+        service, carl = Service(stage, tracking=False).start(), "carl@example.net"
+        load(service, f"Email,Status\n{ANN},pending\n{BOB},unsubscribed\n{carl},active\n")
+        service.run("list", "add", "news", ANN, "subscribed=yes")
+        service.run("unsubscribes", "remove", BOB, "--user", "shop", "--list", "news")
+        service.run("unsubscribes", "add", carl, "--user", "shop", "--list", "*")
+        equal(load(service, service.run("list", "export", "news"))["unchanged"], 3, "unchanged contacts")
+        equal(origins(service), {}, "unsubscribes after the round trip")
+
+        dora = "dora@example.net"
+        load(service, f"{dora}\n", name="shop")
+        load(service, accepting("yes", ANN, BOB), name="shop")
+        load(service, accepting("no", ANN, dora), name="shop")
+        service.run("list", "add", "shop", BOB, "newsletter=no")
+        equal(load(service, accepting("yes", ANN, BOB, dora), name="shop")["optedIn"], 1, "opt-ins")
+        equal(origins(service, "shop"), {ANN: "import", BOB: "operator"}, "withdrawals")
+
+
 def formats():
     """Dates are compared as dates, and text in a legacy encoding is converted or questioned"""
     with Stage() as stage:
@@ -196,4 +240,4 @@ def upgrade():
 
 
 if __name__ == "__main__":
-    main(layouts, doubts, formats, opting_in, unseen_unsubscribe, upgrade)
+    main(layouts, doubts, hidden_opt_outs, older_files, formats, opting_in, unseen_unsubscribe, upgrade)

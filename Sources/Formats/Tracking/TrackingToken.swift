@@ -72,7 +72,8 @@ package struct TrackingKeys: Sendable {
     package func token(at path: String) -> TrackingToken? {
         // Use only the last two segments, because a load balancer may leave a prefix in the path.
         let segments = Array(path.split(bytes: "/").suffix(2))
-        guard segments.count == 2, let bytes = Base64.decode(fromURL: segments[1]),
+        // Templates append `&utm_source=…` to links that had a query at another service.
+        guard segments.count == 2, let bytes = Base64.decode(fromURL: String(segments[1].prefix { $0 != "&" })),
             bytes.count > Self.idSize + Self.tagSize
         else { return nil }
         let sealed = bytes.dropFirst(Self.idSize)

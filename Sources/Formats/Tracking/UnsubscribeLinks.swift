@@ -40,16 +40,52 @@ package struct UnsubscribeLinks: Sendable {
         return filled.applying([(end..<end, footer.text(isHTML: isHTML, isUTF8: isUTF8, link(.unsubscribe, list)))])
     }
 
-    /// Whether a placeholder is where a reader can use it, unlike one in a comment.
+    /// Whether a reader can use a placeholder: it is visible, and the text after it does not extend the URL's path.
     func hasLink(in body: [UInt8], isHTML: Bool) -> Bool {
         guard !placeholders.isEmpty else { return false }
-        var (usable, scanner) = (isHTML ? [] : body, HTMLScanner(body, readsConditionalComments: false))
-        while isHTML, let tag = scanner.next(text: { usable += body[$0] }) {
-            // An application's own placeholder may look like a tag.
-            let isPlaceholder = placeholders.contains { $0.utf8.elementsEqual(body[tag.range]) }
-            usable += [0x20] + body[isPlaceholder ? tag.range : tag.name == "a" ? tag["href"] ?? 0..<0 : 0..<0]
+        let text = isHTML ? visiblePart(of: body) : body
+        return placeholders.map(BytePattern.init).contains { pattern in
+            var position = 0
+            while let place = pattern.firstRange(in: text, from: position) {
+                position = Self.withDelimiters(place, in: text).upperBound
+                guard let next = text[position...].first, next > 0x20, next < 0x80 else { return true }
+                if "?#.,;:!)]<>|*'\"".utf8.contains(next) || text[position...].starts(with: "&nbsp;".utf8) {
+                    return true
+                }
+            }
+            return false
         }
-        return placeholders.contains { usable.place(of: $0) != nil }
+    }
+
+    /// The text outside hidden elements, and the targets of the links that have something to click on.
+    private func visiblePart(of html: [UInt8]) -> [UInt8] {
+        var (visible, scanner) = ([UInt8](), HTMLScanner(html, readsConditionalComments: false))
+        var (target, hidden, depth) = (Range<Int>?.none, "", 0)
+        func addTarget() { if let range = target.take() { visible += html[range] + [0x20] } }
+        func add(_ range: Range<Int>) {
+            guard depth == 0 else { return }
+            if target != nil, let text = Link.decoded(html[range], keepingUnknown: true) {
+                let scalars = String(decoding: text, as: UTF8.self).unicodeScalars.lazy.map(\.properties)
+                if scalars.contains(where: { !$0.isWhitespace && !$0.isDefaultIgnorableCodePoint }) { addTarget() }
+            }
+            visible += html[range]
+        }
+        while let tag = scanner.next(text: add) {
+            visible.append(0x20)
+            if depth > 0 {
+                if tag.name == hidden { depth += 1 } else if tag.name == "/" + hidden { depth -= 1 }
+            } else if tag.isHidden(in: html) {
+                if !["img", "br", "hr", "input"].contains(tag.name) { (hidden, depth) = (tag.name, 1) }
+            } else if placeholders.contains(where: { $0.utf8.elementsEqual(html[tag.range]) }) {
+                // An application's own placeholder may look like a tag.
+                add(tag.range)
+            } else if tag.name == "a" || tag.name == "/a" {
+                target = tag["href"]
+            } else if tag.name == "img" {
+                addTarget()
+            }
+        }
+        return visible
     }
 
     private mutating func fill(_ body: [UInt8], isHTML: Bool, _ link: TrackingPlan.LinkMaker) -> [UInt8] {
@@ -99,6 +135,18 @@ package struct UnsubscribeLinks: Sendable {
         // Also replace a preceding scheme, which HTML editors add to a placeholder that is typed into their link dialog.
         _ = absorb("http://", "") || absorb("https://", "")
         return start..<end
+    }
+}
+
+extension HTMLScanner.Tag {
+    private static let hidingStyles = ["display:none", "visibility:hidden"].map(BytePattern.init)
+
+    /// Judges by the tag alone, without style sheets.
+    fileprivate func isHidden(in html: [UInt8]) -> Bool {
+        if name == "template" || self["hidden"] != nil { return true }
+        guard let range = self["style"] else { return false }
+        let style = html[range].filter { $0 > 0x20 }.map(lowercase)
+        return Self.hidingStyles.contains { $0.firstRange(in: style) != nil }
     }
 }
 

@@ -3,6 +3,8 @@ internal import Primitives
 /// The pages behind an unsubscribe link. They show no recipient's address, because links get forwarded.
 package enum UnsubscribePage {
     case question, unsubscribed, resubscribed, unavailable
+    /// Unsubscribed by a complaint, which the page cannot undo.
+    case complained
 
     /// What a POST asks for. Any body but those of the page's buttons unsubscribes from the link's list, because mailbox providers
     /// encode RFC 8058's body in several ways.
@@ -25,6 +27,7 @@ package enum UnsubscribePage {
             switch self {
             case .question: (words.leave, leave)
             case .unsubscribed: (words.left, button("undo", words.undo, isForAll: title == nil) + leaveAll)
+            case .complained: (words.left, leaveAll)
             case .resubscribed: (words.back, leave)
             case .unavailable: (words.retry, "")
             }

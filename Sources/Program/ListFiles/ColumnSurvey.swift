@@ -23,6 +23,13 @@ struct ColumnSurvey {
     var hasAddresses: Bool { addresses > 0 && addresses * 2 >= filled }
     var hasDates: Bool { dates.count > 0 && dates.count * 2 >= filled - dates.placeholders }
 
+    /// Whether only some rows have a date, as with the date of an opt-out, and the heading does not explain it.
+    var hasUnexplainedDates: Bool {
+        let values = sample.filter { !ConsentRule.word($0).isEmpty }
+        return dates.count > 0 && dates.count * 2 >= values.count && (blank > 0 || values.count < sample.count)
+            && !isUnrelated && !Words.ordinaryDates.occurs(in: heading.name)
+    }
+
     private var words: Set<String> { Set(sample.map { ConsentRule.word(String($0.prefix(200))) }).subtracting([""]) }
 
     private var isUnrelated: Bool {
@@ -53,6 +60,11 @@ struct ColumnSurvey {
     func mayExpressConsent(isConsentKnown: Bool) -> Bool {
         let (name, words) = (heading.name, Array(words))
         guard !words.isEmpty, !isUnrelated, !hasAddresses else { return false }
+        if heading.suggestsEnding, sample.contains(where: { WrittenDate($0, allowingNumbers: true) != nil }),
+            !Words.details.hasAny(of: heading.words)
+        {
+            return true
+        }
         let isHarmless = Words.harmless.hasAny(of: heading.words) && !Words.mailStems.occurs(in: name)
         let isAboutConsent = Words.consentStems.occurs(in: name) || Words.leavingStems.occurs(in: name)
         let isDetail = Words.details.hasAny(of: heading.words) || isConsentKnown && heading.words.contains("reason")

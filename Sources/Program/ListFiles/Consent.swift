@@ -57,8 +57,17 @@ struct ConsentRule {
     }
 
     /// Settles what depends on the column's other values: a blank among ticks means no, but among noes it is unclear.
-    mutating func adapt(to values: [String], meanings given: [String: Consent]) {
-        meanings.merge(given) { $1 }
+    ///
+    /// - Parameter isAlone: Whether no other column is about consent, so that `given` must be meant for this one.
+    mutating func adapt(to values: [String], meanings given: [String: Consent], isAlone: Bool) {
+        for (word, meaning) in given {
+            // The codes of a status, such as 1, must not reverse another column's yes and no.
+            let isAnswer = Words.yes.has(word) || Words.no.has(word) || word.isEmpty && kind != .optIn
+            if kind != .status, isAnswer, let own = consent(word) {
+                guard meaning > own, isAlone || own == .neverSubscribed else { continue }
+            }
+            meanings[word] = meaning
+        }
         if kind == .optIn || kind == .status, values.contains(where: { consent($0) == .subscribed }) {
             blank = .neverSubscribed
         } else if kind == .optIn {
@@ -99,6 +108,12 @@ struct ConsentRule {
         return isYes ? active : refusal
     }
 
+    /// Whether a value that means never-subscribed is a no, unlike `pending` or a missing status.
+    func isRefusal(_ value: String) -> Bool {
+        let word = Self.word(value)
+        return word.isEmpty ? kind == .optIn : !Words.pending.has(word)
+    }
+
     /// A value without case and punctuation; empty if it stands for no value. Symbols stay, so that a tick is not a blank.
     static func word(_ value: String) -> String {
         if ["", "-", "[]", "\\N"].contains(value) || value.hasPrefix("0000-00-00") { return "" }
@@ -124,5 +139,9 @@ struct Heading {
             .split { !$0.isLetter && !$0.isNumber }.map(String.init)
         (self.text, name) = (text, words.joined())
         core = words.filter { !Words.filler.has($0) && !Words.time.has($0) }.joined()
+    }
+
+    var suggestsEnding: Bool {
+        Words.leavingStems.occurs(in: name) || Words.endingStems.occurs(in: name) || Words.endings.hasAny(of: words)
     }
 }

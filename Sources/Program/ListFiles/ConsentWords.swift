@@ -82,6 +82,18 @@ extension Words {
         abgemeld abmeld abbestell widerruf widerspr keinewerbung keinnewsletter désabonn desabonn désinscri desinscri
         desuscri dadodebaja disiscri descadastr uitgeschr afgemeld afmeld avmeld avregistr avprenum wypisan rezygnac odhlá
         leiratkoz dezabon odjav отпис відпис απεγγρ 配信停止 配信解除 購読解除 退订 退訂 取消订阅 取消訂閱 수신거부
+        ausgetragen werbeverbot 退会
+        """
+    /// Stems and words that suggest an opt-out in the heading of dates, or in a file's title.
+    static let endingStems: Words = """
+        remov withdr revok revoc cancel archiv delet deactiv disabl inactiv terminat exclu churn suppress bounce complain
+        kündig kuendig gelöscht austritt verbot sperr résili supprim retrait annul elimin opgezegd verwijderd удал отказ
+        解約 解除 停止 削除 注销 탈퇴 해지
+        """
+    static let endings: Words = "dnc dnd dne dnm stop stopped left leave leaving quit banned blocked cleaned objected"
+    /// Stems of dates that are no opt-outs.
+    static let ordinaryDates: Words = """
+        birth geburt creat added join sign regist confirm optin consent subscri updat chang modif order purchas open click
         """
     /// Stems that suggest consent, in a heading.
     static let consentStems: Words = """

@@ -9,6 +9,8 @@ package struct ContactRequest {
     var consent = Consent.unstated
     var origin: String
     var time: String?
+    /// Whether a value says no, which withdraws an earlier opt-in.
+    package var isRefusal = false
 
     /// - Parameter withOrigin: False for nodes before 0.3.0, which reject `origin` and `optIn`.
     package func json(withOrigin: Bool) -> JSON {
@@ -33,6 +35,7 @@ extension ContactRequest {
                     "\(name) is \"\(value.prefix(100))\", so the contact may not want mail; write true or false")
             }
             consent = max(consent, stated)
+            if stated == .neverSubscribed, rule.isRefusal(value) { isRefusal = true }
             if stated == .unsubscribed { time = time ?? WallTime(date: Array(value.utf8))?.rfc3339 }
         }
         if consent == .neverSubscribed { origin = consent.name }

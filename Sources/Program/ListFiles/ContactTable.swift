@@ -17,9 +17,9 @@ package struct ContactTable: Sendable {
     package private(set) var attributes: [String] = []
 
     /// - Parameter withOrigins: Whether the node accepts the origins of opt-outs.
-    package init(_ file: ImportFile, key: String, withOrigins: Bool) throws {
+    package init(_ file: ImportFile, key: String, withOrigins: Bool, subscribers: Subscribers? = nil) throws {
         let names = try attributeNames(of: file)
-        try file.forEachRow { add($0, names, key: key, withOrigin: withOrigins) }
+        try file.forEachRow { add($0, names, subscribers, key: key, withOrigin: withOrigins) }
         rows.sort { $0.id < $1.id }
     }
 
@@ -71,11 +71,14 @@ package struct ContactTable: Sendable {
         }
     }
 
-    private mutating func add(_ row: ImportFile.Row, _ names: [String?], key: String, withOrigin: Bool) {
+    private mutating func add(
+        _ row: ImportFile.Row, _ names: [String?], _ subscribers: Subscribers?, key: String, withOrigin: Bool
+    ) {
         if let defect = row.defect { return refused.append((row.line, defect)) }
         var contact = ContactRequest(
             address: row.address, attributes: [], consent: row.consent ?? .unstated, origin: row.origin,
-            time: row.fields[.at])
+            time: row.fields[.at], isRefusal: row.isRefusal)
+        subscribers?.markWithdrawal(&contact, origin: "import")
         // An empty cell leaves the stored value as it is.
         for case (let name?, let value) in zip(names, row.cells) where !value.isEmpty {
             contact.attributes.append((name, value))
@@ -83,7 +86,8 @@ package struct ContactTable: Sendable {
         // Checked here, because one huge row would fail its whole request.
         guard contact.attributes.reduce(row.address.utf8.count, { $0 + $1.value.utf8.count }) <= Contact.maximumSize
         else {
-            return refused.append((row.line, "the row has more than \(Contact.maximumSize) bytes"))
+            let note = contact.consent >= .neverSubscribed ? ImportFile.skippedOptOut : ""
+            return refused.append((row.line, "the row has more than \(Contact.maximumSize) bytes" + note))
         }
         let start = json.count
         json += contact.json(withOrigin: withOrigin).bytes

@@ -16,6 +16,8 @@ struct ImportColumn {
     private(set) var isAttribute = false
     private var given: ImportOptions.Use?
     private var isDate = false
+    /// Whether the column seems to be about consent, but is an attribute in Baton's own export.
+    private var isSuperseded = false
     private var order: WrittenDate.Order?
     /// The consent of the sampled values, which saves parsing each cell.
     private var known: [String: Consent] = [:]
@@ -65,10 +67,17 @@ struct ImportColumn {
             let index = open(names).first { field != .origin || surveys[$0].sample.allSatisfy(origins.has) }
             if let index { columns[index].field = field }
         }
-        // In Baton's own export, a blank is an attribute that the contact lacks.
-        let isOwn = surveys.contains { $0.heading.text == ContactExport.originHeading }
-        let meanings = options.meanings.merging(isOwn ? ["": .unstated] : [:]) { given, _ in given }
-        for index in columns.indices { columns[index].chooseRule(meanings) }
+        // Baton's own export has the present consent in one column. Attributes keep what earlier imports said.
+        if ["unsubscribed", ContactExport.originHeading].allSatisfy(surveys.map(\.heading.text).contains) {
+            for (index, survey) in surveys.enumerated()
+            where columns[index].isOpen && survey.heading.name != "unsubscribed" {
+                guard survey.consentRule != nil || survey.mayExpressConsent(isConsentKnown: true) else { continue }
+                (columns[index].given, columns[index].isSuperseded) = (.text, true)
+            }
+        }
+        for index in columns.indices { columns[index].chooseRule() }
+        let isAlone = columns.count { $0.rule != nil } == 1
+        for index in columns.indices { columns[index].adaptRule(options.meanings, isAlone: isAlone) }
         try requireCertainty(columns, line: line)
         // Among subscribers, a time of creation is that of the sign-up.
         let isMixed = columns.contains { $0.known.contains { !$0.isEmpty && $1 < .unsubscribed } }
@@ -91,9 +100,12 @@ struct ImportColumn {
         }
     }
 
-    private mutating func chooseRule(_ meanings: [String: Consent]) {
+    private mutating func chooseRule() {
         if case .consent(let kind) = given { rule = ConsentRule(kind) } else if isOpen { rule = survey.consentRule }
-        rule?.adapt(to: survey.sample, meanings: meanings)
+    }
+
+    private mutating func adaptRule(_ meanings: [String: Consent], isAlone: Bool) {
+        rule?.adapt(to: survey.sample, meanings: meanings, isAlone: isAlone)
         for value in survey.sample + [""] { known[value] = rule?.consent(value) }
     }
 
@@ -153,6 +165,16 @@ struct ImportColumn {
         let use = field?.rawValue ?? rule?.kind.rawValue ?? (isAttribute ? "attribute" : "ignored")
         let format = isDate ? ", date" + (order.map { " (\($0))" } ?? "") : ""
         return .init(heading: heading, use: use + format, values: survey.filled, consent: rule == nil ? nil : counts)
+    }
+
+    var consentWarning: String? {
+        if isSuperseded {
+            return "\(heading) is not read as consent, because baton's export has that in the column unsubscribed; "
+                + "if you have edited it, add \(ImportOptions.hint(heading, survey.consentRule?.kind.rawValue ?? "opt-out"))"
+        }
+        guard isOpen, isAttribute, survey.hasUnexplainedDates else { return nil }
+        return
+            "\(heading): only some rows have a date; if it marks an opt-out, add \(ImportOptions.hint(heading, "opt-out"))"
     }
 
     var warning: String? {

@@ -21,6 +21,8 @@ package struct ImportFile {
         package fileprivate(set) var fields: [Field: String] = [:]
         /// Dates are in ISO 8601.
         var cells: [String]
+        /// Whether a cell says no, which withdraws an earlier opt-in.
+        var isRefusal = false
 
         package var address: String { fields[.address] ?? "" }
         /// The origin of the row's opt-out.
@@ -35,6 +37,8 @@ package struct ImportFile {
         /// The number of cells with each kind of consent.
         package var consent: [String: Int]?
     }
+
+    static let skippedOptOut = "; the row's opt-out was not recorded, so correct it and import again before sending"
 
     let table: SeparatedTable
     private(set) var columns: [ImportColumn]
@@ -60,14 +64,18 @@ package struct ImportFile {
         try table.forEachRow { row in
             guard row.fields.count <= surveys.count else { return }
             for (index, cell) in row.fields.enumerated() { surveys[index].add(cell, line: row.line) }
+            guard row.fields.count < surveys.count, row.fields.contains(where: SeparatedTable.isAddress) else { return }
+            for index in row.fields.count..<surveys.count { surveys[index].add("", line: row.line) }
         }
         columns = try ImportColumn.choose(surveys, of: content, options, line: table.header?.line ?? 1)
         try countConsent()
+        if content == .contacts { try checkTitles() }
     }
 
     package var mapping: [Mapping] { columns.map(\.mapping) }
     package var warnings: [String] {
         ([table.rows.isEmpty ? "the file has no rows" : table.warning] + columns.map(\.warning)).compactMap(\.self)
+            + columns.compactMap(\.consentWarning)
     }
 
     package func has(_ field: Field) -> Bool { columns.contains { $0.field == field } }
@@ -78,6 +86,32 @@ package struct ImportFile {
     }
 
     package func forEachRow(_ visit: (Row) throws -> Void) throws { try table.forEachRow { try visit(read($0)) } }
+
+    /// Whether some cell states this consent.
+    package func states(_ consent: Consent) -> Bool { mapping.contains { $0.consent?[consent.name] != nil } }
+
+    /// A file of those who have left may say so only above its rows.
+    private func checkTitles() throws(Malformed) {
+        guard !states(.unsubscribed) else { return }
+        let heading = columns.filter { $0.field == .address }.map(\.survey.heading.text)
+        for row in table.titles + [.init(line: table.header?.line ?? 1, fields: heading)] {
+            let title = Heading(String(row.fields.filter { !$0.isEmpty }.joined(separator: " ").prefix(200)))
+            guard title.suggestsEnding || Words.neverSubscribed.occurs(in: title.name) else { continue }
+            throw Malformed(
+                line: row.line, text: "\"\(title.text)\" suggests that these contacts do not want mail",
+                advice: ["if so, use baton unsubscribes import", "otherwise, change that line"])
+        }
+    }
+
+    /// In a row of the wrong width, a column's cell may have moved by the difference.
+    private func hasOptOut(misaligned cells: [String]) -> Bool {
+        guard cells.contains(where: SeparatedTable.isAddress) else { return false }
+        return Words.unsubscribed.hasAny(of: cells.map(ConsentRule.word))
+            || columns.enumerated().contains { index, column in
+                [index, index + cells.count - columns.count].filter(cells.indices.contains)
+                    .compactMap { column.consent(cells[$0]) }.contains { $0 >= .neverSubscribed }
+            }
+    }
 
     private mutating func countConsent() throws {
         let indices = columns.indices.filter { columns[$0].rule != nil }
@@ -98,7 +132,10 @@ package struct ImportFile {
 
     private func read(_ source: SeparatedTable.Row) -> Row {
         var row = Row(line: source.line, cells: source.fields)
-        if !isComplete(source) { row.defect = "expected \(columns.count) columns, got \(source.fields.count)" }
+        if !isComplete(source) {
+            row.defect = "expected \(columns.count) columns, got \(source.fields.count)"
+            if hasOptOut(misaligned: source.fields) { row.defect?.append(Self.skippedOptOut) }
+        }
         var optedOutAt: String?
         for (index, cell) in zip(columns.indices, source.fields) {
             let date = columns[index].date(cell)
@@ -109,6 +146,7 @@ package struct ImportFile {
             }
             guard let consent = columns[index].consent(cell) else { continue }
             row.consent = max(row.consent ?? consent, consent)
+            if consent == .neverSubscribed, columns[index].rule?.isRefusal(cell) == true { row.isRefusal = true }
             if consent == .unsubscribed { optedOutAt = optedOutAt ?? time }
         }
         if let optedOutAt { row.fields[.at] = optedOutAt }

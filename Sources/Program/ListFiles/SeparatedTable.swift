@@ -23,6 +23,8 @@ package struct SeparatedTable {
     package private(set) var header: Row?
     /// The column names as they appear in the file.
     private(set) var headings: [String] = []
+    /// The titles and comments above the table.
+    private(set) var titles: [Row] = []
     /// The current batch of data rows, without blank rows.
     package private(set) var rows: [Row] = []
     /// Why the text may be garbled.
@@ -88,6 +90,11 @@ package struct SeparatedTable {
             }
             header = Row(line: top.rows[best.index].line, fields: best.names)
             headings = Array(top.rows[best.index].fields.prefix(best.names.count))
+            titles = top.rows.dropLast()
+        } else {
+            var start = cursor
+            titles = SeparatedTable.rows(text, separator, from: &start, limit: SeparatedTable.searched).rows
+                .prefix { $0.fields[0].hasPrefix(bytes: "#") }.filter { !$0.fields[0].contains(bytes: "@") }
         }
         try readNext()
     }

@@ -102,8 +102,8 @@ struct MessageCopy: Sendable {
         mail.removedFields = request.removedFields + order.removedFields
         if request.bypass.bounces { mail.bypassed.insert(.bounce) }
         if request.bypass.complaints { mail.bypassed.insert(.complaint) }
-        // Mail that names a list can never bypass an unsubscribe.
-        guard request.list == MailingList.all else { return }
+        // Mail that names a list, even `*`, can never bypass an unsubscribe.
+        guard request.isListImplied else { return }
         if request.bypass.unsubscribes { mail.bypassedConsent = [.given, .unsubscribed] }
         if request.bypass.complaints { mail.bypassedConsent.insert(.complained) }
     }

@@ -10,6 +10,9 @@ package struct ContentReview: Sendable {
         ("%7B%7B", "%7D%7D"),
     ]
     private static let maximumTag = 80
+    /// Campaign Monitor's tags, which are elements or words in brackets.
+    private static let elements = ["unsubscribe", "webversion", "preferences", "forwardtoafriend"]
+    private static let words = elements + ["firstname", "lastname", "fullname"]
 
     /// The template variables that are printed but have no value.
     package let missing: [String]
@@ -24,16 +27,27 @@ package struct ContentReview: Sendable {
         func part(_ part: TemplatePart) -> String {
             placeholders.reduce(output.parts[part] ?? "") { $0.replacing(bytes: $1, with: "https://link") }
         }
-        let html = HTMLText(Array(part(.html).utf8))
+        let source = Array(part(.html).utf8)
+        let html = HTMLText(source)
         let (subject, body) = (part(.subject), part(.text) + "\n" + html.text)
         missing = output.missing
         isEmpty = !html.hasImage && body.unicodeScalars.allSatisfy(\.properties.isWhitespace)
         let dead = html.links.filter { !$0.contains(bytes: ":") }.map { $0.truncated(toBytes: Self.maximumTag) }
-        deadUnsubscribeLink = dead.first { $0.lowercased().contains(bytes: "unsub") }
+        // A variable without a value leaves its link without a target.
+        let lacksTarget = HTMLScanner(source).lazy.flatMap(\.attributes).contains { attribute in
+            guard attribute.name == "href" else { return false }
+            let target = source[attribute.value].filter { $0 > 0x20 }
+            return ["", "http://", "https://"].contains(String(decoding: target, as: UTF8.self))
+        }
+        let unfilled: [String] = lacksTarget || !dead.isEmpty ? output.missing.map { "{{\($0)}}" } : []
+        deadUnsubscribeLink = (dead + unfilled).first { link in
+            ["unsub", "optout", "opt_out"].contains { link.lowercased().contains(bytes: $0) }
+        }
         if isEmpty { faults.append("has an empty body") }
         if subject.isEmpty { faults.append("has an empty subject") }
         if let link = dead.first { faults.append("has a link to \(link), which is not a complete URL") }
-        if let tag = Self.foreignTag(in: subject + "\n" + body), tag != dead.first {
+        let element = HTMLScanner(source).first { Self.elements.contains($0.name) }.map { "<\($0.name)>" }
+        for case let tag? in [Self.foreignTag(in: subject + "\n" + body), element] where tag != dead.first {
             faults.append("contains \(tag), which a broadcast does not fill in")
         }
     }
@@ -47,7 +61,8 @@ package struct ContentReview: Sendable {
             isWord($0) && UInt8(spelling($0.prefix(2)), radix: 16) == nil
         }
             ?? firstTag(in: text, between: [("[", "]")]) {
-                isWord($0) && ($0.contains(0x5f) || spelling($0) == "unsubscribe")
+                isWord($0) && ($0.contains(0x5f) || words.contains(spelling($0)))
+                    || spelling($0).contains(bytes: "fallback=")
             }
     }
 

@@ -19,6 +19,8 @@ struct TrackingOptions: Sendable {
     var pixelTag: String?
     /// The list that the message belongs to, and the request's field that says so.
     private(set) var list: (name: String, field: String)?
+    /// Whether the list is `*` only because the message has an unsubscribe link and names no list.
+    private(set) var isListImplied = false
     /// Postmark's message stream. It counts as a list if its name contains `broadcast`, or the message has an
     /// unsubscribe placeholder.
     var stream: String?
@@ -32,7 +34,11 @@ struct TrackingOptions: Sendable {
                 .malformed, field,
                 "expected a name of 1 to \(TrackingOptions.maximumName) bytes without control characters")
         }
-        list = (name, field)
+        (list, isListImplied) = ((name, field), false)
+    }
+
+    mutating func implyList(_ field: String) {
+        if list == nil { (list, isListImplied) = ((MailingList.all, field), true) }
     }
 
     /// Postmark's `TrackLinks`. Like the other switches, it ignores a value that it does not know.
@@ -58,6 +64,8 @@ package struct TrackingDefaults: Sendable {
 }
 
 extension MailRequest {
+    package var isListImplied: Bool { tracking.isListImplied }
+
     /// Sets `plan` and `list`. Switches are ignored while tracking is off, but a request for an unsubscribe link is rejected.
     ///
     /// - Parameter defaults: Nil while tracking is off.
@@ -73,8 +81,8 @@ extension MailRequest {
         if isBroadcast { tracking.footer = .init() }
         if tracking.list == nil, isBroadcast || !found.isEmpty {
             let tag = found.contains { $0.name == "%tag_unsubscribe_url%" } ? tags.first : nil
-            try tracking.setList(
-                tracking.stream ?? tag ?? MailingList.all, tag == nil ? "MessageStream" : "o:tag")
+            if let name = tracking.stream ?? tag { try tracking.setList(name, tag == nil ? "MessageStream" : "o:tag") }
+            tracking.implyList("MessageStream")
         }
         list = tracking.list?.name
         var plan = TrackingPlan()

@@ -196,7 +196,7 @@ extension SendGridAPI {
             mail.unsubscribePlaceholders.append(tag)
             return
         }
-        if mail.tracking.list == nil { try mail.tracking.setList(MailingList.all, settings.path) }
+        mail.tracking.implyList(settings.path)
         func footer(_ name: String) throws(RequestError) -> String? {
             let text = try settings.text(name)
             guard text?.utf8.count ?? 0 > maximumFooter else { return text }

@@ -33,11 +33,11 @@ private struct ListChange: Encodable {
     }
 
     /// An empty dry run, which shows the list's key and whether the node knows the origins of opt-outs.
-    func probe(_ path: String, _ client: AdminClient) throws -> (key: String, hasOrigins: Bool) {
+    func probe(_ path: String, _ client: AdminClient) throws -> (key: String, exists: Bool, hasOrigins: Bool) {
         var request = self
         request.dryRun = true
         let response = try request.post(.list([]), as: "contacts", to: path, client)
-        return (response.key, response.optedIn != nil)
+        return (response.key, !response.created, response.optedIn != nil)
     }
 
     /// - Parameter lines: The line of each item in its file.
@@ -79,11 +79,18 @@ func importContacts(_ arguments: Arguments) async throws -> Int32 {
     let words = try arguments.plain(2...2, "the list's name and a file")
     let (path, client) = (try listPath(words[0], "/contacts"), try AdminClient(arguments))
     var change = ListChange(arguments)
-    let (key, hasOrigins) = try change.probe(path, client)
+    let (key, exists, hasOrigins) = try change.probe(path, client)
     let table: ContactTable
     do {
         let file = try ImportFile(path: words[1], of: .contacts, arguments)
-        (table, change.columns) = (try ContactTable(file, key: key, withOrigins: hasOrigins), file.mapping)
+        var subscribers = Subscribers(readLike: file)
+        if exists, file.states(.neverSubscribed) {
+            try forEachContact(of: words[0], client, arguments) {
+                if $0.unsubscribed == nil { subscribers.add($0.email, $0.attributes) }
+            }
+        }
+        table = try ContactTable(file, key: key, withOrigins: hasOrigins, subscribers: subscribers)
+        change.columns = file.mapping
     } catch let error as ImportFile.Malformed {
         throw CommandFailure(error, in: words[1])
     }
@@ -142,9 +149,18 @@ func addContact(_ arguments: Arguments) async throws -> Int32 {
         return (name, value)
     }
     var change = ListChange(arguments)
-    let contact = try ContactRequest(words[1], attributes)
+    var contact = try ContactRequest(words[1], attributes)
     let (path, client) = (try listPath(words[0], "/contacts"), try AdminClient(arguments))
-    let json = contact.json(withOrigin: try change.probe(path, client).hasOrigins)
+    let (_, exists, hasOrigins) = try change.probe(path, client)
+    if exists, contact.isRefusal {
+        let found: ContactsAnswer = try client.get(listPath(words[0], "/contacts", ["email": words[1]], arguments))
+        var subscribers = Subscribers()
+        for stored in found.contacts where stored.unsubscribed == nil {
+            subscribers.add(stored.email, stored.attributes)
+        }
+        subscribers.markWithdrawal(&contact, origin: "operator")
+    }
+    let json = contact.json(withOrigin: hasOrigins)
     change.add(try change.post(.list([json]), as: "contacts", to: path, client), lines: [1])
     return try change.report(
         words[0], counts: change.additions, withLines: false, arguments)

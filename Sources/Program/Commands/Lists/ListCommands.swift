@@ -113,18 +113,23 @@ private func show(_ arguments: Arguments) async throws -> Int32 {
     }
 }
 
-private func export(_ arguments: Arguments) async throws -> Int32 {
-    let (name, client) = (try arguments.plain(1...1, "the list's name")[0], try AdminClient(arguments))
-    var (export, next) = (ContactExport(), "" as String?)
+func forEachContact(of list: String, _ client: AdminClient, _ arguments: Arguments, _ visit: (ContactAnswer) -> Void)
+    throws
+{
+    var next: String? = ""
     while let after = next {
         let page: ContactsAnswer = try client.get(
-            listPath(name, "/contacts", ["after": after, "limit": "2000"], arguments))
-        for contact in page.contacts {
-            export.add(
-                contact.email, unsubscribed: contact.unsubscribed, origin: contact.origin,
-                attributes: contact.attributes)
-        }
+            listPath(list, "/contacts", ["after": after, "limit": "2000"], arguments))
+        page.contacts.forEach(visit)
         next = page.next
+    }
+}
+
+private func export(_ arguments: Arguments) async throws -> Int32 {
+    let (name, client) = (try arguments.plain(1...1, "the list's name")[0], try AdminClient(arguments))
+    var export = ContactExport()
+    try forEachContact(of: name, client, arguments) {
+        export.add($0.email, unsubscribed: $0.unsubscribed, origin: $0.origin, attributes: $0.attributes)
     }
     Output.export(export.csv)
     return 0

@@ -31,7 +31,10 @@ struct ConsentChange {
         }
         if !dryRun { try await store.reveal(subjects.map(\.address), user: list.key, list: list.name) }
         let present = try await store.find(subjects.flatMap(scopes))
-        let new = optOuts.filter { $1.following(present[$0]) != present[$0] }.map { (subject: $0, optOut: $1) }
+        // An export shows an entry for all lists like one for this list, and importing it must not make a copy.
+        let new = optOuts.filter { $1.following(present[$0]) != present[$0] && $1 != present[scopes($0)[1]] }.map {
+            (subject: $0, optOut: $1)
+        }
         let excluded = subjects.filter { optOuts[$0] == nil }
             .map { (subject: $0, entries: scopes($0).filter { present[$0] != nil }) }.filter { !$0.entries.isEmpty }
         let ended = excluded.filter {

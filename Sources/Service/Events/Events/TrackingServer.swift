@@ -132,6 +132,9 @@ private final class TrackingService: HTTPService {
         do throws(DatabaseError) {
             let isCurrent = await services.catchUp()
             let since = try await events.unsubscriptions.find([subject])[subject]
+            if isCurrent, since?.origin == .complaint { return await page(.complained, token, request) }
+            // A stale copy may lack a complaint.
+            if isUndo, !isCurrent { return await page(.unavailable, token, request) }
             let optOut = OptOut(.recipient, at: Clock.wall()).following(since)
             let isChange = isUndo ? since != nil : optOut != since
             let mustWrite = isChange || !isCurrent
@@ -145,8 +148,10 @@ private final class TrackingService: HTTPService {
             // The list's mail resumes only if the recipient has left neither that list nor all lists.
             token.detail = isForAll ? link.detail : MailingList.all
             let other = Unsubscription(user: token.user, list: token.detail, address: token.recipient)
-            let isSubscribed = try await events.unsubscriptions.find([other]).isEmpty
-            return await page(isSubscribed ? .resubscribed : .unsubscribed, isSubscribed ? link : token, request)
+            guard let remaining = try await events.unsubscriptions.find([other])[other] else {
+                return await page(.resubscribed, link, request)
+            }
+            return await page(remaining.origin == .complaint ? .complained : .unsubscribed, token, request)
         } catch {
             // The store logs its failure, and `status` shows it.
             return await page(.unavailable, token, request)

@@ -99,7 +99,9 @@ extension Router {
                 }
             }
             if !candidates.isEmpty {
-                for position in candidates.indices {
+                // Fast path: calling `share` copies the whole router.
+                if candidates.count == 1 { candidates[0].share = 1 }
+                for position in candidates.indices where candidates.count > 1 {
                     candidates[position].share = share(
                         of: candidates[position].upstream, weight: candidates[position].share, weights: weights,
                         configured: configured)

@@ -32,6 +32,9 @@ package struct SpokenReply: Hashable, Sendable {
     /// | `OK <ID> [Hostname=…]` | Microsoft 365 submission |
     /// | `ID Message accepted for delivery` | Sendmail, OpenSMTPD |
     package static func remoteID(ofAccepting reply: ArraySlice<UInt8>) -> [UInt8]? {
+        // Fast path for the most common reply, that of Postfix and SendGrid.
+        let rest = reply.prefix(512).dropFirst(14)
+        if reply.starts(with: "Ok: queued as ".utf8), rest.allSatisfy({ $0 > 0x20 }) { return name(rest) }
         let words = reply.prefix(512).split { $0 == 0x20 || $0 == 0x0a || $0 == 0x09 }
         func has(_ index: Int, prefix text: StaticString) -> Bool {
             guard words.indices.contains(index), words[index].count >= text.utf8CodeUnitCount else { return false }

@@ -73,7 +73,7 @@ enum FieldName {
     /// The end of the name and the position of the colon; white space may separate them (§4.5). Nil if the line is not a field.
     static func end(in line: UnsafeRawBufferPointer, from start: Int, to end: Int) -> (name: Int, colon: Int)? {
         var index = start
-        while index < end, line[index] > 0x20, line[index] < 0x7f, line[index] != 0x3a { index += 1 }
+        while index < end, case let byte = line[index], byte > 0x20, byte < 0x7f, byte != 0x3a { index += 1 }
         let name = index
         while index < end, isBlank(line[index]) { index += 1 }
         guard name > start, index < end, line[index] == 0x3a else { return nil }

@@ -123,7 +123,8 @@ function matrixCell(upstream, provider, total) {
   return element("div", { class: "pair" },
     element("div", { class: "gauge" }, meter(share ?? 0, "Share"), element("b", {}, formatPercent(share))),
     element("small", { class: trust < 50 ? "bad" : trust < 90 ? "warn" : undefined }, `reputation ${trust}`),
-    confirmation ? element("div", {}, element("small", {}, `${formatPercent(confirmation.share)} confirmed${time}`)) : null,
+    confirmation
+      ? element("div", {}, element("small", {}, `${formatPercent(confirmation.share)} confirmed${time}`)) : null,
     obstacle === "open" ? null : badge(obstacle));
 }
 

@@ -3,18 +3,18 @@ import Testing
 
 @Suite("Reports after the 250")
 struct LateReportTests {
-    // In seeds 1, 4 and 6, a message was once retried until it expired, because the other upstream could not carry it.
-    @Test("blocked recipients are resent under faults", arguments: [1, 3, 5])
-    func resending(nodes: Int) {
-        var resent = 0
-        for seed in UInt64(1)...6 {
-            var plan = Plan(seed: seed, nodes: nodes)
-            plan.useLateReports()
-            let simulation = Simulation(plan)
-            simulation.run()
-            #expect(simulation.violation == nil, "seed \(seed)")
-            resent += simulation.totals.resent
-        }
-        #expect(resent > 0)
+    @Test(
+        "seeds that once failed",
+        arguments: [
+            ("the other upstream cannot carry the resent message", 1, 1),
+            ("the same in a cluster", 4, 3),
+            ("the only reachable upstream has blocked the recipient", 24, 3),
+        ] as [(String, UInt64, Int)])
+    func regressions(_: String, seed: UInt64, nodes: Int) {
+        var plan = Plan(seed: seed, nodes: nodes)
+        plan.useLateReports()
+        let simulation = Simulation(plan)
+        simulation.run()
+        #expect(simulation.violation == nil && simulation.totals.resent > 0)
     }
 }

@@ -133,6 +133,9 @@ extension Simulation {
             // For the null sender, consider only the first upstream: no other is on its route in every plan.
             return upstreams.prefix(message.reversePath == nil ? 1 : upstreams.count).contains { upstream in
                 !upstream.everLacked(message) && nodes.contains { upstream.barriers[$0] == nil }
+                    && message.recipients.contains {
+                        $0.final == nil && !$0.isHeld && !$0.resentFrom.contains(upstream.name)
+                    }
             }
         }
     }

@@ -37,7 +37,8 @@ extension Simulation {
     var areReportsSettled: Bool {
         reports.unacknowledged == 0
             && oracle.messages.values.allSatisfy { message in
-                !message.recipients.contains { $0.kept != nil } || isExempt(message)
+                // A clock that went back keeps mail longer.
+                !message.recipients.contains { $0.kept != nil } || isExempt(message) || hasStepped
             }
     }
 

@@ -172,7 +172,8 @@ extension Simulation {
                 "\(status.queue.messages) messages in \(machine.name)'s queue, which has to be empty, the oldest \(oldest)"
             )
         }
-        let journals = machine.disk.journals.count { chronicles[$0]?.committed.isEmpty == false }
+        let kept = Set(oracle.messages.values.flatMap { $0.recipients.compactMap { $0.kept?.attempt.journal } })
+        let journals = machine.disk.journals.count { chronicles[$0]?.committed.isEmpty == false && !kept.contains($0) }
         if journals > 3 * machines.count {
             fail("\(machine.name) is left with \(journals) journals, though everything is finished")
         }

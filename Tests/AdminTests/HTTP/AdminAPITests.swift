@@ -128,7 +128,7 @@ struct AdminAPITests {
         arguments: [
             (
                 "state", "sleeping",
-                "state: expected one of due, sending, retrying, waiting, held, scheduled, cancelled, got sleeping"
+                "state: expected one of due, sending, retrying, waiting, held, scheduled, cancelled, unconfirmed, got sleeping"
             ),
             ("olderThan", "soon", "olderThan: expected a duration such as 2h, got soon"),
             ("colour", "red", "unknown parameter colour"), ("id", "U!", "U! is not a message id or the start of one"),

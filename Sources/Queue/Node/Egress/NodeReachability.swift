@@ -126,7 +126,9 @@ extension Node {
     private mutating func strandedUpstreams() -> [JournalID: Router.Mask] {
         var stranded = waits.stalled.upstreamsByJournal
         for (id, messages) in egress.deferred {
-            let waiting = messages.filter { egress.faulty.has(upstream: $0.key) && queue.contains($0.value) }
+            let waiting = messages.filter {
+                egress.faulty.has(upstream: $0.key) && queue.contains($0.value) && !queue[$0.value].isOnlyKept
+            }
             egress.deferred[id] = waiting.isEmpty ? nil : waiting
             for lane in waiting.keys { stranded[id, default: 0] |= Router.Mask(upstream: lane) }
         }

@@ -55,7 +55,8 @@ extension Node {
         // The recipient's own server can deny access too, as to a closed mailing list.
         let text = event.reply.lowercased()
         return against == .upstream || against == .account
-            || against.isThrottling && Reply(451, nil, text: event.text).namesIPAddress
+            || against.isThrottling
+                && text.split { " []()".contains($0) }.contains { IPAddress(withoutInterface: String($0)) != nil }
             || against == .access && (text.contains("account") || text.contains("sending"))
     }
 

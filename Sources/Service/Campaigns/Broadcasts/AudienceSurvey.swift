@@ -91,7 +91,7 @@ struct AudienceSurvey: Sendable {
         }
         if !isSigned {
             warnings.append(
-                "baton has no DKIM key for the sender's domain; unless the upstream signs the mail, large mailbox providers will "
+                "there is no DKIM key for the sender's domain; unless the upstream signs the mail, large mailbox providers will "
                     + "reject it: see baton domain add")
         }
         return (warnings, missing.sorted())

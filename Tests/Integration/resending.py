@@ -3,11 +3,9 @@
 
 import json
 import os
-import sys
 import time
 from pathlib import Path
 
-sys.dont_write_bytecode = True
 import postfix
 from hosted_provider import FORMS, Provider
 from stage import Skipped, Stage, check, free_port, main, until
@@ -86,7 +84,7 @@ def takeover():
 
 
 def final_results():
-    """nothing is resent after a deferral, an unknown user, a complaint, an unsubscribe, an own block or a spam verdict"""
+    """nothing is resent after a deferral, an unknown user, a complaint, an unsubscribe, an own block or spam"""
     reports = [
         ("deferred", BLOCK.replace("550 5", "451 4")), ("complained", "abuse report"),
         *(("bounced", reply) for reply in (

@@ -39,8 +39,7 @@ SPLIT = {"upgrade"}
 SECONDS = {
     "boundaries": 200, "upgrade": 150, "broadcasts": 150, "restarts": 150, "dashboard": 120, "instructions": 120,
     "simulations": 200, "SimulatorTests": 200, "ClusterTests": 100, "RelayTests": 100, "lint": 300,
-    "one_record": 100, "alerts": 100,
-    "alerts": 70, "reputation": 60,
+    "one_record": 60, "resending": 60, "alerts": 70, "reputation": 60,
 }
 
 

@@ -3,12 +3,13 @@
 
 import json
 import os
+import subprocess
 import time
 from pathlib import Path
 
 import postfix
 from hosted_provider import FORMS, Provider
-from stage import Skipped, Stage, check, free_port, main, until
+from stage import BATON, Skipped, Stage, check, free_port, main, until
 from support import Upstream, command, equal, submit, write_file
 
 BLOCK = "550 5.7.1 Messages from [192.0.2.1] weren't sent, since part of their network is on our block list (S3140)"
@@ -185,6 +186,18 @@ def silence():
         equal(second.recipients(), [*lost, "new@example.net"], "mail of the other upstream")
         run(node, "upstreams", "reset", "first")
         until(lambda: "upstream-silent" not in node.problems(), "the problem ends")
+        for number in range(6):
+            send(node, f"again{number}@example.net")
+        until(lambda: "upstream-silent" in node.problems(), "a silence that outlasts the reset is noticed", 60)
+        del node.configuration["upstreams"][0]["feedback"]
+        node.write()
+        run(node, "reload")
+        until(lambda: "upstream-silent" not in node.problems(), "the problem ends without the webhook")
+        node.configuration["upstreams"][0] = first.settings()
+        node.write()
+        node.stop()
+        node.start()
+        equal(node.status()["upstreams"][0].get("confirmationSeconds"), None, "the usual time")
 
 
 def late_confirmation():
@@ -216,6 +229,8 @@ def by_mail():
                 "name": name, "address": [f"127.0.0.1:{server.port}"], "tls": "off",
                 "envelopeSender": f"{name}+{{id}}@b.example.net"})
         node.write()
+        checked = subprocess.run([BATON, "config", "check", node.path], capture_output=True, text=True, check=True)
+        check("set maximumRecipients to 1" in checked.stdout + checked.stderr, f"no warning: {checked}")
         node.start()
         run(node, "wait", "--for", "ready")
         recipients = sorted(f"user{number}@hotmail.com" for number in range(30))

@@ -20,7 +20,7 @@ package struct ConfirmationWatch: Sendable {
         /// The current or the last silence.
         package var silence: Silence?
 
-        package init(silence: Silence? = nil) { self.silence = silence }
+        package init() {}
 
         package var isSilent: Bool { silence != nil && silence?.end == nil }
         /// A report is overdue after this time.

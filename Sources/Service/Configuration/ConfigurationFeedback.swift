@@ -85,6 +85,12 @@ extension Configuration {
             file.report.error(
                 "\(path).envelopeSender", file.place, "bounces go to \(domain), but feedback.domain \(has)")
         }
+        if upstream.feedback == nil, upstream.maximumRecipients > 1, upstreams.count > 1, feedback.keep.duration != nil
+        {
+            file.report.warning(
+                "\(path).envelopeSender", file.place,
+                "blocked mail with several recipients cannot be resent: set maximumRecipients to 1")
+        }
         if feedback.secretFile == nil, cluster.secretFiles.isEmpty {
             file.report.error(
                 "feedback.secretFile", file.place,

@@ -11,6 +11,7 @@ extension Node {
         var (silent, suspected): (Router.Mask, Router.Mask) = (0, 0)
         for lane in outbound.lanes.indices {
             guard outbound.lanes[lane].upstream.feedback != nil else {
+                if outbound.lanes[lane].confirmations.state.usual != nil { store(.init(), of: lane, now, &effects) }
                 outbound.lanes[lane].confirmations = ConfirmationWatch()
                 continue
             }
@@ -29,10 +30,13 @@ extension Node {
         outbound.silent = silent == 0 ? 0 : silent | suspected
     }
 
-    /// `baton upstreams reset`: ends a silence, and learns again whether the upstream confirms deliveries.
+    /// `baton upstreams reset`: ends a silence. The usual time stays, or an account that is still frozen would go unnoticed.
     mutating func resetConfirmations(of lane: Int, _ now: Now, _ effects: inout [NodeEffect]) {
-        guard outbound.lanes[lane].confirmations.state.silence != nil else { return }
-        store(ConfirmationWatch.State(silence: .init(start: now.wall, end: now.wall)), of: lane, now, &effects)
+        var state = outbound.lanes[lane].confirmations.state
+        guard state.silence != nil else { return }
+        state.silence = .init(start: now.wall, end: now.wall)
+        outbound.silent &= ~Router.Mask(upstream: lane)
+        store(state, of: lane, now, &effects)
     }
 
     private mutating func store(

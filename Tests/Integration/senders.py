@@ -142,6 +142,10 @@ def settings():
         equal(scram(node, key, key), 535, "that key as the user name")
         until(lambda: "(a key)" in node.log(), "the failed login is logged")
         check(key not in node.log(), "the key is in the log")
+        token = "0f8fad5b-d9cb-469f-a165-70867728950e"
+        equal(scram(node, token, token), 535, "a provider's key as the user name")
+        until(lambda: node.log().count("(a key)") > 1, "that login is logged")
+        check(token not in node.log(), "the provider's key is in the log")
         change("--smtp", "on")
         await_login(node, "apikey", key)
         with connect(node) as client:

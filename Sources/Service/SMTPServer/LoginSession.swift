@@ -87,9 +87,11 @@ extension SMTPSession {
     /// - Parameter password: Nil with SCRAM, which does not reveal it.
     private func refuseLogin(_ name: String, _ logins: Logins, password: String? = nil) async throws {
         // Postmark's clients send the key as the user name too, and it must not reach the log.
+        let mayBeKey =
+            name.hasPrefix(bytes: "baton_") || password == nil && name.utf8.count >= 16 && !name.contains(bytes: "@")
         let isSecret =
             name == password && name.utf8.count >= 16 || logins.key(secret: name) != nil
-            || name.hasPrefix(bytes: "baton_") && logins.logins(named: name).isEmpty
+            || mayBeKey && logins.logins(named: name).isEmpty
         let name = isSecret ? "(a key)" : name
         let reply: Reply = password == nil && logins.isLocked(name, at: guesser) ? .nameLocked : .wrongPassword
         let delay = logins.failed(name, password: password, from: guesser)

@@ -52,6 +52,9 @@ extension Credential {
         guard secret != nil || keep == .zero else {
             throw ServiceError("finish ends the old secrets now, so it excludes keep; nothing was changed")
         }
+        guard secret != nil || asked.key == nil && asked.password == nil else {
+            throw ServiceError("finish sets no new secret, so it excludes key and password; nothing was changed")
+        }
         var expiring = CredentialRequest(name)
         expiring.expires = asked.expires
         // A later expiry must not revive an old secret.

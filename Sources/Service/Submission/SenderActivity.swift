@@ -39,7 +39,7 @@ package final class SenderActivity: Sendable {
         state.withLock { $0.uses[hash] = Use(time: time, client: client, name: name, expiry: expiry) }
     }
 
-    /// Notes a client that has relayed mail or logged in, so that it is recognised when it can no longer do so.
+    /// Remembers a client that has relayed mail or logged in. Its later refusals are then recorded, unlike an unknown client's.
     package func noteClient(_ address: String, user: String) {
         state.withLock { if $0.seenClients.count < Self.maximumClients { $0.seenClients.insert(address + " " + user) } }
     }

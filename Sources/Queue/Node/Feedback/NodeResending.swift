@@ -98,7 +98,7 @@ extension Node {
         }
     }
 
-    /// If the former upstream confirms the delivery after all, a resend that is not in a transaction yet is no longer needed.
+    /// Cancels a waiting resend when the first upstream confirms the delivery late. Returns false if it is already being sent.
     private mutating func withdrawResend(
         for claim: DeliveryClaim, _ key: MessageKey, _ ticket: Ticket, _ now: Now, _ effects: inout [NodeEffect]
     ) -> Bool {

@@ -148,8 +148,9 @@ package struct NodeCounters: Sendable {
     package var takeovers: UInt64 = 0
     package var uncertain: UInt64 = 0
     package var bouncesDropped: UInt64 = 0
-    /// Kept recipients that were queued again, and those that were discarded for lack of room.
+    /// Recipients that were queued again after an upstream had accepted them.
     package var resent: UInt64 = 0
+    /// Unconfirmed recipients whose message was discarded early, for lack of disk space or memory.
     package var keptDropped: UInt64 = 0
     /// Recipients refused or failed because they are on the suppression list.
     package var suppressed: UInt64 = 0

@@ -229,7 +229,7 @@ package final class FeedbackDesk: Sendable {
         }
     }
 
-    /// The tagged envelope sender for a transaction that begins at this upstream; nil to keep the message's own sender.
+    /// Records the transaction as in flight, and returns its signed bounce address; nil to keep the message's own sender.
     func sender(for transaction: Transaction, at upstream: String) -> Address? {
         guard settings.withLock({ $0.forms[upstream] != nil || $0.tagged.contains(upstream) }) else { return nil }
         begin(transaction, at: upstream)

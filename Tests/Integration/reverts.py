@@ -7,7 +7,7 @@ from pathlib import Path
 
 from event_support import Service
 from machines import await_safe, revert, take_snapshot
-from support import Stage, Upstream, equal, free_port, main, until
+from support import Stage, Upstream, command, equal, free_port, main, until
 
 
 class Shop(Service):
@@ -47,7 +47,13 @@ class Shop(Service):
         until(lambda: path.read_bytes() != before, f"{path} changes")
 
     def deliver(self, expected):
+        def is_delivered():
+            # A snapshot can catch an open attempt, whose outcome a later owner would await for ten minutes.
+            command(self.node, "queue", "retry", "--uncertain", "--yes")
+            return len(self.upstream.mail) >= len(expected)
+
         self.is_deferring = False
+        until(is_delivered, "all mail is delivered", 60)
         for node in self.nodes:
             node.await_empty()
         equal(Counter(mail.recipients[0] for mail in self.upstream.mail), Counter(expected), "deliveries")

@@ -45,8 +45,10 @@ struct JournalMerge {
         let (best, other) = rank(a) >= rank(b) ? (a, b) : (b, a)
         var result = best
         if result.owner == nil { result.owner = other.owner }
-        // Between views of equal rank, take the higher count, because one replica may lag.
-        if rank(best).0 == rank(other).0 { result.unfinished = max(best.unfinished, other.unfinished) }
+        // Take the higher count unless an owner knows better, because a replica's or a claimant's copy may lag.
+        if rank(best).0 == rank(other).0 || rank(best).0 == 2 {
+            result.unfinished = max(best.unfinished, other.unfinished)
+        }
         return result
     }
 

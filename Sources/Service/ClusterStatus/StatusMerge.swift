@@ -151,19 +151,32 @@ package struct StatusMerge {
     private func queue() -> QueueStatus {
         var sum = reports[0].queue
         for report in reports.dropFirst() { sum.add(report.queue) }
-        sum.leaveOut(duplicateCount)
+        let (duplicates, missed) = miscounted
+        sum.leaveOut(duplicates)
+        (sum.messages, sum.due) = (sum.messages + missed, sum.due + missed)
         return sum
     }
 
-    /// How many messages are counted more than once: every replica reports those of a journal without an owner.
-    private var duplicateCount: Int {
-        var tellers: [String: [Int]] = [:]
+    /// Every replica counts the messages of a journal without an owner, so the sum has duplicates. But a replica that has
+    /// granted a claim leaves them to the claimant, so the sum misses those that the claimant has yet to fetch.
+    private var miscounted: (duplicates: Int, missed: Int) {
+        var (counted, left) = ([String: [Int]](), [String: Int]())
+        var owned: Set<String> = []
         for report in reports {
-            for journal in report.journals where journal.owner == nil || journal.owner == report.from {
-                tellers[journal.id, default: []].append(journal.unfinished)
+            for journal in report.journals {
+                if journal.owner == report.from { owned.insert(journal.id) }
+                if journal.owner == nil || journal.owner == report.from {
+                    counted[journal.id, default: []].append(journal.unfinished)
+                } else if journal.copies.contains(where: { $0.node == report.from }) {
+                    left[journal.id] = max(left[journal.id] ?? 0, journal.unfinished)
+                }
             }
         }
-        return tellers.values.reduce(0) { $0 + $1.reduce(0, +) - ($1.max() ?? 0) }
+        return counted.reduce(into: (0, 0)) { sum, journal in
+            let most = journal.value.max() ?? 0
+            sum.0 += journal.value.reduce(0, +) - most
+            if !owned.contains(journal.key) { sum.1 += max(0, left[journal.key, default: 0] - most) }
+        }
     }
 
     private func recent() -> RecentTotals {

@@ -31,6 +31,19 @@ struct ClusterStatusTests {
         }
     }
 
+    @Test("mail that a claimant has yet to fetch is counted, and reported as delayed")
+    func laggingClaimant() async throws {
+        let (cluster, members) = (FixedCluster(), ["a", "b", "c"].map { FixedSource.replica($0) })
+        for name in ["a", "b", "c"] {
+            let journal = FixedSource.journal(
+                9, name == "a" ? .claiming : .replica, owner: members[0], on: members, unfinished: name == "c" ? 5 : 0)
+            cluster[name].state.withLock { $0.status.journals.append(journal) }
+        }
+        let status = try await status(cluster)
+        #expect(status.queue.messages == 3 + 5)
+        #expect(status.problems.map(\.name) == ["journal-ownerless"])
+    }
+
     @Test("journals that a node reports in groups arrive unchanged")
     func groupedJournals() async throws {
         var report = try await status(FixedCluster())

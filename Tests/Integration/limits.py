@@ -3,6 +3,7 @@
 
 import bisect
 import os
+import re
 import select
 import socket
 import socketserver
@@ -11,7 +12,7 @@ import time
 from pathlib import Path
 
 from stage import send
-from support import Stage, Upstream, check, command, equal, free_port, main, slow, until
+from support import BATON, Stage, Upstream, check, command, equal, free_port, main, slow, until
 
 
 class Counting(Upstream):
@@ -123,6 +124,30 @@ def daily_quota():
         return f"{len(upstream.mail)} of 90"
 
 
+def saturation():
+    """Status names maximumConnections when it makes the queue grow, and the value that it advises drains the queue"""
+    with Stage() as stage:
+        cluster = stage.cluster([Counting(stage, delay=0.4).port])
+
+        def set_limit(limit):
+            for node in cluster.nodes:
+                node.configuration["upstreams"][0]["maximumConnections"] = limit
+                node.write()
+
+        set_limit(6)
+        node = cluster.start().nodes[0]
+        for port in cluster.ports:
+            stage.spawn([BATON, "send", "--server", f"127.0.0.1:{port}", "--rate", "8/s", "--count", "100000"],
+                        f"{stage.directory}/send{port}.log")
+        problem = until(lambda: node.problems().get("upstream-saturated"), "status names upstream-saturated", 120)
+        advised, backlog = int(re.search(r"maximumConnections of up1 to (\d+)", problem["you"])[1]), node.queued()
+        set_limit(advised)
+        for one in cluster.nodes:
+            equal(command(one, "reload").returncode, 0, "exit status of reload")
+        until(lambda: "upstream-saturated" not in node.problems() and node.queued() < backlog, "the queue shrinks", 120)
+        return f"{advised} connections for 24 messages a second"
+
+
 def daily_burst():
     """A daily limit does not throttle mail, and status reports when it is reached"""
     with Stage() as stage:
@@ -223,4 +248,5 @@ def partition():
 
 
 if __name__ == "__main__":
-    main(connections, daily_burst, rolling_quota, quota_reserve, *map(slow, (budget, rate, daily_quota, partition)))
+    main(connections, saturation, daily_burst, rolling_quota, quota_reserve,
+         *map(slow, (budget, rate, daily_quota, partition)))

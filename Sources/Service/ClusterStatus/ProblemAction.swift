@@ -33,7 +33,7 @@ extension ProblemAnswer.Action {
             .journalDamaged, .journalNewer, .nodeDown, .noMajority, .tooFewNodes, .journalOwnerless, .noAnswer,
             .partition, .packetLoss,
             .clock, .copyLacking, .singleCopy, .versionSkew, .configurationSkew, .peerRefused, .nodeNameTaken,
-            .noUpstream, .upstreamSecretUnusable, .upstreamSilent,
+            .noUpstream, .upstreamSecretUnusable, .upstreamSilent, .upstreamSaturated,
             .upstreamUnreachableHere, .upstreamCertificate, .upstreamBudgetSpent, .upstreamQuotaSpent, .suspended,
             .redirected, .recordsFull:
             return nil

@@ -75,6 +75,7 @@ struct Lane: ~Copyable, Sendable {
     var recent = RecentCounts()
     var totals = ResultTotals()
     var times = RecentDurations()
+    var backlog = BacklogWatch()
     /// What is known about the upstream's failures and slowness (`NodeFailover`, `NodeEjection`, `NodeStalls`).
     var results = RecentResults()
     var outliers = OutlierDetector()

@@ -328,6 +328,7 @@ extension Node {
             remove(id)
         }
         outbound.lanes[lane].times.record(now.instant - present.began, at: now.instant)
+        outbound.lanes[lane].backlog.finished += 1
         settle(present, source, results: result.recipients, isStale: result.staleConnection, now, &effects)
         if var next {
             // A connection that was closed over a concurrency limit does not count against the message behind.

@@ -33,6 +33,10 @@ extension Node {
     mutating func reviewStalls(_ now: Now, _ effects: inout [NodeEffect]) {
         guard now.instant >= outbound.stalls.next else { return }
         outbound.stalls.last = now.instant
+        for lane in outbound.lanes.indices {
+            let ready = outbound.lanes[lane].readyCount
+            outbound.lanes[lane].backlog.sample(ready: ready, at: now.instant)
+        }
         let usual = outbound.lanes.indices.filter { router.health[$0].isUsable }
             .map { outbound.lanes[$0].responseTimes.usual ?? .zero }
         let limits = outbound.lanes.indices.map { outbound.lanes[$0].responseTimes.stallLimit(among: usual) }

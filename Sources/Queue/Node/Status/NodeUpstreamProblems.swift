@@ -7,7 +7,7 @@ extension Node {
         guard !router.health[lane].isOff else { return [] }
         return [
             circuitProblem(lane, at: now) ?? refusalProblem(lane, at: now) ?? denialProblem(lane, at: now)
-                ?? failureProblem(lane, at: now),
+                ?? failureProblem(lane, at: now) ?? saturationProblem(lane, at: now),
             stormProblem(lane, hasHeldMail: hasHeldMail, at: now),
             budgetProblem(lane) ?? quotaProblem(lane, at: now),
             certificateProblem(lane, at: now),

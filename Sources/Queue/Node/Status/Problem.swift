@@ -57,6 +57,7 @@ package struct Problem: Hashable, Sendable {
         case upstreamFailing = "upstream-failing"
         case upstreamBlocked = "upstream-blocked"
         case upstreamSilent = "upstream-silent"
+        case upstreamSaturated = "upstream-saturated"
         case bounceStorm = "bounce-storm"
         case upstreamCertificate = "upstream-certificate"
         case upstreamBudgetSpent = "upstream-budget-spent"

@@ -1,0 +1,49 @@
+internal import Primitives
+internal import Routing
+
+/// Compares the mail that arrives for an upstream with the mail that leaves, while jobs wait for its connections.
+struct BacklogWatch: Sendable {
+    private static let period = Duration.seconds(10)
+
+    /// The transactions that have ended in the current period.
+    var finished = 0
+    private var start: (at: Instant, ready: Int)?
+    /// Arrivals divided by departures, in the last two periods.
+    private var loads = (0.0, 0.0)
+
+    /// The lower of two periods, so that one burst does not count as growth.
+    var load: Double { min(loads.0, loads.1) }
+
+    mutating func sample(ready: Int, at now: Instant) {
+        guard ready > 0 else { return self = BacklogWatch() }
+        if let start {
+            guard now - start.at >= BacklogWatch.period else { return }
+            loads = (loads.1, finished > 0 ? Double(finished + ready - start.ready) / Double(finished) : 0)
+        }
+        (start, finished) = ((now, ready), 0)
+    }
+}
+
+extension Node {
+    /// With faster transactions, the node's processor is the more likely limit.
+    private static let slowTransaction = Duration.milliseconds(20)
+    private static let connectionHeadroom = 1.25
+
+    func saturationProblem(_ lane: Int, at now: Now) -> Problem? {
+        let (upstream, load) = (outbound.lanes[lane].upstream, outbound.lanes[lane].backlog.load)
+        // Allow for one connection that is being replaced.
+        guard load > 1.02, outbound.lanes[lane].hasReady(), !router.health[lane].isRamping,
+            outbound.lanes[lane].open + 1 >= router.limits.connections(upstream: lane, at: now.instant),
+            let median = outbound.lanes[lane].times.median, median >= Node.slowTransaction
+        else { return nil }
+        // Nodes share the connections by their demand, so one node's load is about the cluster's.
+        let needed = Int((Double(upstream.maximumConnections) * load * Node.connectionHeadroom).rounded(.up))
+        return Problem(
+            .upstreamSaturated, severity: .degraded, subject: upstream.name,
+            summary: "the queue for \(upstream.name) grows, because its \(upstream.maximumConnections) connections "
+                + "carry only \(Int(100 / load))% of its mail",
+            messages: outbound.lanes[lane].readyCount, effect: "messages wait for a connection",
+            baton: "keeps to maximumConnections, and sends mail of a higher priority first",
+            you: "raise maximumConnections of \(upstream.name) to \(needed), if the provider allows it")
+    }
+}

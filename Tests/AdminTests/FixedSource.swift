@@ -67,6 +67,8 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
 
     func status() async -> NodeStatus { state.withLock { $0.status } }
 
+    func membership() async -> Membership { state.withLock { Membership($0.status, me: $0.facts.name) } }
+
     func suppressionStore() async -> SuppressionStore? { nil }
 
     func eventServices() async -> EventServices? { nil }

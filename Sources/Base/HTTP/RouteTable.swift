@@ -96,8 +96,10 @@ package struct RouteTable<Context: Sendable>: Sendable {
             throw BadRequest("expected GET or POST, got \(head.method)", status: 405)
         }
         let segments = head.path.removing(prefix: prefix)?.split(bytes: "/") ?? []
-        for (route, pattern) in zip(routes, patterns) where route.method == head.method {
-            guard let parameter = RouteTable.match(segments, pattern) else { continue }
+        for index in patterns.indices {
+            guard let parameter = RouteTable.match(segments, patterns[index]), routes[index].method == head.method
+            else { continue }
+            let route = routes[index]
             switch (route.access, caller) {
             case (.peers, .user): continue
             case (.role(let needed), .user(let name, let role)) where role < needed:
@@ -130,7 +132,11 @@ package struct RouteTable<Context: Sendable>: Sendable {
         guard segments.count == pattern.count else { return nil }
         var parameter = ""
         for (segment, expected) in zip(segments, pattern) {
-            if expected.hasPrefix(bytes: "{") { parameter = segment } else if segment != expected { return nil }
+            if expected.utf8.first == UInt8(ascii: "{") {
+                parameter = segment
+            } else if segment != expected {
+                return nil
+            }
         }
         return parameter
     }

@@ -43,6 +43,10 @@ private struct RelaySource: NodeState {
         return status
     }
 
+    func membership() async -> Membership {
+        await relay.read { Membership(peers: $0.peerStatuses(at: $1), me: $0.replica.node) }
+    }
+
     func time() async -> WallTime { Clock.wall() }
 
     func systemTime() async -> WallTime { Clock.systemNow().wall }

@@ -29,7 +29,7 @@ struct BackupSurvey: Sendable {
     /// Also waits until this node's store has every change that any node had acknowledged.
     init(_ services: NodeServices) async throws(ServiceError) {
         let facts = await services.state.facts()
-        let members = Membership(await services.state.status(), me: facts.name).others
+        let members = await services.otherNodes()
         let request = HTTPRequest(method: "GET", path: "/api/v1/backup/overview")
         async let asked = services.askPeers(request, members, BackupSurvey.overviewTimeout)
         overviews[facts.name] = try await services.backupOverview()

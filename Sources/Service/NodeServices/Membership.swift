@@ -1,7 +1,7 @@
 package import Node
 
 /// The nodes that this one knows, by name. Only a node's current disk represents it; copies on its former disks are lost.
-package struct Membership {
+package struct Membership: Sendable {
     package struct Member: Sendable {
         package var status: NodeStatus.PeerStatus
         package var name: String { status.replica.node }
@@ -14,13 +14,15 @@ package struct Membership {
     /// The nodes that `baton node forget` removed.
     package private(set) var forgotten: Set<String> = []
 
-    package init(_ status: NodeStatus, me: String) {
+    package init(_ status: NodeStatus, me: String) { self.init(peers: status.peers, me: me) }
+
+    package init(peers: [NodeStatus.PeerStatus], me: String) {
         var byName: [String: NodeStatus.PeerStatus] = [:]
-        for peer in status.peers where peer.replica.node != me && !peer.isForgotten {
+        for peer in peers where peer.replica.node != me && !peer.isForgotten {
             if let known = byName[peer.replica.node], !Membership.supersedes(peer, known) { continue }
             byName[peer.replica.node] = peer
         }
-        forgotten = Set(status.peers.filter(\.isForgotten).map(\.replica.node)).subtracting(byName.keys)
+        forgotten = Set(peers.filter(\.isForgotten).map(\.replica.node)).subtracting(byName.keys)
         others = byName.values.map { Member(status: $0) }.sorted { $0.name < $1.name }
     }
 
@@ -34,7 +36,5 @@ package struct Membership {
 }
 
 extension NodeServices {
-    package func otherNodes() async -> [Membership.Member] {
-        await Membership(state.status(), me: state.facts().name).others
-    }
+    package func otherNodes() async -> [Membership.Member] { await state.membership().others }
 }

@@ -41,7 +41,9 @@ package protocol NodeState: Sendable {
     var quarantine: QuarantinedItems { get }
     /// How late the event loop is. Never blocks.
     var loopDelay: Duration { get }
+    /// Counts the whole queue, so do not call it for each message.
     func status() async -> NodeStatus
+    func membership() async -> Membership
     func time() async -> WallTime
     /// Unlike `time`, it is not corrected to follow the majority of the nodes.
     func systemTime() async -> WallTime

@@ -74,7 +74,7 @@ extension Node {
         }
     }
 
-    func peerStatuses(at now: Now) -> [NodeStatus.PeerStatus] {
+    package func peerStatuses(at now: Now) -> [NodeStatus.PeerStatus] {
         let known = Set(cluster.gossip.known).union(cluster.acquainted).subtracting([configuration.replica])
         return known.sorted().map { peer in
             NodeStatus.PeerStatus(

@@ -115,7 +115,7 @@ package final class HistoryReplicator: Sendable {
     /// Returns whether the next round should follow soon.
     private func round(_ history: HistoryFollower, _ settled: inout Settled) async -> Bool {
         let facts = await services.state.facts()
-        let members = Membership(await services.state.status(), me: facts.name).others
+        let members = await services.otherNodes()
         let situation = self.situation(members, history)
         let isNew = state.withLock { state in
             guard state.situation != situation else { return false }

@@ -37,6 +37,7 @@ package final class EventLog: Sendable {
     let erasures: Erasures
     let quarantine: QuarantinedItems
     private let state = Mutex(State())
+    private let writes = Batcher<MailEvent, Result<Bool, DatabaseError>>()
 
     package init(_ store: Store, directory: String, erasures: Erasures, quarantine: QuarantinedItems) {
         (self.store, self.erasures, self.quarantine) = (store, erasures, quarantine)
@@ -86,6 +87,12 @@ package final class EventLog: Sendable {
                     expiry: now + .days(400)))
         }
         return await store.write(entries, within: timeout)
+    }
+
+    /// Stores events that do not come from a journal. Concurrent calls share a transaction.
+    package func commit(_ events: [MailEvent]) async throws(DatabaseError) {
+        // A missing majority is not a failure: the events are on this node's disk, and replicate later.
+        _ = try await writes.run(events) { [self] in await append($0, within: .seconds(2)) }.get()
     }
 
     /// The position up to which a journal's events have been stored, by any of its owners.

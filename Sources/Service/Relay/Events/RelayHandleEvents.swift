@@ -49,9 +49,8 @@ extension NodeHost {
             return event
         }
         do throws(DatabaseError) {
-            // A missing majority is not a failure: the events are on this node's disk, and replicate later.
             if let log {
-                _ = try await log.append(events, within: .seconds(2)).get()
+                try await log.commit(events)
             } else {
                 try await mail?.store(events.flatMap(\.notes))
             }

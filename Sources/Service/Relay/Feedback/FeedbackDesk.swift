@@ -102,6 +102,8 @@ package final class FeedbackDesk: Sendable {
     /// Threads for blocking work: one queries the message history, the other scans journals.
     let lookups: WorkThread
     let reading: WorkThread
+    /// Opening a file of the history costs far more than a lookup in it.
+    let noteLookups = Batcher<MailNote.Subject, [MailNote.Subject: [MailNote]]?>()
     let state = Mutex(State())
     let settings: Mutex<FeedbackSettings>
 

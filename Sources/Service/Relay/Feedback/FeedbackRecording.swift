@@ -2,6 +2,7 @@ internal import EventLoop
 internal import Feedback
 internal import MailHistory
 internal import Node
+internal import Platform
 internal import Primitives
 internal import SMTP
 internal import Synchronization
@@ -152,7 +153,9 @@ extension FeedbackDesk {
                 return []
             }
         }
-        let notes = await lookUp { history throws(DatabaseError) in try history.notes(on: reports.map(\.subject)) }
+        let notes = await noteLookups.run(reports.map(\.subject)) { [self] subjects in
+            await lookUp { history throws(DatabaseError) in try history.notes(on: subjects) }
+        }
         var new: [MatchedReport] = []
         for var report in reports {
             report.notes = notes?[report.subject] ?? []

@@ -1,0 +1,38 @@
+internal import Synchronization
+
+/// Group commit: callers that arrive while a batch is running share the next one, and its result. A lone caller does not wait.
+package final class Batcher<Item: Sendable, Outcome: Sendable>: Sendable {
+    private typealias Call = (items: [Item], caller: CheckedContinuation<Outcome, Never>)
+
+    /// Nil while no batch is running.
+    private let waiting = Mutex<[Call]?>(nil)
+
+    package init() {}
+
+    /// - Parameter work: The same for all callers, because any caller's closure may process the others' items.
+    package func run(_ items: [Item], _ work: @escaping @Sendable ([Item]) async -> Outcome) async -> Outcome {
+        await withCheckedContinuation { caller in
+            let isFirst = waiting.withLock { calls in
+                if calls?.append((items, caller)) != nil { return false }
+                calls = [(items, caller)]
+                return true
+            }
+            guard isFirst else { return }
+            // Detached, so that a crash is not blamed on the first caller's activity.
+            Task.detached(executorPreference: TaskPool.shared) { [self] in
+                while let calls = takeWaiting() {
+                    let outcome = await work(calls.flatMap(\.items))
+                    for call in calls { call.caller.resume(returning: outcome) }
+                }
+            }
+        }
+    }
+
+    private func takeWaiting() -> [Call]? {
+        waiting.withLock { waiting in
+            guard let calls = waiting.take(), !calls.isEmpty else { return nil }
+            waiting = []
+            return calls
+        }
+    }
+}

@@ -69,6 +69,27 @@ struct StoreTests {
         #expect(keys == ["key11"] + (13...19).map { "key\($0)" })
     }
 
+    @Test("a cursor is stored with the next change, or when it is saved")
+    func cursors() throws {
+        let folder = try TemporaryFolder()
+        let file = try StoreFile(folder.path + "/store.db")
+        func stored() throws -> [String: Int64] { try StoreFile(file.path).log.cursors.mapValues(\.position) }
+        func receive(_ numbers: Range<Int>, from peer: String) throws {
+            let cursor = LogMark(session: 7, position: Int64(numbers.upperBound))
+            _ = try file.commit(
+                TestStore.entries(numbers), .peer(peer, session: 7, cursor: cursor), session: 1, at: TestStore.now.wall)
+        }
+        try receive(0..<2, from: "b")
+        try receive(0..<2, from: "c")
+        #expect(try stored() == ["b": 2])
+        try receive(2..<3, from: "b")
+        #expect(try stored() == ["b": 3, "c": 2])
+        try receive(2..<3, from: "c")
+        try file.saveCursors()
+        #expect(try stored() == ["b": 3, "c": 3])
+        withExtendedLifetime(folder) {}
+    }
+
     @Test("a file of a later schema is left alone")
     func laterSchema() async throws {
         let folder = try TemporaryFolder()

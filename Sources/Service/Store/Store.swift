@@ -226,9 +226,12 @@ package final class Store: @unchecked Sendable {
         thread.begin { [self] in
             do throws(MalformedBytes) {
                 let message = try StoreMessage(bytes)
-                // The response to a barrier writes nothing, so it must not clear a write failure.
+                // An empty page or the response to a barrier writes nothing, so it must not clear a write failure.
                 let session = replica?.replication.session
-                let isWrite = if case .page(let page) = message { page.requester == session } else { false }
+                let isWrite =
+                    if case .page(let page) = message { page.requester == session && !page.entries.isEmpty } else {
+                        false
+                    }
                 attempt(writing: isWrite) { replica throws(DatabaseError) in
                     try replica.receive(message, from: peer, at: environment.now())
                 }
@@ -243,6 +246,9 @@ package final class Store: @unchecked Sendable {
         await thread.run { [self] in
             peers = names
             let now = environment.now()
+            if replica?.file.hasUnsavedCursors == true {
+                attempt(writing: true) { replica throws(DatabaseError) in try replica.file.saveCursors() }
+            }
             attempt { replica throws(DatabaseError) in
                 try replica.tick(peers: names, at: now)
                 // A barrier's messages may have been lost. A later barrier serves as well.

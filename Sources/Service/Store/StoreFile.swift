@@ -23,6 +23,7 @@ package final class StoreFile {
     let path: String
     let database: Database
     private(set) var log = LogState()
+    private var savedCursors: [String: LogMark] = [:]
     private(set) var countsAtLastChange: [String: Int] = [:]
 
     /// - Parameter overwrites: Whether deleted content is overwritten in the file.
@@ -43,6 +44,7 @@ package final class StoreFile {
         try database.run("SELECT peer, session, position FROM cursors") { row in
             log.cursors[row.text(0)] = LogMark(session: row.integer(1), position: row.integer(2))
         }
+        savedCursors = log.cursors
     }
 
     private func migrate() throws(DatabaseError) {
@@ -209,12 +211,7 @@ package final class StoreFile {
         var source: Int64 = 0
         var counts = try counts(at: now)
         try database.transaction { () throws(DatabaseError) in
-            if case .peer(let name, let sender, let cursor) = origin {
-                (source, new.cursors[name]) = (sender, cursor)
-                try database.run(
-                    "REPLACE INTO cursors VALUES (?, ?, ?)",
-                    [.text(name), .integer(cursor.session), .integer(cursor.position)])
-            }
+            if case .peer(let name, let sender, let cursor) = origin { (source, new.cursors[name]) = (sender, cursor) }
             for var entry in entries {
                 let old = try self.entry(entry.key, in: entry.collection)
                 if case .write = origin { entry.time = max(now, old.map { $0.time + .milliseconds(1) } ?? now) }
@@ -228,7 +225,9 @@ package final class StoreFile {
                     (entry.isVisible(at: now) ? 1 : 0) - (old?.isVisible(at: now) == true ? 1 : 0)
                 changed.append(entry)
             }
+            // Most pages only repeat entries that came from another peer. Their cursors are not worth a sync.
             guard !changed.isEmpty else { return }
+            try writeCursors(new.cursors)
             new.sessions[session] = new.head.position
             try database.run("REPLACE INTO sessions VALUES (?, ?)", [.integer(session), .integer(new.head.position)])
             for collection in Set(changed.lazy.map(\.collection)) {
@@ -238,7 +237,24 @@ package final class StoreFile {
             }
         }
         (log, countsAtLastChange) = (new, counts)
+        if !changed.isEmpty { savedCursors = new.cursors }
         return changed
+    }
+
+    /// Whether a cursor has moved without a change. After a crash, its pages would be fetched again.
+    var hasUnsavedCursors: Bool { savedCursors != log.cursors }
+
+    func saveCursors() throws(DatabaseError) {
+        try database.transaction { () throws(DatabaseError) in try writeCursors(log.cursors) }
+        savedCursors = log.cursors
+    }
+
+    private func writeCursors(_ cursors: [String: LogMark]) throws(DatabaseError) {
+        for (name, cursor) in cursors where cursor != savedCursors[name] {
+            try database.run(
+                "REPLACE INTO cursors VALUES (?, ?, ?)",
+                [.text(name), .integer(cursor.session), .integer(cursor.position)])
+        }
     }
 
     private func insert(_ entry: StoreEntry, at position: Int64, source: Int64) throws(DatabaseError) {

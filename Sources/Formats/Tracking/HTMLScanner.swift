@@ -42,9 +42,9 @@ package struct HTMLScanner: Sequence, IteratorProtocol {
         while skipToMarkup(text) {
             let start = position
             position += 1
-            let isEndTag = consume("/")
+            let isEndTag = take("/")
             if position < html.count, (0x61...0x7a).contains(html[position] | 0x20) {
-                return readTag(from: start, isEndTag: isEndTag)
+                return readTag(from: start)
             } else if !isEndTag, consume("!--"), !(readsConditionalComments && matches("[if")) {
                 skipComment()
             } else if position > start + 1 || matches("!") || matches("?") {
@@ -65,11 +65,12 @@ package struct HTMLScanner: Sequence, IteratorProtocol {
     }
 
     /// Nil if the document ends inside the tag.
-    private mutating func readTag(from start: Int, isEndTag: Bool) -> Tag? {
-        let name = (isEndTag ? "/" : "") + readName { $0 == "/" || $0 == ">" }
+    private mutating func readTag(from start: Int) -> Tag? {
+        position = start + 1
+        let name = readName { $0 == "/" || $0 == ">" }
         var attributes: [Attribute] = []
         while skip(until: { !$0.isHTMLSpace && $0 != "/" }) {
-            guard !consume(">") else {
+            guard !take(">") else {
                 let tag = Tag(name: name, attributes: attributes, range: start..<position)
                 skipText(of: name)
                 return tag
@@ -85,14 +86,19 @@ package struct HTMLScanner: Sequence, IteratorProtocol {
         let start = position
         position += 1
         skip { $0.isHTMLSpace || isEnd($0) }
-        return String(decoding: html[start..<position].prefix(Self.maximumName).map(lowercase), as: UTF8.self)
+        let count = Swift.min(position - start, Self.maximumName)
+        // Safe: it fills exactly the requested capacity. A short name then needs no allocation.
+        return String(unsafeUninitializedCapacity: count) { name in
+            for index in 0..<count { name[index] = lowercase(html[start + index]) }
+            return count
+        }
     }
 
     private mutating func readValue() -> Range<Int> {
         skip { !$0.isHTMLSpace }
-        guard consume("=") else { return position..<position }
+        guard take("=") else { return position..<position }
         skip { !$0.isHTMLSpace }
-        let quote: Unicode.Scalar? = consume("\"") ? "\"" : consume("'") ? "'" : nil
+        let quote: Unicode.Scalar? = take("\"") ? "\"" : take("'") ? "'" : nil
         let start = position
         let isClosed = skip { quote == nil ? $0.isHTMLSpace || $0 == ">" : $0 == quote }
         defer { if isClosed, quote != nil { position += 1 } }
@@ -100,13 +106,13 @@ package struct HTMLScanner: Sequence, IteratorProtocol {
     }
 
     private mutating func skipComment() {
-        if consume(">") || consume("->") { return }
+        if take(">") || consume("->") { return }
         while skip(until: { $0 == "-" }), !consume("-->"), !consume("--!>") { position += 1 }
     }
 
     private mutating func skipText(of element: String) {
         if element == "plaintext" { position = html.count }
-        guard Self.rawText.contains(element) else { return }
+        guard element.utf8.count > 2, Self.rawText.contains(element) else { return }
         let endTag = "</" + element
         while skip(until: { $0 == "<" }) {
             if matches(endTag), let next = html.dropFirst(position + endTag.utf8.count).first.map(Unicode.Scalar.init),
@@ -121,11 +127,19 @@ package struct HTMLScanner: Sequence, IteratorProtocol {
     /// Returns false at the end of the document.
     @discardableResult
     private mutating func skip(until isFound: (Unicode.Scalar) -> Bool) -> Bool {
-        while position < html.count, !isFound(Unicode.Scalar(html[position])) { position += 1 }
+        var index = position
+        while index < html.count, !isFound(Unicode.Scalar(html[index])) { index += 1 }
+        position = index
         return position < html.count
     }
 
     private func matches(_ text: String) -> Bool { html[position...].starts(with: text.utf8) { lowercase($0) == $1 } }
+
+    private mutating func take(_ character: Unicode.Scalar) -> Bool {
+        guard position < html.count, Unicode.Scalar(html[position]) == character else { return false }
+        position += 1
+        return true
+    }
 
     private mutating func consume(_ text: String) -> Bool {
         guard matches(text) else { return false }

@@ -46,13 +46,19 @@ package struct Link: Hashable, Sendable {
     private init?(_ url: [UInt8], at range: Range<Int>, isUTF8: Bool) {
         // Trims and removes white space as the URL Standard does (§4.4).
         let url = url.drop { $0 <= 0x20 }.reversed().drop { $0 <= 0x20 }.reversed().filter {
-            ![9, 10, 13].contains($0)
+            $0 != 9 && $0 != 10 && $0 != 13
         }
         guard url.count <= Link.maximumLength, Link.hasScheme(url[...]), isUTF8 || url.allSatisfy({ $0 < 0x80 }) else {
             return nil
         }
-        let ascii = url.flatMap { byte -> [UInt8] in
-            byte > 0x20 && byte < 0x7f ? [byte] : [0x25, hexadecimalDigit(byte >> 4), hexadecimalDigit(byte & 15)]
+        var ascii: [UInt8] = []
+        ascii.reserveCapacity(url.count)
+        for byte in url {
+            if byte > 0x20 && byte < 0x7f {
+                ascii.append(byte)
+            } else {
+                ascii += [0x25, hexadecimalDigit(byte >> 4), hexadecimalDigit(byte & 15)]
+            }
         }
         (self.range, target) = (range, String(decoding: ascii, as: UTF8.self))
     }
@@ -100,6 +106,7 @@ package struct Link: Hashable, Sendable {
 
     /// Decodes the character references of an attribute value (HTML Standard, §13.2.5.72); nil if one is unknown here.
     static func decoded(_ value: ArraySlice<UInt8>, keepingUnknown: Bool = false) -> [UInt8]? {
+        guard value.contains(0x26) else { return Array(value) }
         var (result, rest) = ([UInt8](), value)
         while let byte = rest.popFirst() {
             guard byte == 0x26 else {

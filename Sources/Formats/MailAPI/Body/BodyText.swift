@@ -70,7 +70,7 @@ struct BodyTextReader: Sendable {
         position += text.body.withBytes(position..<text.range.upperBound) { bytes in
             switch form {
             case .plain:
-                output.append(contentsOf: bytes.prefix(count))
+                output += UnsafeRawBufferPointer(rebasing: bytes.prefix(count))
                 return min(count, bytes.count)
             case .json: return BodyTextReader.decodeJSON(bytes, count, &output)
             case .percent: return BodyTextReader.decodePercent(bytes, count, &output)
@@ -120,7 +120,7 @@ struct BodyTextReader: Sendable {
         while index < bytes.count, index < count {
             let start = index
             while index < bytes.count, index < count, bytes[index] != 0x5c { index += 1 }
-            output.append(contentsOf: bytes[start..<index])
+            output += UnsafeRawBufferPointer(rebasing: bytes[start..<index])
             guard index < count, index + 1 < bytes.count, bytes[index] == 0x5c else { continue }
             let escape = bytes[index + 1]
             index += 2

@@ -223,6 +223,7 @@ struct JSONReader {
         let start = position
         var hasEscape = false
         while position < bytes.count {
+            skipPlainText()
             let byte = bytes[position]
             if byte == 0x22 {
                 position += 1
@@ -237,6 +238,14 @@ struct JSONReader {
             report(progress: position)
         }
         throw error("the closing quotation mark of a string")
+    }
+
+    /// Moves over a limited number of a string's ordinary bytes, but not beyond the last byte of the document.
+    private mutating func skipPlainText() {
+        let end = min(bytes.count - 1, position + 4096)
+        var index = position
+        while index < end, case let byte = bytes[index], byte >= 0x20, byte != 0x22, byte != 0x5c { index += 1 }
+        position = index
     }
 
     /// Validates an escape sequence, and moves to its last byte.

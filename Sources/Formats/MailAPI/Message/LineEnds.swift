@@ -1,3 +1,5 @@
+internal import Glibc
+
 /// Converts every line ending to CRLF, as SMTP requires (RFC 5321 §2.3.8), in a text that arrives in pieces.
 struct LineEnds: Sendable {
     private var endsWithReturn = false
@@ -5,21 +7,33 @@ struct LineEnds: Sendable {
     mutating func normalized(_ piece: [UInt8]) -> [UInt8] {
         var result: [UInt8] = []
         result.reserveCapacity(piece.count + piece.count / 32 + 1)
-        for byte in piece {
-            switch byte {
-            case 0x0a: result += [0x0d, 0x0a]
-            default:
-                if endsWithReturn { result += [0x0d, 0x0a] }
-                if byte != 0x0d { result.append(byte) }
+        LineEnds.split(piece) { text, end in
+            if !text.isEmpty { result += text }
+            if end == 0x0d || end == 0x0a && !(endsWithReturn && text.isEmpty) {
+                result.append(0x0d)
+                result.append(0x0a)
             }
-            endsWithReturn = byte == 0x0d
+            endsWithReturn = end == 0x0d
         }
         return result
     }
 
-    /// Returns the line ending for a CR at the very end of the text, if there is one.
-    mutating func finish() -> [UInt8] {
-        defer { endsWithReturn = false }
-        return endsWithReturn ? [0x0d, 0x0a] : []
+    /// Visits each CR and LF with the text before it, and then any remaining text. The pointer is valid only during the visit.
+    static func split(_ piece: [UInt8], _ visit: (_ text: UnsafeBufferPointer<UInt8>, _ end: UInt8?) -> Void) {
+        piece.withUnsafeBufferPointer { bytes in
+            guard let base = bytes.baseAddress else { return }
+            var (start, carriageReturn, lineFeed) = (0, -1, -1)
+            func find(_ byte: Int32) -> Int {
+                memchr(base + start, byte, bytes.count - start).map { UnsafeRawPointer($0) - UnsafeRawPointer(base) }
+                    ?? bytes.count
+            }
+            while start < bytes.count {
+                if carriageReturn < start { carriageReturn = find(0x0d) }
+                if lineFeed < start { lineFeed = find(0x0a) }
+                let end = min(carriageReturn, lineFeed)
+                visit(UnsafeBufferPointer(start: base + start, count: end - start), end < bytes.count ? base[end] : nil)
+                start = end + 1
+            }
+        }
     }
 }

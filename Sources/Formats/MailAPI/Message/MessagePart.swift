@@ -19,17 +19,20 @@ final class MessagePart: Sendable {
         var fitsSMTP: Bool { !hasNull && longest <= 990 }
 
         mutating func add(_ bytes: [UInt8]) {
-            for byte in bytes {
-                if byte == 0x0a || byte == 0x0d {
-                    addedBytes += byte == 0x0a && previous == 0x0d ? -1 : 1
+            // A loop without branches, which the compiler vectorizes.
+            var (lowest, highest) = (UInt8.max, UInt8.min)
+            for byte in bytes { (lowest, highest) = (min(lowest, byte), max(highest, byte)) }
+            if lowest == 0 { hasNull = true }
+            if highest > 0x20 { isBlank = false }
+            if highest >= 0x80 { isASCII = false }
+            LineEnds.split(bytes) { text, end in
+                current += text.count
+                longest = max(longest, current)
+                if let end {
+                    addedBytes += end == 0x0a && previous == 0x0d && text.isEmpty ? -1 : 1
                     current = 0
-                } else {
-                    current += 1
-                    longest = max(longest, current)
-                    if byte > 0x20 { isBlank = false }
-                    if byte >= 0x80 { isASCII = false } else if byte == 0 { hasNull = true }
                 }
-                previous = byte
+                previous = end ?? 0
             }
         }
     }
@@ -56,7 +59,9 @@ final class MessagePart: Sendable {
     private let cache = Mutex(Cache())
 
     init(_ file: BodyFile, _ field: String) throws(RequestError) {
-        var count = 0
+        var (file, count) = (file, 0)
+        // A part is read several times, so decode its escapes once if the request is small.
+        if file.text.form != .plain, file.text.body.count <= 256 << 10 { file.text = BodyText(file.text.bytes) }
         guard MessagePart.read(file, { count += $0.count }) else {
             throw RequestError(.malformed, field, "expected base64")
         }

@@ -102,7 +102,7 @@ private enum PartEncoder {
             return !bytes.isEmpty
         case .text(var reader, var ends, var encoder):
             let next = reader.next()
-            piece = next.map { ends.normalized($0) } ?? ends.finish()
+            piece = ends.normalized(next ?? [])
             // The pointer does not outlive the closure.
             if encoder == nil { output += piece } else { piece.withUnsafeBytes { encoder?.append($0, to: &output) } }
             if next == nil { encoder?.finish(&output) }
@@ -118,7 +118,7 @@ private enum PartEncoder {
             self = hasMore ? .base64(reader, rest: Array(rest[count...])) : end
         case .lines(var reader, var ends):
             let hasMore = reader.read(into: &piece)
-            output += hasMore ? ends.normalized(piece) : ends.finish()
+            output += ends.normalized(piece)
             self = hasMore ? .lines(reader, ends) : end
         case .verbatim(var reader, let skipsMailboxLine):
             self = reader.read(into: &piece) ? .verbatim(reader, skipsMailboxLine: false) : end

@@ -109,7 +109,7 @@ struct PlaceholderReader: Sendable {
         }
         // A placeholder that starts after this point may continue in the next piece.
         let limit = buffer.endIndex - (hasMore ? Placeholders.maximumLength : 0)
-        var index = buffer.startIndex
+        var index = syntax == .literal([]) ? limit : buffer.startIndex
         while index < limit {
             if firstBytes[Int(buffer[index])],
                 let length = syntax.match(buffer[index...].prefix(Placeholders.maximumLength), &comparisons)

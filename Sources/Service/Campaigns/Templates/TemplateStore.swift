@@ -3,6 +3,7 @@ internal import Primitives
 internal import Relay
 internal import SQLiteDatabase
 package import Store
+internal import Synchronization
 package import Templates
 
 /// The templates in the replicated store (`store.md`, 'Templates').
@@ -18,6 +19,10 @@ package struct TemplateStore: Sendable {
     private static let ids = "template-ids"
     /// Keys count down from here, so that the newest version comes first.
     private static let lastVersion = 999_999_999
+
+    /// The contents that were used lately, by their store key. A version's content never changes.
+    private static let cache = Mutex<[String: TemplateContent]>([:])
+    private static let maximumCached = 32
 
     let store: Store
 
@@ -68,7 +73,13 @@ package struct TemplateStore: Sendable {
         -> TemplateContent?
     {
         guard let entry = try await find(name, version: version, for: key) else { return nil }
-        return try await content(of: entry)
+        if let known = TemplateStore.cache.withLock({ $0[entry.key] }) { return known }
+        let content = try await content(of: entry)
+        TemplateStore.cache.withLock { cache in
+            if cache.count >= TemplateStore.maximumCached, let key = cache.keys.randomElement() { cache[key] = nil }
+            cache[entry.key] = content
+        }
+        return content
     }
 
     func content(of entry: Entry) async throws(ServiceError) -> TemplateContent {

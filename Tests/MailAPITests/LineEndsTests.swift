@@ -1,0 +1,22 @@
+import Primitives
+import Testing
+
+@testable import MailAPI
+
+@Suite struct LineEndsTests {
+    @Test("line endings become CRLF and are measured alike, however the text is divided", arguments: 0..<200)
+    func pieces(seed: UInt64) {
+        var random = SeededRandom(seed: seed)
+        let pieces: [[UInt8]] = (0..<8).map { _ in
+            (0..<random.next() % 6).map { _ in Array("\r\nab".utf8)[Int(random.next() % 4)] }
+        }
+        let text = String(decoding: pieces.flatMap(\.self), as: UTF8.self)
+        let expected = text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
+        var (ends, lines) = (LineEnds(), MessagePart.Lines())
+        let normalized = pieces.flatMap { ends.normalized($0) }
+        for piece in pieces { lines.add(piece) }
+        #expect(normalized == Array(expected.joined(separator: "\r\n").utf8))
+        #expect(lines.addedBytes == normalized.count - text.utf8.count)
+        #expect(lines.longest == expected.map(\.count).max())
+    }
+}

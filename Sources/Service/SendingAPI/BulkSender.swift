@@ -6,6 +6,7 @@ internal import Platform
 package import Primitives
 internal import SMTP
 package import Submission
+internal import Synchronization
 package import Templates
 
 /// Composes the messages of a broadcast, and runs them through the pipeline like those of a request.
@@ -28,10 +29,6 @@ package struct BulkSender: Sendable {
         case deferred(reason: String)
     }
 
-    /// A batch ends once its messages have this many bytes.
-    private static let batchBytes = 1 << 20
-    /// It also ends after this time, so that a costly template delays neither a pause nor the key's other broadcasts.
-    private static let batchTime = Duration.milliseconds(500)
     /// Separate from the threads of requests, which must not wait for a broadcast.
     private static let threads = KeyThreads()
     /// The client address used in the `Received` header and for routing.
@@ -121,25 +118,63 @@ package struct BulkSender: Sendable {
         throw RequestError(refusal)
     }
 
+    /// Composes messages on all cores, from the start of the list until the batch is full.
     private func compose(_ recipients: [Recipient]) async -> [Result<RequestedMail, RequestError>] {
-        let ids = await pipeline.allotMessageIDs(recipients.count)
-        return await BulkSender.threads.run(for: key.name) {
-            let end = Clock.instant() + BulkSender.batchTime
-            var (results, bytes) = ([Result<RequestedMail, RequestError>](), 0)
-            for (recipient, id) in zip(recipients, ids) where bytes < BulkSender.batchBytes {
-                results.append(
-                    Result { () throws(RequestError) in
-                        let call = try mail.call(to: recipient.address, recipient.values, maximumSize: maximumSize)
-                        bytes += call.size
-                        let order = try MailSender.Order(
-                            call, key, client: BulkSender.client, at: id.ulid.time, tracking: tracking)
-                        var composed = try MessageCopy.all(of: order, identity: nil)[0].tracked(as: id, tracking).get()
-                        composed.identity = .produced
-                        return composed
-                    })
-                if Clock.instant() > end { break }
+        let (ids, batch) = (await pipeline.allotMessageIDs(recipients.count), Batch())
+        await withDiscardingTaskGroup { group in
+            for core in 0..<min(processorCount, recipients.count) {
+                group.addTask {
+                    await BulkSender.threads.run(for: "\(key.name) \(core)") {
+                        while let index = batch.takeIndex(below: recipients.count) {
+                            let result = Result { () throws(RequestError) in
+                                try compose(recipients[index], as: ids[index])
+                            }
+                            batch.add(result, at: index)
+                        }
+                    }
+                }
             }
-            return results
+        }
+        return batch.results
+    }
+
+    private func compose(_ recipient: Recipient, as id: MessageID) throws(RequestError) -> Batch.Composed {
+        let call = try mail.call(to: recipient.address, recipient.values, maximumSize: maximumSize)
+        let order = try MailSender.Order(call, key, client: BulkSender.client, at: id.ulid.time, tracking: tracking)
+        var composed = try MessageCopy.all(of: order, identity: nil)[0].tracked(as: id, tracking).get()
+        composed.identity = .produced
+        return (composed, call.size)
+    }
+}
+
+/// Hands out the recipients of one batch to several threads, and collects their messages in order.
+private final class Batch: Sendable {
+    typealias Composed = (mail: RequestedMail, size: Int)
+
+    private static let maximumBytes = 1 << 20
+
+    /// A costly template must delay neither a pause nor the key's other broadcasts.
+    private let end = Clock.instant() + .milliseconds(500)
+    private let state = Mutex((results: [Result<RequestedMail, RequestError>?](), bytes: 0))
+
+    var results: [Result<RequestedMail, RequestError>] { state.withLock { $0.results.compactMap(\.self) } }
+
+    /// Nil once the batch is full. It always takes one recipient.
+    func takeIndex(below count: Int) -> Int? {
+        state.withLock { state in
+            let index = state.results.count
+            guard index < count, index == 0 || state.bytes < Batch.maximumBytes && Clock.instant() <= end else {
+                return nil
+            }
+            state.results.append(nil)
+            return index
+        }
+    }
+
+    func add(_ result: Result<Composed, RequestError>, at index: Int) {
+        state.withLock { state in
+            state.results[index] = result.map(\.mail)
+            if case .success(let composed) = result { state.bytes += composed.size }
         }
     }
 }

@@ -64,11 +64,9 @@ package struct IncomingMessage {
             _digest.isPresent ? signed(submission, by: pipeline.signer, at: time) : submission, from: connection)
     }
 
-    /// The message as `submit` would enqueue it, for one that has no quota.
-    func prepared(in pipeline: Pipeline, at time: WallTime) async throws(RecipientPolicy.Refusal) -> Submission {
-        let addressed =
-            pipeline.hasRecipientPolicy ? try await pipeline.readdressed(submission, from: origin) : submission
-        return await signed(addressed, by: pipeline.signer, at: time)
+    /// The message as `submit` would sign it, for one that has no quota.
+    func prepared(in pipeline: Pipeline) async throws(RecipientPolicy.Refusal) -> Submission {
+        pipeline.hasRecipientPolicy ? try await pipeline.readdressed(submission, from: origin) : submission
     }
 
     private func signed(_ submission: Submission, by signer: Signer, at time: WallTime) async -> Submission {

@@ -17,6 +17,8 @@ package struct RequestedMailAnswer: Sendable {
     package var suppressed: [Address] = []
     /// A producer's message that passed all checks. It is not queued yet.
     package var produced: Submission?
+    /// The DKIM digest of `produced`, if that is to be signed.
+    var digest: MessageDigest?
 }
 
 /// The result of the checks that an SMTP session makes at MAIL and RCPT.
@@ -55,7 +57,7 @@ extension Pipeline {
 
     /// Processes a producer's messages without enqueuing them, and stops after the first temporary rejection.
     package func prepare(_ mails: [RequestedMail]) async -> [RequestedMailAnswer] {
-        await loop.perform {
+        var answers = await loop.perform {
             var answers: [RequestedMailAnswer] = []
             for mail in mails {
                 answers.append(await self.receive(mail, startingWith: mail.next() ?? []))
@@ -63,6 +65,18 @@ extension Pipeline {
             }
             return answers
         }
+        guard answers.contains(where: { $0.digest != nil }) else { return answers }
+        // Keep every core busy, but queue few signatures, because other mail waits behind them.
+        await withTaskGroup(of: (Int, Submission?).self) { group in
+            for (index, answer) in answers.enumerated() {
+                if index >= 2 * processorCount, let (done, signed) = await group.next() {
+                    answers[done].produced = signed
+                }
+                group.addTask { (index, await self.loop.perform { await self.signed(answer) }) }
+            }
+            for await (done, signed) in group { answers[done].produced = signed }
+        }
+        return answers
     }
 
     package func allotMessageIDs(_ count: Int) async -> [MessageID] {
@@ -100,6 +114,11 @@ extension Pipeline {
     }
 
     // MARK: On the loop
+
+    private func signed(_ answer: RequestedMailAnswer) async -> Submission? {
+        guard let mail = answer.produced, let digest = answer.digest else { return answer.produced }
+        return mail.replacing(prefix: await signer.signed(mail.prefix, digest, mail.id, at: Clock.wall()))
+    }
 
     private func check(_ mail: RequestedMail) async -> EnvelopeCheck {
         if mail.original != nil { return EnvelopeCheck() }
@@ -280,7 +299,7 @@ extension Pipeline {
             if mail.isProduced {
                 do {
                     return RequestedMailAnswer(
-                        answer: .queued(id), produced: try await incoming.prepared(in: self, at: trace.time))
+                        answer: .queued(id), produced: try await incoming.prepared(in: self), digest: message.digest)
                 } catch {
                     return RequestedMailAnswer(answer: .refused(error.reply))
                 }

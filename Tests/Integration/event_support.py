@@ -61,6 +61,9 @@ class Service:
             node.launch()
         for node in self.nodes:
             node.await_ready()
+        return self.prepare()
+
+    def prepare(self):
         self.run("key", "add", "shop", "--sender", "example.com", "--take-over", stdin=KEY)
         for node in self.nodes:
             until(lambda node=node: self.call("GET", "/api/v1/events", node=node).status == 200, "events are on", 60)

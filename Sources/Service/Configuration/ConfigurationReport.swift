@@ -1,5 +1,5 @@
 /// An error or warning about a configuration file, worded for the operator.
-package struct ConfigurationProblem: Hashable, Sendable, CustomStringConvertible {
+package struct ConfigurationProblem: Error, Hashable, Sendable, CustomStringConvertible {
     /// The key, such as `smtp.listeners[0].address`; empty for the file as a whole.
     package var path: String
     /// Counted from 1; 0 if the problem is not on a particular line.

@@ -24,8 +24,16 @@ struct JSON5: Sendable {
         var column: Int
     }
 
+    /// Byte offsets in the text, for `ConfigurationText`.
+    struct Extent: Sendable {
+        var value = 0..<0
+        /// The value with its key and its comma.
+        var entry = 0..<0
+    }
+
     var kind: Kind
     var place: Place
+    var extent = Extent()
 
     var isList: Bool {
         if case .array = kind { true } else { false }

@@ -17,8 +17,7 @@ struct JSON5Reader {
             throw reader.error("the file is in UTF-16: save it as UTF-8")
         }
         try reader.skipSpace()
-        let value = try reader.readValue(depth: 0)
-        try reader.skipSpace()
+        let value = try reader.readEntry(from: reader.position, depth: 0)
         if let byte = reader.peek {
             throw reader.error("expected the end of the file after the closing }, got \(reader.name(byte))")
         }
@@ -26,6 +25,16 @@ struct JSON5Reader {
     }
 
     // MARK: Values
+
+    /// Reads a value and the space after it, and records its extent.
+    private mutating func readEntry(from start: Int, depth: Int) throws(JSON5Error) -> JSON5 {
+        let valueStart = position
+        var value = try readValue(depth: depth)
+        let end = position
+        try skipSpace()
+        value.extent = .init(value: valueStart..<end, entry: start..<(peek == UInt8(ascii: ",") ? position + 1 : end))
+        return value
+    }
 
     private mutating func readValue(depth: Int) throws(JSON5Error) -> JSON5 {
         let place = self.place
@@ -69,7 +78,7 @@ struct JSON5Reader {
                 advance()
                 return members
             }
-            let place = self.place
+            let (place, start) = (self.place, position)
             let quoted = byte == UInt8(ascii: "\"") || byte == UInt8(ascii: "'")
             let key = quoted ? try readString() : readWord()
             try rejectTypographicQuote(quoted ? "" : key)
@@ -85,8 +94,7 @@ struct JSON5Reader {
             }
             advance()
             try skipSpace()
-            members.append(JSON5.Member(key: key, place: place, value: try readValue(depth: depth + 1)))
-            try skipSpace()
+            members.append(JSON5.Member(key: key, place: place, value: try readEntry(from: start, depth: depth + 1)))
             try readComma(or: UInt8(ascii: "}"), opened: opened)
         }
     }
@@ -101,8 +109,7 @@ struct JSON5Reader {
                 advance()
                 return items
             }
-            items.append(try readValue(depth: depth + 1))
-            try skipSpace()
+            items.append(try readEntry(from: position, depth: depth + 1))
             try readComma(or: UInt8(ascii: "]"), opened: opened)
         }
     }

@@ -1,0 +1,100 @@
+internal import Primitives
+
+/// A configuration file, or one entry in it, as it was written: with its comments, layout and unexpanded variables.
+package struct ConfigurationText: Sendable {
+    /// Empty for the items of a list.
+    let key: String
+    let value: JSON5
+    var children: [ConfigurationText] = []
+    /// The space and comments before the entry, before its closing bracket, and on the rest of its last line.
+    var before: ArraySlice<UInt8>, inside: ArraySlice<UInt8> = [], after: ArraySlice<UInt8> = []
+    /// The key with the opening bracket, or with the value if that has no brackets.
+    var opening: ArraySlice<UInt8>
+    private var closing: ArraySlice<UInt8> = []
+    private var comma: ArraySlice<UInt8>
+
+    package init(_ text: [UInt8]) throws(ConfigurationProblem) {
+        do throws(JSON5Error) {
+            let root = try JSON5Reader.read(text)
+            guard case .object = root.kind else { throw JSON5Error(place: root.place, text: "expected an object {…}") }
+            self.init("", root, in: text, from: 0)
+            after = text[root.extent.entry.upperBound...]
+        } catch {
+            throw ConfigurationProblem(path: "", line: error.place.line, text: error.text)
+        }
+    }
+
+    private init(_ key: String, _ value: JSON5, in text: [UInt8], from start: Int) {
+        let (entry, range) = (value.extent.entry, value.extent.value)
+        (self.key, self.value) = (key, value)
+        before = text[start..<entry.lowerBound]
+        opening = text[entry.lowerBound..<range.upperBound]
+        comma = text[range.upperBound..<entry.upperBound]
+        after = Self.restOfLine(text[entry.upperBound...])
+        let entries: [(String, JSON5)]
+        switch value.kind {
+        case .object(let members): entries = members.map { ($0.key, $0.value) }
+        case .array(let items): entries = items.map { ("", $0) }
+        default: return
+        }
+        opening = text[entry.lowerBound..<Self.restOfLine(text[(range.lowerBound + 1)...]).endIndex]
+        for (key, value) in entries {
+            children.append(Self(key, value, in: text, from: (children.last?.after ?? opening).endIndex))
+        }
+        closing = text[range].suffix(1)
+        inside = text[(children.last?.after ?? opening).endIndex..<closing.startIndex]
+    }
+
+    /// Includes the line break. Empty if the line continues with anything but a `//` comment.
+    private static func restOfLine(_ text: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
+        var rest = text.drop { $0 == 0x20 || $0 == 0x09 }
+        if rest.starts(with: "//".utf8) { rest = rest.drop { $0 != 0x0a && $0 != 0x0d } }
+        guard rest.first == 0x0a || rest.first == 0x0d else { return text.prefix(0) }
+        return text[..<(rest.startIndex + (rest.starts(with: [0x0d, 0x0a]) ? 2 : 1))]
+    }
+
+    package var bytes: [UInt8] {
+        var text: [UInt8] = []
+        append(to: &text, isLast: true)
+        return text
+    }
+
+    private func append(to text: inout [UInt8], isLast: Bool) {
+        text += before + opening
+        for (index, child) in children.enumerated() { child.append(to: &text, isLast: index == children.count - 1) }
+        for part in [inside, closing, comma.isEmpty && !isLast ? [UInt8(ascii: ",")] : comma, after] { text += part }
+    }
+
+    subscript(key: String) -> Self? { children.first { $0.key == key } }
+    var string: String? { if case .string(let text) = value.kind { text } else { nil } }
+    var isObject: Bool { if case .object = value.kind { true } else { false } }
+
+    // MARK: Differences
+
+    /// The settings that only one of the texts has, as `- path: value` and `+ path: value`.
+    package func difference(to new: Self) -> [String] {
+        let (old, new) = (settings(at: ""), new.settings(at: ""))
+        let common = Set(old).intersection(new)
+        let changes = (old.map { ("-", $0) } + new.map { ("+", $0) }).filter { !common.contains($1) }
+        return changes.sorted { $0.1.path < $1.1.path }.map {
+            "\($0) \($1.path): \($1.isHidden ? "(hidden)" : $1.value)"
+        }
+    }
+
+    private struct Setting: Hashable { let path: String, value: String, isHidden: Bool }
+
+    /// The objects whose keys are header fields. Their values may be a provider's token.
+    static let headerObjects: Set = ["defaultHeaders", "header", "add", "replace"]
+
+    private func settings(at path: String, isHidden: Bool = false) -> [Setting] {
+        let isHidden = isHidden || Self.headerObjects.contains(key) || key == "password"
+        guard isObject || children.contains(where: { !$0.children.isEmpty }) else {
+            let items = children.map(\.value.described).joined(separator: ", ")
+            return [Setting(path: path, value: value.isList ? "[\(items)]" : value.described, isHidden: isHidden)]
+        }
+        return children.enumerated().flatMap { index, child in
+            let step = isObject ? (path.isEmpty ? "" : ".") + child.key : "[\(child["name"]?.string ?? "\(index)")]"
+            return child.settings(at: path + step, isHidden: isHidden)
+        }
+    }
+}

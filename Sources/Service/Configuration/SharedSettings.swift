@@ -1,0 +1,121 @@
+internal import Primitives
+
+/// The split of a configuration into the settings that belong to one node and those that all nodes share.
+///
+/// Paths omit the positions in lists.
+extension ConfigurationText {
+    /// Local settings that are never copied to another node.
+    private static let identity: Set = [
+        ".node", ".cluster.listen", ".cluster.advertise", ".smtp.hostname", ".upstreams.helo",
+        ".upstreams.sourceAddresses", ".dns.servers",
+    ]
+    /// Local settings that are copied to a node that lacks them, by path or by key.
+    private static let inherited: Set = [
+        ".cluster.name", ".cluster.peers", ".cluster.secretFiles", ".smtp.listeners.address", ".smtp.certificates",
+        "listen", "certificateFile", "privateKeyFile",
+    ]
+
+    private func path(in parent: String) -> String { key.isEmpty ? parent : "\(parent).\(key)" }
+
+    private func isLocal(at path: String) -> Bool {
+        Self.identity.contains(path) || Self.inherited.contains(path) || Self.inherited.contains(key)
+    }
+
+    /// This node's file with the shared settings of another file.
+    package func adoptingSharedSettings(of other: Self) throws(ConfigurationProblem) -> Self {
+        var merged = Self.merge(self, other, at: "") ?? self
+        // The comments around the settings usually describe the node.
+        (merged.before, merged.after) = (before, after)
+        return try Self(merged.bytes)
+    }
+
+    private static func merge(_ own: Self?, _ new: Self?, at parent: String) -> Self? {
+        guard var result = new ?? own else { return nil }
+        let path = result.path(in: parent)
+        if result.isLocal(at: path) {
+            return own ?? (identity.contains(path) || result.key == "listen" && !result.isWildcard ? nil : new)
+        }
+        if result.isObject {
+            let (owned, given) = (own?.isObject == true ? own?.children ?? [] : [], new?.children ?? [])
+            var unmatched = Dictionary(owned.map { ($0.key, $0) }) { first, _ in first }
+            result.children = given.compactMap { merge(unmatched.removeValue(forKey: $0.key), $0, at: path) }
+            for (index, child) in owned.enumerated() where unmatched[child.key] != nil {
+                // Outside the sections, such as in an upstream's `feedback`, local settings go with their object.
+                guard path.isEmpty || !child.isObject, let local = merge(child, nil, at: path) else { continue }
+                result.children.insert(local, at: min(index, result.children.count))
+            }
+            if result.children.isEmpty, new?.children.isEmpty != true { return nil }
+        } else if let new {
+            let pairs = new.pairItems(with: own?.value.isList == true ? own?.children ?? [] : [])
+            result.children = pairs.compactMap { merge($0, $1, at: path) }
+        } else {
+            return nil
+        }
+        guard let own else { return result }
+        let areObjectsOrLists = own.isObject && result.isObject || own.value.isList && result.value.isList
+        for comment in [\Self.before, \.after] + (areObjectsOrLists ? [\.opening, \.inside] : [])
+        where own[keyPath: comment].contains(0x2f) && !result[keyPath: comment].contains(0x2f) {
+            result[keyPath: comment] = own[keyPath: comment]
+        }
+        return result
+    }
+
+    /// Finds the node's own version of each item of this list.
+    private func pairItems(with owned: [Self]) -> [(own: Self?, new: Self)] {
+        var pairs: [(own: Self?, new: Self)] = children.map { (nil, $0) }
+        var unmatched = Set(owned.indices)
+        func match(by name: (Self) -> String?) {
+            var candidates = Dictionary(grouping: unmatched.sorted(by: >)) { name(owned[$0]) }
+            for index in pairs.indices where pairs[index].own == nil {
+                guard let name = name(children[index]), let found = candidates[name]?.popLast() else { continue }
+                pairs[index].own = owned[found]
+                unmatched.remove(found)
+            }
+        }
+        match { $0["name"]?.string ?? $0["address"]?.string ?? $0.content }
+        guard key == "listeners" else { return pairs }
+        match { $0.address?.after }
+        // Nodes on one machine use different ports.
+        match { $0["address"]?.isWildcard == true ? nil : $0["tls"]?.string == "implicit" ? "smtps" : "smtp" }
+        // A new listener on the other host's address gets the corresponding address of this host.
+        for index in pairs.indices where pairs[index].own == nil {
+            guard let (host, port) = children[index].address, children[index]["address"]?.isWildcard == false,
+                let ownHost = pairs.first(where: { $0.own != nil && $0.new.address?.before == host })?.own?.address?
+                    .before
+            else { continue }
+            pairs[index].own = try? Self(Array("{ address: ".utf8) + JSON.text("\(ownHost):\(port)").bytes + ",}".utf8)
+        }
+        return pairs
+    }
+
+    private var content: String { "\(key) \(value.described) \(children.map(\.content).joined(separator: ","))" }
+    private var address: (before: String, after: String)? { self["address"]?.string?.split(atLast: ":") }
+    private var isWildcard: Bool { ["0.0.0.0", "[::]"].contains(string?.split(atLast: ":")?.before) }
+
+    // MARK: Files
+
+    package struct NamedFile: Hashable, Sendable {
+        /// As written in the configuration.
+        package let path: String
+        /// True for certificates and access tokens, which each node may renew by itself.
+        package let isLocal: Bool
+
+        /// The path relative to the configuration's directory; nil if it lies outside, or depends on a variable.
+        package func name(in directory: String) -> String? {
+            let name = path.removing(prefix: directory + "/") ?? path
+            let isOutside = name.hasPrefix(bytes: "/") || name.split(bytes: "/").contains("..")
+            return isOutside || name.utf8.contains { $0 == 0 || $0 == UInt8(ascii: "$") } ? nil : name
+        }
+    }
+
+    /// The files that the settings name, except the cluster's secrets.
+    package var namedFiles: [NamedFile] { namedFiles(in: "") }
+
+    private func namedFiles(in parent: String) -> [NamedFile] {
+        let path = path(in: parent)
+        if let string, string != "off", key.hasSuffix("File") || key == "replyRules" {
+            return [NamedFile(path: string, isLocal: isLocal(at: path) || path == ".upstreams.tokenFile")]
+        }
+        return Self.headerObjects.contains(key) || key == "aliases" ? [] : children.flatMap { $0.namedFiles(in: path) }
+    }
+}

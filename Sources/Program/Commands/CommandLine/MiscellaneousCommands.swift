@@ -41,7 +41,7 @@ let miscellaneousCommands = [
     private let build = ""
 #endif
 
-enum ConfigurationText {
+enum ConfigurationCheckText {
     private struct Answer: Codable {
         struct Item: Codable {
             var path: String

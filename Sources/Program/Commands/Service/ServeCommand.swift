@@ -28,7 +28,7 @@ private func check(_ arguments: Arguments) async throws -> Int32 {
     let path = try arguments.plain(1...1, "one configuration file")[0]
     let reading = try ServiceCheck.load(path, user: arguments.text("user"))
     if arguments.has("json") {
-        Output.write(try ConfigurationText.json(reading))
+        Output.write(try ConfigurationCheckText.json(reading))
     } else {
         for error in reading.errors { Output.line("\(path): \(error)") }
         for warning in reading.warnings { Output.line("\(path): warning: \(warning)") }

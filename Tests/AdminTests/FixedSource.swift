@@ -219,8 +219,6 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
         state.withLock { $0.events.filter { $0.sequence > sequence } }
     }
 
-    func reload() async -> Result<ReloadOutcome, ReloadRefusal> { .failure(ReloadRefusal(text: "no file")) }
-
     func sending(of domain: String) async -> SendingAnswer.Node? { nil }
 
     func dialogues(of id: MessageID) async -> [Dialogue] { [] }

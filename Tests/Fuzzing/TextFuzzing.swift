@@ -90,4 +90,9 @@ func fuzzConfiguration(_ bytes: [UInt8]) throws(Broken) {
     let reading = Configuration.read(bytes)
     try expect((reading.configuration == nil) == !reading.errors.isEmpty, "neither a configuration nor an error")
     for problem in reading.errors + reading.warnings { try expect(!"\(problem)".isEmpty, "a problem without a word") }
+    guard let text = try? ConfigurationText(bytes) else { return }
+    try expect(text.bytes == bytes, "the text was not preserved")
+    let own = "{ node: { name: 'b' }, // b\n smtp: { hostname: 'b', listeners: [{ address: '10.0.0.2:25' }] } }"
+    let merged = try? ConfigurationText(Array(own.utf8)).adoptingSharedSettings(of: text)
+    try expect(merged != nil, "merging broke the syntax")
 }

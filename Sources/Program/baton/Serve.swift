@@ -40,8 +40,10 @@ func serve(configurationFile path: String) async throws -> Int32 {
     let feedback: FeedbackServer
     let sending: SendingServer
     let tracking: TrackingServer
+    let files = ConfigurationFiles(path: path, runner.handle)
     do {
-        let features = Features(runner.handle)
+        var features = Features(runner.handle)
+        features.configuration = files
         let services = features.services
         feedback = try FeedbackServer(configuration, services: services)
         sending = try SendingServer(
@@ -63,7 +65,7 @@ func serve(configurationFile path: String) async throws -> Int32 {
     ServiceManager.link(adminSocket: admin.localPath)
     ServiceManager.watch(runner.loop)
     try await waitForTheEnd(
-        path, runner, Servers(admin: admin, feedback: feedback, sending: sending, tracking: tracking))
+        files, runner, Servers(admin: admin, feedback: feedback, sending: sending, tracking: tracking))
     // The admin API stays up during the drain, so that load balancers can see it. Process exit closes the socket.
     unlink(admin.localPath)
     return 0
@@ -78,11 +80,10 @@ private struct Servers {
 }
 
 /// Reloads on SIGHUP; returns once a TERM or INT has drained the node.
-private func waitForTheEnd(_ path: String, _ runner: NodeRunner, _ servers: Servers) async throws {
+private func waitForTheEnd(_ files: ConfigurationFiles, _ runner: NodeRunner, _ servers: Servers) async throws {
     let loop = runner.loop
     let handle = runner.handle
-    let turns = ReloadTurns { await reload(path, handle, servers) }
-    handle.reloading.withLock { $0 = { await turns.reload() } }
+    await files.start { try await activate($0, isCheck: $1, handle, servers) }
     // Report readiness without waiting for a majority, which a cluster's first node lacks until the next one starts.
     ServiceManager.notify("READY=1")
     let (stream, continuation) = AsyncStream<Int32>.makeStream()
@@ -101,50 +102,27 @@ private func waitForTheEnd(_ path: String, _ runner: NodeRunner, _ servers: Serv
             await runner.stop()
             return
         }
-        _ = await turns.reload()
+        _ = await files.reload()
     }
 }
 
-/// Serializes reloads, whether they come from SIGHUP or from `baton reload`.
-private actor ReloadTurns {
-    private let work: @Sendable () async -> Result<ReloadOutcome, ReloadRefusal>
-    private var last: Task<Result<ReloadOutcome, ReloadRefusal>, Never>?
-
-    init(_ work: @escaping @Sendable () async -> Result<ReloadOutcome, ReloadRefusal>) { self.work = work }
-
-    func reload() async -> Result<ReloadOutcome, ReloadRefusal> {
-        let (before, work) = (last, work)
-        let present = Task {
-            _ = await before?.value
-            return await work()
-        }
-        last = present
-        return await present.value
-    }
-}
-
-/// Reloads the configuration. If the new one is invalid, the old one stays in effect unchanged.
-private func reload(
-    _ path: String, _ handle: RelayHandle, _ servers: Servers
-) async -> Result<ReloadOutcome, ReloadRefusal> {
+/// Puts a configuration into effect. After a check or an error, nothing has changed.
+private func activate(
+    _ configuration: Configuration, isCheck: Bool, _ handle: RelayHandle, _ servers: Servers
+) async throws -> ReloadOutcome {
     var changes: [PreparedChange] = []
     do {
-        let reading = Configuration.load(path: path)
-        guard let configuration = reading.configuration else {
-            throw ReloadRefusal(text: reading.errors.map(\.description).joined(separator: "; "))
-        }
         changes.append(try await servers.admin.prepareReload(configuration))
         changes.append(try servers.feedback.prepareReload(configuration))
         changes.append(try servers.sending.prepareReload(configuration))
         changes.append(try servers.tracking.prepareReload(configuration))
-        return .success(
-            try await handle.reload(configuration) {
-                for change in changes { await change.commit() }
-            })
+        let outcome = try await handle.reload(configuration, isCheck: isCheck) {
+            for change in changes { await change.commit() }
+        }
+        for change in changes where isCheck { await change.cancel() }
+        return outcome
     } catch {
         for change in changes { await change.cancel() }
-        let refusal = error as? ReloadRefusal ?? ReloadRefusal(text: "\(error)")
-        handle.reloadRefused(refusal.text)
-        return .failure(refusal)
+        throw error
     }
 }

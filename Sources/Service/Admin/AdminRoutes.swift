@@ -48,6 +48,15 @@ extension AdminAPI {
             takes: "lost[{node, disk}]"
         ) { try await $0.salvage($1) },
         .post("reload", .administer, audit: "reload") { try await $0.reload($1) },
+        .post("config/reload", .administer, "baton reload --all", audit: "reload", dryRun: .supported) {
+            try await $0.changeConfiguration(.reload, $1)
+        },
+        .post("config/apply", .administer, audit: "config apply", dryRun: .supported, takes: "text, files{}, reason") {
+            try await $0.changeConfiguration(.apply, $1)
+        },
+        .post("config/rollback", .administer, audit: "config rollback", dryRun: .supported, takes: "reason") {
+            try await $0.changeConfiguration(.rollback, $1)
+        },
         .post("cluster/finalize", .administer, audit: "cluster finalize", takes: "version") {
             try await $0.finalize($1)
         },
@@ -314,6 +323,9 @@ extension AdminAPI {
             api.features.replicator.noteRestore()
             return .text("")
         },
+        .peer("GET", "config/revision") { api, _ in .json(try await api.configurationFiles().revision) },
+        .peer("GET", "config/offer") { api, _ in .json(try await api.configurationFiles().offered) },
+        .peer("POST", "config/step") { .json(try await $0.performConfigurationStep($1)) },
         .peer("POST", "audit") { try await $0.storeAudit($1) },
         .peer("GET", "audit/messages") { try await $0.auditedMessages($1) },
         .peer("POST", "audit/messages") { try await $0.storeAuditedMessages($1) },

@@ -20,6 +20,7 @@ package struct Features: Sendable {
     package let broadcasts: BroadcastHost
     package let sending: SendingBackend
     let node: any NodeOperations
+    package var configuration: ConfigurationFiles?
     let replicator: HistoryReplicator
     let sweeper: ErasureSweeper
     let complaints: ComplaintWatch
@@ -84,7 +85,6 @@ protocol NodeOperations: Sendable {
     func examine() async -> [ExaminationAnswer.Line]
     /// How the node sends mail from this author domain.
     func sending(of domain: String) async -> SendingAnswer.Node?
-    func reload() async -> Result<ReloadOutcome, ReloadRefusal>
     /// Where a message with these properties would be routed now, and why.
     func explain(_ subject: RouteSubject) async -> RouteExplanation
     /// Describes the `rewrite` entry that applies to a message with these properties.

@@ -105,13 +105,6 @@ extension RelayHandle: NodeQueue, NodeOperations, RecordService, PeerTransport {
         await read { node, _ in node.undecidedMessages(in: journals) }
     }
 
-    func reload() async -> Result<ReloadOutcome, ReloadRefusal> {
-        guard let reload = reloading.withLock({ $0 }) else {
-            return .failure(ReloadRefusal(text: "the node is starting, try again"))
-        }
-        return await reload()
-    }
-
     func events(after sequence: UInt64) async -> [EventsAnswer.Event] {
         events.events(after: sequence).map { event in
             let fields = event.fields.map { (key: $0.key.description, value: $0.value) }

@@ -283,26 +283,30 @@ package struct ClusterProblems {
     }
 
     private var configurations: ProblemAnswer? {
-        let reported = live.filter { !$0.configuration.isEmpty }
-        // Different versions compute different digests of the same configuration.
-        let byVersion = reported.map { node in reported.filter { $0.version == node.version } }
-        guard let known = byVersion.first(where: { Set($0.map(\.configuration)).count > 1 }) else { return nil }
+        let known = live.filter { !$0.configuration.isEmpty }
         func difference(_ digest: (StatusAnswer.NodeAnswer) -> String?) -> String? {
-            let groups = Dictionary(grouping: known, by: digest).values.map { $0.map(\.name) }
-            let sorted = groups.sorted { ($1.count, $0[0]) < ($0.count, $1[0]) }
-            return groups.count > 1 ? sorted.map { list($0, "and") }.joined(separator: " versus ") : nil
+            // Digests are comparable only within a version, and under the same key.
+            let comparable = Dictionary(grouping: known.filter { digest($0) != nil }) {
+                [$0.version, digest($0)?.split(atLast: ":")?.before]
+            }
+            return comparable.values.compactMap { nodes in
+                let groups = Dictionary(grouping: nodes, by: digest).values.map { $0.map(\.name) }
+                let sorted = groups.sorted { ($1.count, $0[0]) < ($0.count, $1[0]) }
+                return groups.count > 1 ? sorted.map { list($0, "and") }.joined(separator: " versus ") : nil
+            }.min()
         }
         let sections = Set(known.flatMap { ($0.configurationSections ?? [:]).keys }).sorted()
         let differences = sections.compactMap { section in
             difference { $0.configurationSections?[section] }.map { "\(section) (\($0))" }
         }
+        guard let text = differences.isEmpty ? difference(\.configuration) : differences.joined(separator: "; ")
+        else { return nil }
         return problem(
-            .configurationSkew, .warning,
-            "the configuration differs between nodes: "
-                + (differences.isEmpty ? difference(\.configuration) ?? "" : differences.joined(separator: "; ")),
-            effect: "what happens to a message depends on which node accepts or owns it",
+            .configurationSkew, .warning, "the configuration differs between nodes: \(text)",
+            effect: "who has access, and what happens to a message, depends on the node",
             baton: "uses each node's own configuration file",
-            you: "make the files match, then run baton reload on each node; restart any node that shows restart-needed",
+            you:
+                "on a node with the right settings, run: baton config apply FILE; restart any node that shows restart-needed",
             nodes: known.map(\.name))
     }
 

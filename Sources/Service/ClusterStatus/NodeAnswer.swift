@@ -106,7 +106,7 @@ extension StatusAnswer.NodeAnswer {
         disk = peer.disk
         protocols = peer.says["protocols"] ?? ""
         configuration = peer.says["configuration"] ?? ""
-        configurationSections = peer.says["sections"].map { text in
+        configurationSections = peer.says["sections"].map { "\($0) \(peer.says["settings"] ?? "")" }.map { text in
             Dictionary(text.split(bytes: " ").compactMap { $0.split(atLast: "=") }.map { ($0.before, $0.after) }) { $1 }
         }
     }

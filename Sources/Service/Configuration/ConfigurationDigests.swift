@@ -1,4 +1,6 @@
 internal import Authentication
+internal import EventLoop
+internal import Platform
 internal import Primitives
 internal import Routing
 internal import SMTP
@@ -6,9 +8,65 @@ internal import SMTP
 /// Checksums of the settings that should be the same on all nodes, for the problem `configuration-skew`.
 extension Configuration {
     /// What a node announces about its configuration. `sections` has the form `routes=1f3a upstreams=9c01`.
+    ///
+    /// Released nodes compare `configuration` as a whole, so it must keep its meaning. `settings` continues `sections`.
     package var gossip: [String: String] {
         let sections = sharedSections.map { "\($0.key)=\(checksum($0.value))" }.joined(separator: " ")
-        return ["zone": node.zone ?? "", "configuration": checksum(sections), "sections": sections]
+        let settings = (otherSharedSettings + secretDigests).map { "\($0)=\($1)" }.joined(separator: " ")
+        return [
+            "zone": node.zone ?? "", "configuration": checksum(sections), "sections": sections, "settings": settings,
+        ]
+    }
+
+    /// The sections and keys that are local, or that `sharedSections` covers.
+    private static let omitted: Set = [
+        "node", "cluster.advertise", "cluster.peers", "cluster.secretFiles", "smtp.hostname", "smtp.certificates",
+        "cluster.name", "cluster.replicas", "cluster.lease", "cluster.fastFailover", "upstreams", "routes", "routing",
+        "delivery", "senderReputation", "rewrite", "recipients", "dkim", "dns",
+    ]
+
+    /// Every setting that is not omitted, so that a new one is compared too.
+    private var otherSharedSettings: [(String, String)] {
+        var shared = self
+        if smtp.postmaster == "postmaster@\(smtp.hostname)" { shared.smtp.postmaster = "" }
+        // The settings of a service have no effect on a node that does not offer it.
+        let unused = ["admin": admin.listen, "tracking": tracking.listen].filter { $0.value == nil }.keys
+        let omitted = Self.omitted.union(unused)
+        let usesDNSSEC = dns.settings.trustAnchorFile != nil && upstreams.contains { $0.kind == .mx }
+        return [("dns.trustAnchorFile", checksum("\(dns.isValidationDemanded) \(usesDNSSEC)"))]
+            + shared.settings.compactMap { key, value in
+                guard !omitted.contains(key), !omitted.contains(String(key.prefix { $0 != "." })),
+                    !key.hasSuffix("File"), !key.hasSuffix(".listen")
+                else { return nil }
+                // The order of networks, users and listeners has no effect.
+                let items = Set(
+                    (value as? [Any] ?? [value]).map { canonical($0, without: $0 is Listener ? "address" : "") })
+                return (String(key.prefix { $0 != "," }), checksum(items.sorted().joined(separator: ",")))
+            }
+    }
+
+    /// Digests of the files that grant access, as `KEY:DIGEST`. They are keyed with the cluster's secret, so that readers of
+    /// `status` cannot test guesses. Only digests with the same key can be compared.
+    private var secretDigests: [(String, String)] {
+        guard let secret = try? cluster.readSecrets().first else { return [] }
+        func digest(_ text: String) -> String {
+            hexadecimal(Array(hmacSHA256(key: secret, Array("configuration-skew \(text)".utf8)).prefix(4)))
+        }
+        func line(_ file: String?) -> String { hexadecimal(file.flatMap { try? SecretFile.read($0) } ?? []) }
+        func whole(_ file: String?) -> String { hexadecimal(SHA256.hash(file.flatMap(SmallFile.read) ?? [])) }
+        var files = [
+            ("feedback.secretFile", [line(feedback.secretFile)]),
+            ("smtp.listeners.clientCaFile", smtp.listeners.compactMap(\.clientCAFile).map(whole)),
+            (
+                "upstreams.feedback",
+                upstreams.compactMap(\.feedback).map { line($0.secretFile) + whole($0.publicKeyFile) }
+            ),
+        ]
+        if admin.listen != nil {
+            files.append(
+                ("admin.tokenFile", [line(admin.tokenFile)] + admin.users.map { "\($0.name) \(line($0.tokenFile))" }))
+        }
+        return files.map { ($0, "\(digest("key")):\(digest(Set($1).sorted().joined(separator: ",")))") }
     }
 
     private var sharedSections: KeyValuePairs<String, String> {
@@ -49,10 +107,10 @@ private let addedDefaults: Set = ["isRolling:false", "singleSignature:nil", "def
 
 /// A description that is the same in every process, although the order of sets and dictionaries is not. It omits the names
 /// of files, which may differ between nodes.
-private func canonical(_ value: Any) -> String {
+private func canonical(_ value: Any, without label: String = "") -> String {
     let mirror = Mirror(reflecting: value)
     guard !mirror.children.isEmpty else { return "\(value)" }
-    let parts = mirror.children.filter { $0.label?.lowercased().hasSuffix("file") != true }.map {
+    let parts = mirror.children.filter { $0.label != label && $0.label?.lowercased().hasSuffix("file") != true }.map {
         "\($0.label ?? ""):\(canonical($0.value))"
     }.filter { !addedDefaults.contains($0) }
     let isUnordered = mirror.displayStyle == .set || mirror.displayStyle == .dictionary

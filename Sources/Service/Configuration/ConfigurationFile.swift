@@ -5,7 +5,10 @@ internal import Routing
 
 extension Configuration {
     /// A larger file is assumed not to be a configuration file.
-    private static let maximumFileSize = 1 << 20
+    package static let maximumFileSize = 1 << 20
+
+    /// Files to read in place of others, to validate a change before it is made.
+    @TaskLocal package static var drafts: [String: String] = [:]
 
     /// Reads and checks a file and the files that it names. Relative paths inside it are relative to it.
     ///
@@ -20,13 +23,13 @@ extension Configuration {
         path: String, readsNamedFiles: Bool = true, context: (Configuration, _ check: () -> Reading) throws -> Reading
     ) rethrows -> Reading {
         let text: [UInt8]
-        switch readFile(path, limit: maximumFileSize) {
+        switch readFile(drafts[path] ?? path, limit: maximumFileSize) {
         case .success(let bytes): text = bytes
         case .failure(let failure):
             let problem = ConfigurationProblem(path: "", line: 0, text: "cannot be read: \(failure.text)")
             return Reading(configuration: nil, errors: [problem], warnings: [])
         }
-        let directory = path.split(atLast: "/").map { $0.before.isEmpty ? "/" : $0.before } ?? ""
+        let directory = parentDirectory(of: path)
         let reading = read(text, directory: directory)
         guard readsNamedFiles else { return reading }
         func check() -> Reading { addingFiles(to: reading, text, directory: directory) }
@@ -125,4 +128,9 @@ extension Configuration {
         }
         return problems
     }
+}
+
+/// Empty for a path without a slash.
+package func parentDirectory(of path: String) -> String {
+    path.split(atLast: "/").map { $0.before.isEmpty ? "/" : $0.before } ?? ""
 }

@@ -124,5 +124,6 @@ extension Configuration {
 
 /// Resolves a path in the configuration against the file's directory, not the working directory of the process.
 func resolve(_ path: String, _ directory: String) -> String {
-    path.hasPrefix(bytes: "/") || directory.isEmpty ? path : directory + "/" + path
+    let path = path.hasPrefix(bytes: "/") || directory.isEmpty ? path : directory + "/" + path
+    return Configuration.drafts[path] ?? path
 }

@@ -1,18 +1,17 @@
 extension Configuration {
     /// The configuration keys whose values differ in the new configuration, including keys whose file has new content.
     package func changes(to new: Configuration) -> [String] {
-        zip(Mirror(reflecting: self).children, Mirror(reflecting: new).children).flatMap { old, new -> [String] in
-            let section = old.label ?? ""
-            guard old.value as? AnyHashable != new.value as? AnyHashable else { return [] }
+        zip(settings, new.settings).filter { $0.value as? AnyHashable != $1.value as? AnyHashable }.map(\.0.key)
+    }
+
+    /// Every value with its configuration key.
+    var settings: [(key: String, value: Any)] {
+        Mirror(reflecting: self).children.flatMap { label, value -> [(String, Any)] in
+            let section = label ?? ""
             // Lists, and data that was read from separate files, are reported by their top-level key alone.
-            guard Configuration.sections.contains(section) else { return [Configuration.keys[section] ?? section] }
-            return zip(Mirror(reflecting: old.value).children, Mirror(reflecting: new.value).children).compactMap {
-                let key = $0.label ?? ""
-                guard $0.value as? AnyHashable != $1.value as? AnyHashable else { return nil }
-                let path = "\(section).\(key)"
-                return Configuration.keys[path] ?? path
-            }
-        }
+            guard Configuration.sections.contains(section) else { return [(section, value)] }
+            return Mirror(reflecting: value).children.map { ("\(section).\($0.label ?? "")", $0.value) }
+        }.map { (Configuration.keys[$0] ?? $0, $1) }
     }
 
     private static let sections: Set<String> = [
@@ -26,7 +25,7 @@ extension Configuration {
         "feedback.keep": "feedback.keepFor, keepSize or keepRecipients",
         "history.hasSubjects": "history.subjects",
         "history.size": "history.maximumSize", "rewrites": "rewrite", "dns.settings": "dns",
-        "dns.isValidationDemanded": "dns.trustAnchorFile",
+        "dns.isValidationDemanded": "dns.trustAnchorFile", "trustedProxies": "http.trustedProxies",
     ]
 
     /// The keys that differ in the new configuration, but take effect only after a restart.

@@ -1,3 +1,5 @@
+package import FoundationEssentials
+internal import Platform
 internal import Primitives
 
 /// The split of a configuration into the settings that belong to one node and those that all nodes share.
@@ -12,7 +14,7 @@ extension ConfigurationText {
     /// Local settings that are copied to a node that lacks them, by path or by key.
     private static let inherited: Set = [
         ".cluster.name", ".cluster.peers", ".cluster.secretFiles", ".smtp.listeners.address", ".smtp.certificates",
-        "listen", "certificateFile", "privateKeyFile",
+        ".variables", "listen", "certificateFile", "privateKeyFile",
     ]
 
     private func path(in parent: String) -> String { key.isEmpty ? parent : "\(parent).\(key)" }
@@ -21,12 +23,20 @@ extension ConfigurationText {
         Self.identity.contains(path) || Self.inherited.contains(path) || Self.inherited.contains(key)
     }
 
+    package var nodeName: String? { self["node"]?["name"]?.string }
+
     /// This node's file with the shared settings of another file.
     package func adoptingSharedSettings(of other: Self) throws(ConfigurationProblem) -> Self {
-        var merged = Self.merge(self, other, at: "") ?? self
-        // The comments around the settings usually describe the node.
-        (merged.before, merged.after) = (before, after)
-        return try Self(merged.bytes)
+        var result = self
+        // In the merged text, a comment can attach to a neighbouring entry. Settle that now, so a repetition changes nothing.
+        for _ in 0..<4 {
+            var merged = Self.merge(result, other, at: "") ?? result
+            // The comments around the settings usually describe the node.
+            (merged.before, merged.after) = (before, after)
+            if merged.bytes == result.bytes { break }
+            result = try Self(merged.bytes)
+        }
+        return result
     }
 
     private static func merge(_ own: Self?, _ new: Self?, at parent: String) -> Self? {
@@ -44,6 +54,8 @@ extension ConfigurationText {
                 guard path.isEmpty || !child.isObject, let local = merge(child, nil, at: path) else { continue }
                 result.children.insert(local, at: min(index, result.children.count))
             }
+            // The node does not offer this service.
+            if [".api", ".tracking"].contains(path), result["listen"] == nil, new?["listen"] != nil { return nil }
             if result.children.isEmpty, new?.children.isEmpty != true { return nil }
         } else if let new {
             let pairs = new.pairItems(with: own?.value.isList == true ? own?.children ?? [] : [])
@@ -106,6 +118,28 @@ extension ConfigurationText {
             let isOutside = name.hasPrefix(bytes: "/") || name.split(bytes: "/").contains("..")
             return isOutside || name.utf8.contains { $0 == 0 || $0 == UInt8(ascii: "$") } ? nil : name
         }
+
+        /// The path to open; nil unless the file is in the configuration's directory. A symbolic link must not lead out of
+        /// it, because the node's user could plant one for root to read.
+        package func location(beside configuration: String) -> String? {
+            let directory = parentDirectory(of: configuration)
+            let (location, real) = (resolve(path, directory), FileAccess.resolved(resolve(".", directory)))
+            guard let name = name(in: real) ?? name(in: directory) else { return nil }
+            return FileAccess.isInside(FileAccess.resolved("\(real)/\(name)"), real) ? location : nil
+        }
+    }
+
+    /// The readable files that the settings name in the configuration's directory. Validation reports the missing ones.
+    package func readFiles(beside configuration: String) -> [String: Data] {
+        namedFiles.reduce(into: [:]) { $0[$1.path] = $1.location(beside: configuration).flatMap(Self.content) }
+    }
+
+    /// Nil unless it is a readable regular file of a size that a setting can accept.
+    package static func content(of path: String) -> Data? {
+        guard unreadable(path) == nil, let file = try? OpenFile(path, .read), let size = try? file.size,
+            size <= 64 << 20
+        else { return nil }
+        return try? Data(file.read(at: 0, count: Int(size)))
     }
 
     /// The files that the settings name, except the cluster's secrets.

@@ -104,7 +104,7 @@ package final class SMTPServer: @unchecked Sendable {
     }
 
     /// Undoes `newPlaces`.
-    private func close(_ new: [Place]) {
+    package func close(_ new: [Place]) {
         for place in new { place.listener.close() }
         for place in places { place.listener.sharePort(false) }
     }

@@ -19,6 +19,7 @@ struct AdminRoutesTests {
             names { $0.access == .role(.administer) } == [
                 "POST alerts", "POST alerts/{name}/remove",
                 "POST nodes/{name}/forget", "POST salvage", "POST reload", "POST cluster/finalize", "POST queue/import",
+                "POST config/apply", "POST config/rollback", "POST config/reload",
                 "POST keys/rotate", "POST users/rotate",
                 "POST mail/erase", "POST keys", "POST keys/remove", "POST backup", "GET backup/{part}", "POST restore",
                 "POST restore/parts", "POST restore/finish", "POST webhooks", "POST webhooks/{name}/remove",
@@ -33,6 +34,7 @@ struct AdminRoutesTests {
             ])
         #expect(
             names { $0.dryRun == .supported } == [
+                "POST config/apply", "POST config/rollback", "POST config/reload",
                 "POST reputation/release", "POST reputation/cancel",
                 "POST queue/actions", "POST queue/exact-actions", "POST suppressions", "POST suppressions/remove",
                 "POST restore", "POST unsubscribes", "POST unsubscribes/remove", "POST broadcasts",

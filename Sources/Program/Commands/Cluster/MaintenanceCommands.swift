@@ -26,9 +26,6 @@ let maintenanceCommands = [
         options: [OptionSpec("yes", nil, "skips the confirmation")] + AdminClient.options,
         examples: ["baton node forget c"], run: forget),
     CommandSpec(
-        ["reload"], "reloads the node's configuration file", options: AdminClient.options,
-        examples: ["baton reload"], run: reload),
-    CommandSpec(
         ["cluster", "finalize"], "completes an upgrade by enabling newer data formats",
         arguments: "[VERSION]", options: [OptionSpec("yes", nil, "skips the confirmation")] + AdminClient.options,
         examples: ["baton cluster finalize", "baton cluster finalize 3"], run: finalize),
@@ -182,20 +179,4 @@ private func command(
         Output.write($0.text + "\n" + silence($0.silent))
     }
     return answer.done ? 0 : 1
-}
-
-private func reload(_ arguments: Arguments) async throws -> Int32 {
-    _ = try arguments.plain(0...0, "no arguments")
-    let client = try AdminClient(arguments, invalidConfiguration: 1)
-    let answer: ReloadAnswer = try client.post("/api/v1/reload", [String: String]())
-    if arguments.has("json") {
-        Output.write(try JSONText.bytes(answer))
-        return 0
-    }
-    Output.line(
-        answer.changed.isEmpty ? "reloaded; no setting changed" : "changed: \(answer.changed.joined(separator: ", "))")
-    if !answer.restart.isEmpty {
-        Output.line("takes effect at the next start: \(answer.restart.joined(separator: ", "))")
-    }
-    return 0
 }

@@ -52,7 +52,8 @@ package enum Baton {
 
     static let commands: [CommandSpec] =
         serveCommands + setupCommands + upgradeCommands + statusCommands + checkCommands + clusterCommands
-        + maintenanceCommands + queueCommands + quarantineCommands + suppressionCommands + traceCommands + findCommands
+        + maintenanceCommands + configurationCommands + queueCommands + quarantineCommands + suppressionCommands
+        + traceCommands + findCommands
         + reportCommands + auditCommands + upstreamCommands + routingCommands + classifyCommands + journalCommands
         + backupCommands + userCommands + banCommands + keyCommands + templateCommands + listCommands + segmentCommands
         + broadcastCommands + webhookCommands + unsubscribeCommands + dkimCommands + domainCommands

@@ -79,21 +79,6 @@ extension AdminAPI {
         )
     }
 
-    // MARK: The configuration
-
-    /// Reloads only this node, because each node has its own file.
-    func reload(_ request: HTTPRequest) async throws(ServiceError) -> ReloadAnswer {
-        if isPeer { throw ServiceError("a node cannot be reloaded by another node", .forbidden) }
-        switch await features.node.reload() {
-        case .success(let outcome):
-            let keys = outcome.changed.joined(separator: ", ")
-            await audit(.init(keys.isEmpty ? "no changes" : keys), request)
-            return ReloadAnswer(changed: outcome.changed, restart: outcome.restart)
-        case .failure(let refusal):
-            throw ServiceError("the old configuration stays in effect: \(refusal.text)", .conflict)
-        }
-    }
-
     // MARK: The cluster
 
     /// Lets nodes write frames, records and messages of the requested format version. Older binaries cannot run afterwards, so

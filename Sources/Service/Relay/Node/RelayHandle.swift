@@ -10,7 +10,7 @@ package import Routing
 package import SMTP
 package import SMTPServer
 package import Submission
-package import Synchronization
+internal import Synchronization
 
 /// The interface of a running node for the admin API and `baton serve`. Any thread or task may call it.
 // Sendable: loop-confined state is accessed only in work posted to the loop.
@@ -41,8 +41,6 @@ package final class RelayHandle: @unchecked Sendable {
     private let inForce: Mutex<Configuration>
     /// The configuration as last read from the file, including changes that need a restart.
     private let lastRead: Mutex<Configuration>
-    /// Rereads and applies the configuration file. Set by the caller that knows the file's path.
-    package let reloading = Mutex<(@Sendable () async -> Result<ReloadOutcome, ReloadRefusal>)?>(nil)
     /// The keys of the changed settings that need a restart.
     private let pendingChanges = Mutex<[String]>([])
 
@@ -226,8 +224,9 @@ package final class RelayHandle: @unchecked Sendable {
     /// Applies the reloadable settings. If a certificate, secret or address is unusable, it throws and changes nothing.
     ///
     /// - Parameter others: Applies the caller's own prepared changes. It runs once the reload can no longer fail, before logging.
+    /// - Parameter isCheck: Stops before the first change.
     package func reload(
-        _ file: Configuration, with others: () async -> Void = {}
+        _ file: Configuration, isCheck: Bool = false, with others: () async -> Void = {}
     ) async throws -> ReloadOutcome {
         let new = await withPossibleWays(file)
         let tls = try ClientTLS(new.smtp)
@@ -240,6 +239,7 @@ package final class RelayHandle: @unchecked Sendable {
             Result {
                 let names = try host.deliveries?.prepareNames(new, directory)
                 let places = try server.newPlaces(new.smtp)
+                if isCheck { return server.close(places) }
                 // From here on nothing fails.
                 feedback.reload(reports)
                 if feedback.isNeeded { host.begin(feedback, pipeline) }
@@ -256,11 +256,13 @@ package final class RelayHandle: @unchecked Sendable {
                 host.describe(description)
             }
         }.get()
+        let pending = configuration.changesForNextStart(to: file) + new.changesOfWays(to: file)
+        if isCheck { return ReloadOutcome(changed: [], restart: pending) }
         log.reload(new.log)
         mail?.reload(new.history)
         host.eventSettings.withLock { $0 = EventSettings(new) }
         await others()
-        return reloaded(new, file)
+        return reloaded(new, file, pending: pending)
     }
 
     /// Keeps the current upstreams and routes if the new ones need a restart.
@@ -270,14 +272,13 @@ package final class RelayHandle: @unchecked Sendable {
         return isPossible ? file : file.withWays(of: presentConfiguration)
     }
 
-    private func reloaded(_ new: Configuration, _ file: Configuration) -> ReloadOutcome {
+    private func reloaded(_ new: Configuration, _ file: Configuration, pending: [String]) -> ReloadOutcome {
         refusedReload.withLock { $0 = nil }
         inForce.withLock { $0 = new }
         let before = lastRead.withLock { configuration in
             defer { configuration = file }
             return configuration
         }
-        let pending = configuration.changesForNextStart(to: file) + new.changesOfWays(to: file)
         pendingChanges.withLock { $0 = pending }
         let outcome = ReloadOutcome(changed: before.changes(to: file), restart: pending)
         log(
@@ -305,8 +306,9 @@ package struct ReloadOutcome: Hashable, Sendable {
     package var restart: [String]
 }
 
-package struct ReloadRefusal: Error, Hashable, Sendable {
+package struct ReloadRefusal: Error, Hashable, Sendable, CustomStringConvertible {
     package var text: String
+    package var description: String { text }
     package init(text: String) { self.text = text }
 }
 

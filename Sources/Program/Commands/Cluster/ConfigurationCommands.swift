@@ -1,0 +1,107 @@
+internal import AdminTypes
+internal import Configuration
+internal import FoundationEssentials
+internal import Platform
+internal import Primitives
+
+private let changeOptions =
+    [
+        OptionSpec("dry-run", nil, "shows the difference and validates it, but changes nothing"),
+        OptionSpec("yes", nil, "skips the confirmation"),
+        OptionSpec("reason", "TEXT", "a reason to record with the change"),
+    ] + AdminClient.options
+
+let configurationCommands = [
+    CommandSpec(
+        ["reload"], "reloads the node's configuration file",
+        options: [OptionSpec("all", nil, "validates every node's file, and then reloads all nodes")]
+            + AdminClient.options,
+        examples: ["baton reload", "baton reload --all"], run: reload),
+    CommandSpec(
+        ["config", "apply"], "changes the shared settings on all nodes", arguments: "FILE", options: changeOptions,
+        examples: ["baton config apply /etc/baton/baton.json5", "baton config apply new.json5 --dry-run"], run: apply),
+    CommandSpec(
+        ["config", "rollback"], "undoes the last config apply on all nodes", options: changeOptions,
+        examples: ["baton config rollback"]
+    ) { arguments in
+        _ = try arguments.plain(0...0, "no arguments")
+        return try change("rollback", ConfigurationRequest(), arguments)
+    },
+]
+
+private func reload(_ arguments: Arguments) async throws -> Int32 {
+    _ = try arguments.plain(0...0, "no arguments")
+    let client = try AdminClient(arguments, invalidConfiguration: 1)
+    if arguments.has("all") {
+        return try finish(client.post("/api/v1/config/reload", ConfigurationRequest(by: invoker)), arguments)
+    }
+    return try client.show("/api/v1/reload", posting: [String: String](), arguments) { (answer: ReloadAnswer) in
+        let (changed, restart) = (answer.changed.joined(separator: ", "), answer.restart.joined(separator: ", "))
+        Output.line(changed.isEmpty ? "reloaded; no setting changed" : "changed: \(changed)")
+        if !restart.isEmpty { Output.line("takes effect at the next start: \(restart)") }
+    }
+}
+
+private func apply(_ arguments: Arguments) async throws -> Int32 {
+    let path = try arguments.plain(1...1, "one configuration file")[0]
+    var request = ConfigurationRequest()
+    do {
+        let bytes = try readFile(path, limit: Configuration.maximumFileSize).get()
+        let text = try ConfigurationText(bytes)
+        request.text = String(decoding: bytes, as: UTF8.self)
+        request.files = text.readFiles(beside: path)
+    } catch {
+        throw CommandFailure("\(path): \((error as? FileFailure)?.text ?? "\(error)")")
+    }
+    return try change("apply", request, arguments)
+}
+
+private func change(_ verb: String, _ request: ConfigurationRequest, _ arguments: Arguments) throws -> Int32 {
+    // The node refuses too, but the secrets would have crossed the network by then.
+    guard arguments.text("node") == nil else {
+        throw UsageError("config \(verb) works only over the local admin socket; run it on a node, without --node")
+    }
+    let (client, path) = (try AdminClient(arguments, invalidConfiguration: 1), "/api/v1/config/\(verb)")
+    let asks = !arguments.has("yes") && !arguments.has("dry-run")
+    if asks { try requireTerminal() }
+    var request = request
+    (request.by, request.reason, request.dryRun) = (invoker, arguments.text("reason"), asks || arguments.has("dry-run"))
+    let answer: ConfigurationAnswer = try client.post(path, request)
+    guard asks, !answer.isInvalid else { return try finish(answer, arguments) }
+    for line in differences(answer) + states(answer) { Output.error(line) }
+    guard Output.confirmChange("write and reload the configuration?") else { return 1 }
+    request.dryRun = false
+    return try finish(client.post(path, request), arguments, showsDifference: false)
+}
+
+private func finish(_ answer: ConfigurationAnswer, _ arguments: Arguments, showsDifference: Bool = true) throws -> Int32
+{
+    if arguments.has("json") {
+        Output.write(try JSONText.bytes(answer))
+    } else {
+        for line in (showsDifference ? differences(answer) : []) + states(answer) { Output.line(line) }
+    }
+    if answer.isInvalid { throw CommandFailure("no node was changed") }
+    let missed = answer.nodes.filter { $0.state == .missed }.map(\.name).joined(separator: ", ")
+    guard missed.isEmpty else { throw CommandFailure("missed \(missed); fix the cause, then repeat the command") }
+    return 0
+}
+
+/// Nodes with the same difference share a paragraph.
+private func differences(_ answer: ConfigurationAnswer) -> [String] {
+    var names: [[String]: [String]] = [:]
+    for node in answer.nodes {
+        let lines: [String] = node.difference + node.warnings.map { "warning: \($0)" }
+        if !lines.isEmpty { names[lines.map { "  " + printable($0) }, default: []].append(node.name) }
+    }
+    let paragraphs: [[String]] = names.map { ["on \($1.joined(separator: ", ")):"] + $0 }
+    return Array(paragraphs.sorted { $0[0] < $1[0] }.joined())
+}
+
+private func states(_ answer: ConfigurationAnswer) -> [String] {
+    answer.nodes.map { node in
+        let detail = node.error ?? node.changed.joined(separator: ", ")
+        let restart = node.restart.isEmpty ? "" : "; needs a restart for: \(node.restart.joined(separator: ", "))"
+        return printable("\(node.name): \(node.state)\(detail.isEmpty ? "" : ": ")\(detail)\(restart)")
+    }
+}

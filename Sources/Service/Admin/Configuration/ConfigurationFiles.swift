@@ -1,0 +1,196 @@
+internal import AdminTypes
+package import Configuration
+internal import FoundationEssentials
+internal import NodeServices
+internal import Platform
+internal import Primitives
+package import Relay
+
+/// A configuration's text with the content of the files that it names, by their paths in the text.
+struct ConfigurationSnapshot: Codable, Sendable {
+    var text = Data()
+    var files: [String: Data] = [:]
+}
+
+/// Identifies a run of `config apply`. Its repetitions have the same digest and higher numbers.
+struct ConfigurationRevision: Codable, Sendable {
+    var number: UInt32 = 0
+    var digest = ""
+}
+
+/// What the node that got the command asks of each node: first as a check, then for real.
+struct ConfigurationStep: Codable, Sendable {
+    enum Action: String, Codable { case apply, rollback, reload }
+
+    let action: Action
+    let origin: String
+    var revision = ConfigurationRevision()
+    var isCheck = true
+}
+
+/// Reloads and rewrites this node's configuration, one request at a time.
+package actor ConfigurationFiles {
+    /// Puts a configuration into effect, or only checks that this is possible.
+    package typealias Activation = @Sendable (Configuration, _ isCheck: Bool) async throws -> ReloadOutcome
+
+    /// The content of `FILE.rollback`: what the last `config apply` replaced.
+    private struct Undo: Codable {
+        let revision: ConfigurationRevision
+        let written: Data
+        var former: ConfigurationSnapshot
+    }
+
+    private let path: String
+    private let handle: RelayHandle
+    private var activate: Activation = { _, _ in throw ReloadRefusal(text: "the node is starting, try again") }
+    /// What was last loaded. If the operator edits the files in place, this is the only copy for a rollback.
+    private var running: ConfigurationSnapshot
+    private var lastTurn: Task<Void, Never>?
+    /// What this node is applying, for the others to fetch.
+    private(set) var offered: [String: ConfigurationSnapshot] = [:]
+
+    package init(path: String, _ handle: RelayHandle) {
+        (self.path, self.handle, running) = (path, handle, Self.snapshot(at: path))
+    }
+
+    package func start(activate: @escaping Activation) { self.activate = activate }
+
+    nonisolated var node: String { handle.configuration.node.name }
+
+    /// If the file is invalid, the old configuration stays in effect unchanged.
+    package func reload() async -> Result<ReloadOutcome, ReloadRefusal> { await inTurn { await self.load() } }
+
+    func perform(_ step: ConfigurationStep, _ new: ConfigurationSnapshot?) async -> ConfigurationAnswer.Node {
+        await inTurn { await self.change(step, new) }
+    }
+
+    /// Adds the files that only this node's directory has, and returns the digest.
+    func offer(_ request: ConfigurationSnapshot) throws -> String {
+        var new = request
+        new.files.merge(try ConfigurationText(Array(new.text)).readFiles(beside: path)) { given, _ in given }
+        let parts = [new.text] + new.files.sorted { $0.key < $1.key }.map(\.value)
+        let digest = hexadecimal(SHA256.hash(parts.flatMap { SHA256.hash(Array($0)) }))
+        guard offered.isEmpty else { throw Self.concurrentChange }
+        offered[digest] = new
+        return digest
+    }
+
+    func withdrawOffer() { offered = [:] }
+
+    var revision: ConfigurationRevision { undo?.revision ?? .init() }
+
+    /// A damaged file counts as missing, so that it cannot block further changes.
+    private var undo: Undo? {
+        (try? readFile(path + ".rollback")).flatMap { try? JSONDecoder().decode(Undo.self, from: Data($0)) }
+    }
+
+    private static let concurrentChange = ServiceError(
+        "another config apply ran at the same time; try again", .conflict)
+
+    private func inTurn<Value: Sendable>(_ work: @escaping @Sendable () async -> Value) async -> Value {
+        let turn = Task { [lastTurn] in
+            await lastTurn?.value
+            return await work()
+        }
+        lastTurn = Task { _ = await turn.value }
+        return await turn.value
+    }
+
+    private static func snapshot(at path: String) -> ConfigurationSnapshot {
+        guard let text = ConfigurationText.content(of: path) else { return .init() }
+        let files = try? ConfigurationText(Array(text)).readFiles(beside: path)
+        return .init(text: text, files: files ?? [:])
+    }
+
+    private func load() async -> Result<ReloadOutcome, ReloadRefusal> {
+        do {
+            let snapshot = Self.snapshot(at: path)
+            let outcome = try await activate(try Self.valid(Configuration.load(path: path)), false)
+            running = snapshot
+            return .success(outcome)
+        } catch {
+            handle.reloadRefused("\(error)")
+            return .failure(ReloadRefusal(text: "\(error)"))
+        }
+    }
+
+    private static func valid(_ reading: Configuration.Reading) throws -> Configuration {
+        if let configuration = reading.configuration { return configuration }
+        throw ReloadRefusal(text: reading.errors.map(\.description).joined(separator: "; "))
+    }
+
+    private func change(_ step: ConfigurationStep, _ new: ConfigurationSnapshot?) async -> ConfigurationAnswer.Node {
+        var (answer, staged) = (ConfigurationAnswer.Node(node, .valid), StagedFiles(node: node))
+        defer { staged.discard() }
+        do {
+            if step.action != .reload { try stage(step, new, &staged, &answer) }
+            let drafts = Dictionary(staged.files.map { ($0.path, $0.draft) }) { $1 }
+            let reading = Configuration.$drafts.withValue(drafts) { Configuration.load(path: path) }
+            answer.warnings += reading.warnings.map(\.description)
+            let configuration = try Self.valid(reading)
+            guard new == nil || configuration.cluster.name == handle.configuration.cluster.name else {
+                throw ServiceError(
+                    "cluster.name: the node's data belongs to \(handle.configuration.cluster.name); keep that name")
+            }
+            if step.isCheck {
+                answer.restart = try await activate(configuration, true).restart
+                return answer
+            }
+            try staged.commit()
+            let outcome = try await load().get()
+            (answer.changed, answer.restart) = (outcome.changed, outcome.restart)
+            answer.state = outcome.changed.isEmpty && answer.difference.isEmpty ? .unchanged : .changed
+        } catch {
+            let remedy = (error as? FileError).map {
+                $0.isDiskFull
+                    ? "; free some space"
+                    : "; let the node write to that directory, or change the files yourself and run: baton reload --all"
+            }
+            answer.state = step.isCheck ? .invalid : .missed
+            answer.error = "\(error)".replacing(bytes: ".\(node).staged", with: "") + (remedy ?? "")
+        }
+        return answer
+    }
+
+    /// Stages the rollback file first and the configuration last, so that a node that dies midway can start and roll back.
+    private func stage(
+        _ step: ConfigurationStep, _ new: ConfigurationSnapshot?, _ staged: inout StagedFiles,
+        _ answer: inout ConfigurationAnswer.Node
+    ) throws {
+        let undo = undo.flatMap { $0.revision.digest == step.revision.digest ? $0 : nil }
+        guard let source = new ?? undo?.former else { return }
+        if new != nil, revision.number >= step.revision.number { throw Self.concurrentChange }
+        if let problem = unreadable(path) { throw ServiceError(problem) }
+        let disk = Self.snapshot(at: path)
+        let given = try ConfigurationText(Array(source.text))
+        // A rollback keeps local settings that were edited since the change.
+        let isExact = new == nil && disk.text == undo?.written
+        let merged = isExact ? given : try ConfigurationText(Array(disk.text)).adoptingSharedSettings(of: given)
+        let text = Data(merged.bytes)
+        answer.difference = try ConfigurationText(Array(running.text)).difference(to: merged)
+        if new != nil, [node, nil].contains(given.nodeName) {
+            answer.warnings = merged.difference(to: given).compactMap { $0.removing(prefix: "+ ") }
+                .map { "\($0) was not applied, because it is a local setting" }
+        }
+        // A repetition must not forget the files that an interrupted run has already replaced.
+        var former = ConfigurationSnapshot(text: running.text, files: undo?.former.files ?? [:])
+        var writes: [(path: String, content: Data)] = []
+        for file in Set(merged.namedFiles).sorted(by: { $0.path < $1.path }) {
+            guard let content = source.files[file.path], let target = file.location(beside: path) else { continue }
+            let present = ConfigurationText.content(of: target)
+            if file.isLocal, present != nil { continue }
+            if present != content { writes.append((target, content)) }
+            let old =
+                present == content && new != nil && step.origin == node ? running.files[file.path] ?? present : present
+            guard old != content else { continue }
+            former.files[file.path] = old
+            answer.difference.append(old == nil ? "+ file \(file.path)" : "~ file \(file.path)")
+        }
+        if new != nil, text != running.text || !answer.difference.isEmpty {
+            let record = Undo(revision: step.revision, written: text, former: former)
+            writes.insert((path + ".rollback", try JSONEncoder().encode(record)), at: 0)
+        }
+        if text != disk.text { writes.append((path, text)) }
+        for write in writes { try staged.add(Array(write.content), for: write.path) }
+    }
+}

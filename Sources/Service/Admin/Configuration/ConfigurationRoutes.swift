@@ -1,0 +1,115 @@
+internal import AdminTypes
+internal import Configuration
+internal import FoundationEssentials
+internal import HTTP
+internal import NodeServices
+internal import Primitives
+internal import Relay
+
+/// Changes of the configuration. Nothing is replicated: each node checks, writes and reloads its own file.
+extension AdminAPI {
+    /// Two rounds must end within the client's 30 s.
+    private static let stepTimeout = Duration.seconds(12)
+
+    func configurationFiles() throws(ServiceError) -> ConfigurationFiles {
+        guard let files = features.configuration else {
+            throw ServiceError("this node has no configuration file", .conflict)
+        }
+        return files
+    }
+
+    func reload(_ request: HTTPRequest) async throws(ServiceError) -> ReloadAnswer {
+        if isPeer { throw ServiceError("a node cannot be reloaded by another node", .forbidden) }
+        switch try await configurationFiles().reload() {
+        case .success(let outcome):
+            let keys = outcome.changed.joined(separator: ", ")
+            await audit(.init(keys.isEmpty ? "no changes" : keys), request)
+            return ReloadAnswer(changed: outcome.changed, restart: outcome.restart)
+        case .failure(let refusal):
+            throw ServiceError("the old configuration stays in effect: \(refusal.text)", .conflict)
+        }
+    }
+
+    func changeConfiguration(_ action: ConfigurationStep.Action, _ request: HTTPRequest) async throws
+        -> ConfigurationAnswer
+    {
+        switch (scope, action) {
+        case (.local, _), (.remote, .reload): break
+        default:
+            throw ServiceError(
+                "a configuration can name any file, so this works only over a node's local admin socket", .forbidden)
+        }
+        let body: ConfigurationRequest = request.body.isEmpty ? .init() : try request.json(like: #"{"dryRun": true}"#)
+        let files = try configurationFiles()
+        var step = ConfigurationStep(action: action, origin: files.node)
+        if action != .reload {
+            var peers = await services.askPeers(
+                .init(method: "GET", path: "/api/v1/config/revision"), timeout: .seconds(3))
+            step.revision = peers.decoded(as: ConfigurationRevision.self).map(\.answer).reduce(await files.revision) {
+                $1.number > $0.number ? $1 : $0
+            }
+        }
+        if action == .rollback, step.revision.digest.isEmpty {
+            throw ServiceError("nothing to roll back: no reachable node has a record of a config apply", .conflict)
+        }
+        guard action == .apply else { return await coordinate(step, files, body, request) }
+        guard let text = body.text else { throw ServiceError("text: expected the text of a configuration file") }
+        do {
+            step.revision.number &+= 1
+            step.revision.digest = try await files.offer(.init(text: Data(text.utf8), files: body.files ?? [:]))
+        } catch let problem as ConfigurationProblem {
+            throw ServiceError("text: \(problem)")
+        }
+        let answer = await coordinate(step, files, body, request)
+        await files.withdrawOffer()
+        return answer
+    }
+
+    private func coordinate(
+        _ check: ConfigurationStep, _ files: ConfigurationFiles, _ body: ConfigurationRequest, _ request: HTTPRequest
+    ) async -> ConfigurationAnswer {
+        let members = await services.otherNodes()
+        let checked = await ConfigurationAnswer(nodes: perform(check, files, on: members))
+        guard body.dryRun != true, !checked.isInvalid else { return checked }
+        let missed = checked.nodes.filter { $0.state == .missed }
+        // Audit first, in case this node dies midway. Values stay out, since the role `read` sees the audit log.
+        let settings = Set(
+            checked.nodes.flatMap(\.difference).map { String($0.dropFirst(2).prefix { $0 != ":" }.prefix(100)) })
+        let nodes = checked.nodes.filter { $0.state == .valid }.map(\.name)
+        let subject = settings.isEmpty ? "" : AuditedChange.list(settings.sorted()) + " "
+        await audit(.init("\(subject)on \(nodes.joined(separator: ", "))"), request)
+        var step = check
+        step.isCheck = false
+        return await .init(nodes: missed + perform(step, files, on: members.filter { nodes.contains($0.name) }))
+    }
+
+    private func perform(_ step: ConfigurationStep, _ files: ConfigurationFiles, on members: [Membership.Member]) async
+        -> [ConfigurationAnswer.Node]
+    {
+        var request = HTTPRequest(method: "POST", path: "/api/v1/config/step")
+        request.body = HTTPResponse.json(step).body
+        async let own = files.perform(step, step.action == .apply ? files.offered[step.revision.digest] : nil)
+        let peers = await services.askPeers(request, members, Self.stepTimeout)
+        let others: [ConfigurationAnswer.Node] = peers.answers.map { peer in
+            let reason =
+                peer.response.status == 404
+                ? "its version lacks this command; upgrade it, or change and reload its file there"
+                : "it failed with status \(peer.response.status)"
+            return peer.response.decode() ?? .init(peer.node, .missed, error: reason)
+        }
+        return await [own] + others + peers.silent.map { .init($0, .missed, error: "no response") }
+    }
+
+    /// Fetches the configuration from the step's origin, because only responses may exceed the size of a peer message.
+    func performConfigurationStep(_ request: HTTPRequest) async throws -> ConfigurationAnswer.Node {
+        let (step, files): (ConfigurationStep, _) = try (request.json(like: "a step"), configurationFiles())
+        guard step.action == .apply else { return await files.perform(step, nil) }
+        let fetch = HTTPRequest(method: "GET", path: "/api/v1/config/offer")
+        let offered: [String: ConfigurationSnapshot]? = await services.ask(
+            step.origin, fetch, timeout: Self.stepTimeout)?.decode()
+        guard let new = offered?[step.revision.digest] else {
+            return .init(files.node, .missed, error: "it could not fetch the configuration from \(step.origin)")
+        }
+        return await files.perform(step, new)
+    }
+}

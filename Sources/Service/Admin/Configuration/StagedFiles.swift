@@ -1,0 +1,39 @@
+internal import Configuration
+internal import Glibc
+internal import Platform
+
+/// New versions of several files, written beside them first, so that a full or read-only disk changes none.
+struct StagedFiles {
+    /// Distinguishes the drafts of nodes that share a directory.
+    let node: String
+    private(set) var files: [(path: String, target: String, draft: String)] = []
+
+    mutating func add(_ bytes: [UInt8], for path: String) throws(FileError) {
+        // Replace what a symbolic link points to, and keep the link.
+        let target = FileAccess.resolved(path.contains("/") ? path : "./" + path)
+        let draft = "\(target).\(node).staged"
+        try makeDirectory(parentDirectory(of: target))
+        try removeFile(at: draft)
+        let file = try OpenFile(draft, .createNew)
+        files.append((path, target, draft))
+        var old = stat()
+        if stat(target, &old) == 0 {
+            // Only root can keep the owner. The group's permissions must not pass to another group.
+            let keepsGroup = fchown(file.descriptor, geteuid() == 0 ? old.st_uid : geteuid(), old.st_gid) == 0
+            fchmod(file.descriptor, old.st_mode & (keepsGroup ? 0o666 : 0o606) | 0o400)
+        }
+        try file.write(bytes[...], at: 0)
+        try file.synchronize()
+    }
+
+    /// Replaces the files in the order in which they were added.
+    func commit() throws(FileError) {
+        var replaced: Set<String> = []
+        for file in files where replaced.insert(file.target).inserted {
+            guard rename(file.draft, file.target) == 0 else { throw FileError("replace", file.target) }
+            try synchronizeDirectory(parentDirectory(of: file.target))
+        }
+    }
+
+    func discard() { for file in files { unlink(file.draft) } }
+}

@@ -1,0 +1,37 @@
+package import FoundationEssentials
+
+/// The body of the requests under `/api/v1/config`.
+package struct ConfigurationRequest: Codable, Sendable {
+    package var text: String?
+    /// The content of files that `text` names, by their paths in it.
+    package var files: [String: Data]?
+    package var dryRun: Bool?
+    package var by: String?
+    package var reason: String?
+
+    package init(by: String? = nil, reason: String? = nil) { (self.by, self.reason) = (by, reason) }
+}
+
+/// What a change of the configuration did, or would do, on each node.
+package struct ConfigurationAnswer: Codable, Sendable {
+    package struct Node: Codable, Sendable {
+        package enum State: String, Codable, Sendable { case valid, invalid, changed, unchanged, missed }
+
+        package var name: String
+        package var state: State
+        package var error: String?
+        package var difference: [String] = []
+        package var warnings: [String] = []
+        package var changed: [String] = []
+        package var restart: [String] = []
+
+        package init(_ name: String, _ state: State, error: String? = nil) {
+            (self.name, self.state, self.error) = (name, state, error)
+        }
+    }
+
+    package var nodes: [Node]
+    package var isInvalid: Bool { nodes.contains { $0.state == .invalid } }
+
+    package init(nodes: [Node]) { self.nodes = nodes.sorted { $0.name < $1.name } }
+}

@@ -7,13 +7,13 @@ import re
 import subprocess
 from pathlib import Path
 
-from support import BATON, ROOT, Stage, check, equal, main, write_file
+from support import BATON, ROOT, Stage, Upstream, certificate, check, command, equal, main, submit, until, write_file
 
 MEMBER = "--hosts a.example,b.example,c.example --node b.example --upstream old.example:587"
 
 
-def setup(stage, words, status=0):
-    done = subprocess.run([BATON, "setup", "--directory", stage.directory, *words.split()], input="",
+def setup(stage, words, status=0, typed=""):
+    done = subprocess.run([BATON, "setup", "--directory", stage.directory, *words.split()], input=typed,
                           capture_output=True, text=True, check=False)
     equal(done.returncode, status, f"setup {words} ({done.stderr})")
     return done.stderr if status else done.stdout
@@ -122,4 +122,84 @@ def invitations():
         setup(other, f"{base64.b64encode(json.dumps(plan).encode()).decode()} --node b.example")
 
 
-main(member, refusals, providers, former_presets, invitations)
+def deployment():
+    """upstreams and services are added and removed one by one, and a refused change leaves every file as it was"""
+    with Stage() as stage, Stage() as other:
+        pem, key = certificate(other)
+        setup(stage, f"{MEMBER} --balancer 10.0.0.8,10.0.0.9")
+        check("--public-name" in setup(stage, "--services api", 2), "a service without a certificate")
+        setup(stage, f"--public-name mail.example.com --certificate-file {pem} --key-file {key}")
+        plain = files(stage)
+        login = "--user me --password-file -"
+        for region, role in (("eu", "main"), ("us", "fallback")):
+            said = setup(stage, f"--provider mailgun --region {region} --role {role} {login} --feedback-file - "
+                         "--services submission,api,tracking,dashboard", typed=f"password {region}\nkey\n")
+        check('upstreams: ["first", "mailgun"], fallback: ["mailgun-2"]' in files(stage)[0], "the route is missing")
+        check("https://mail.example.com:7443/feedback/mailgun-2" in said, f"the URL is missing: {said}")
+        ports = set(re.findall(r"(?m)^ +(\d+) ", said))
+        equal(ports, {"2525", "587", "8025", "443", "7443", "7480", "7481", "7400"}, "ports")
+
+        def contents():
+            return {path.name: path.read_text() for path in Path(stage.directory).iterdir() if path.suffix != ".before"}
+
+        before = contents()
+        equal(before["mailgun.password"] + before["mailgun-2.password"], "password eu\npassword us\n", "passwords")
+        for words, status in (
+            ("--upstream new.example:25", 2), (login, 2), ("--role none", 2), ("--provider postmark --role none", 2),
+            ("--upstream old.example:587 --role spare", 2), ("--services imap", 2), ("--public-name a/b", 2),
+            ("--provider mailgun --region eu --feedback-topic x", 2), ("--provider ses --provider sendgrid", 2),
+            ("--print all", 2), ("--print urls --services api", 2), (f"--key-file {pem}", 1),
+            ("--provider sendgrid --role main --password-file - --feedback-file -", 1),
+            (f"--provider mailgun --region eu {login} --relay-from invalid", 1),
+        ):
+            setup(stage, words, status, typed="another password\nnot a key\n")
+            equal(contents(), before, f"the files after {words}")
+        setup(stage, "--provider mailgun --region eu --role none --services=")
+        check("only fallbacks" in setup(stage, "--upstream old.example:587 --role none", 2), "no main upstream")
+        setup(stage, "--provider mailgun --region us --role none")
+        equal(files(stage), plain, "the files without the additions")
+
+
+def joining():
+    """a host with the cluster's secret gets a running node's settings and files, and delivers mail"""
+    with Stage() as stage, Stage() as new, Stage() as outside:
+        upstream = Upstream(stage, offers=("AUTH PLAIN",), script=lambda session, step, _: (
+            "530 5.7.0 log in" if step == "MAIL" and session.login != "\0me\0a password" else None))
+        cluster = stage.cluster([upstream.port], admin={"tokenFile": write_file(outside, "token", "t" * 32)})
+        Path(stage.directory, "secrets").mkdir()
+        write_file(stage, "secrets/password", "a password")
+        rules = "# Larger than a connection's buffers.\n" * 25_000
+        write_file(stage, "rules", rules)
+        a, b, c = cluster.nodes
+        for node in (b, c):
+            node.configuration["upstreams"][0] |= {
+                "user": "me", "passwordFile": "secrets/password", "authenticationWithoutTls": True}
+            node.configuration["delivery"] = {"replyRules": "rules"}
+            node.write()
+        Path(stage.directory, "baton.json5").symlink_to(b.path)
+        invitation = setup(stage, "--print invitation")
+        own = f"--node {a.configuration['cluster']['listen']} --data {a.data}"
+        check("Start the first host" in setup(new, f"{invitation} {own}", 1), "no remedy while no node runs")
+        b.launch()
+        c.launch()
+        until(lambda: b.status() and c.status(), "the nodes run")
+        outdated = json.loads(base64.b64decode(invitation)) | {"secret": "a secret that was replaced"}
+        said = setup(new, f"{base64.b64encode(json.dumps(outdated).encode()).decode()} {own}", 1)
+        check("does not accept" in said, f"with another secret: {said}")
+        setup(new, f"{invitation} {own} --relay-from 10.0.0.20", 2)
+        equal(list(Path(new.directory).iterdir()), [], "files after the refusals")
+
+        setup(new, f"{invitation} {own}")
+        modes = {path.name: path.stat().st_mode & 0o777 for path in Path(new.directory).rglob("*") if path.is_file()}
+        equal(modes, dict.fromkeys(["baton.json5", "cluster.secret", "password", "rules"], 0o600), "the files")
+        check(Path(new.directory, "rules").read_text() == rules, "the large file differs")
+        # These nodes share one machine.
+        text = files(new)[0].replace(f":{b.port}", f":{a.port}").replace("0.0.0.0", "127.0.0.1")
+        a.path = write_file(new, "baton.json5", text)
+        submit(a.start(), b"Subject: joined\r\n\r\nx\r\n")
+        upstream.find(b"joined")
+        equal(command(b, "audit", "--json").stdout.count('"invitation"'), 1, "copies in the audit log")
+        a.kill()
+
+
+main(member, refusals, providers, former_presets, invitations, deployment, joining)

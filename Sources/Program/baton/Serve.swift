@@ -50,6 +50,7 @@ func serve(configurationFile path: String) async throws -> Int32 {
             configuration, pipeline: runner.handle.pipeline, keys: runner.handle.keys,
             idempotencyLog: services.idempotencyLog, cluster: features.sending)
         tracking = try TrackingServer(configuration, broadcasts: features.broadcasts, services: services)
+        await JoinSettings.offer(path, services)
         // Last, because it serves `/readyz`: a node that reports ready must have bound all its listeners.
         admin = try await AdminServer(configuration, features: features)
     } catch {

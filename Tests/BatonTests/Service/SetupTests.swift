@@ -9,24 +9,26 @@ struct SetupTests {
     private func plan() -> ClusterPlan {
         var plan = ClusterPlan()
         plan.hosts = ["a.example.com", "10.0.0.2", "c.example.com"]
-        plan.secret = "c2VjcmV0IHNlY3JldCBzZWNyZXQ="
-        plan.upstream = "smtp.example.com:587"
+        plan.upstreams = [UpstreamPlan(name: "first", address: "smtp.example.com:587")]
         return plan
     }
 
-    @Test("an invitation brings the whole plan; what is none is refused")
+    @Test("an invitation contains the whole plan or none of it; other text is refused")
     func invitation() throws {
-        #expect(try ClusterPlan(invitation: plan().invitation) == plan())
-        for text in ["", "rubbish", "e30=", ClusterPlan().invitation] {
-            #expect(throws: UsageError.self) { try ClusterPlan(invitation: text) }
+        var plan = plan()
+        #expect(try Invitation(text: Invitation(hosts: plan.hosts, secret: "s", plan: plan).text).plan == plan)
+        plan.services = [.api]
+        #expect(try Invitation(text: Invitation(hosts: plan.hosts, secret: "s", plan: plan).text).plan == nil)
+        for text in ["", "rubbish", "e30=", Invitation(hosts: [], secret: "").text] {
+            #expect(throws: UsageError.self) { try Invitation(text: text) }
         }
     }
 
     @Test("what it writes is a configuration of that host, whatever was typed")
     func configuration() throws {
         var plan = plan()
-        plan.user = #"a "quoted" \\ user"#
-        plan.passwordFile = "/etc/baton/password"
+        plan.upstreams[0].user = #"a "quoted" \\ user"#
+        plan.upstreams[0].passwordFile = "/etc/baton/password"
         plan.relayFrom = ["10.0.0.0/8"]
         let text = plan.configuration(of: "10.0.0.2", hostname: "b.example.com", directory: "/etc/baton", data: "/data")
         let reading = Configuration.read(Array(text.utf8))

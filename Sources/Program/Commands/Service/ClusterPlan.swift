@@ -1,121 +1,166 @@
+internal import EventLoop
 internal import FoundationEssentials
 
-/// The settings that all nodes of a cluster share. An invitation is this value in base64.
-struct ClusterPlan: Codable, Equatable {
-    static let port = 7400
+/// The settings that `baton setup` writes for all nodes of a cluster.
+struct ClusterPlan: Equatable {
+    enum Service: String, CaseIterable { case submission, api, tracking, dashboard }
+
+    static let port: UInt16 = 7400
     static let loopback = ["127.0.0.0/8", "::1"]
     static let implicitTLS = ", implicitTls: true"
     static let noUpstreamComment = "// until an upstream is configured, the node refuses SMTP connections"
     static let healthComment = "// for the load balancer's health checks"
+    private static let certificate = #"certificateFile: "tls.pem", privateKeyFile: "tls.key""#
 
+    /// Names or addresses, with a port only if it is not the default.
     var hosts: [String] = []
-    var secret = ""
-    var upstream = ""
-    var user = ""
-    var passwordFile = ""
+    var upstreams: [UpstreamPlan] = []
     var relayFrom: [String] = []
+    /// Addresses, separated by commas.
     var balancer = ""
-    // Optional, because invitations of earlier versions lack them.
-    var provider: MailProvider?
-    var oauth: MailProvider.OAuth?
     var senderPolicy: String? = "hold"
+    var bounceFrom = ""
+    /// The name in the certificate; empty if there is no certificate.
+    var publicName = ""
+    var services: Set<Service> = []
 
-    var invitation: String {
-        // Encoding strings cannot fail.
-        ((try? JSONEncoder().encode(self)) ?? Data()).base64EncodedString()
-    }
+    var hasFeedback: Bool { upstreams.contains { $0.feedback != nil } }
 
-    init() {}
-
-    init(invitation: String) throws(UsageError) {
-        guard let data = Data(base64Encoded: invitation),
-            let plan = try? JSONDecoder().decode(ClusterPlan.self, from: data), plan.hosts.count > 1,
-            !plan.secret.isEmpty
-        else {
-            throw UsageError(
-                "\(invitation.prefix(20))… is not a valid invitation; copy the whole line that baton setup printed")
-        }
-        self = plan
+    /// No setting holds the name, so a comment does.
+    static func publicName(in text: String) -> String? {
+        text.firstMatch(of: /public name: ([A-Za-z0-9.-]+)/).map { String($0.1) }
     }
 
     /// The configuration file of one host. `ExistingConfiguration` recognises unedited files by this exact layout.
     func configuration(of host: String?, hostname: String, directory: String, data: String) -> String {
-        let networks = (ClusterPlan.loopback + relayFrom).map(quoted).joined(separator: ", ")
         let place = relayFrom.isEmpty && balancer.isEmpty ? "127.0.0.1" : "0.0.0.0"
-        let proxy = balancer.isEmpty ? "" : ", proxyProtocol: [\(quoted(balancer))]"
-        let smtp = [
-            "  smtp: {",
-            "    hostname: \(quoted(hostname)),",
-            "    listeners: [{ address: \"\(place):2525\", tls: \"off\"\(proxy) }],",
-            "    relayFrom: [\(networks)],",
-            "  },",
-        ]
-        return configuration(of: host, directory: directory, data: data, sections: smtp + upstreamLines)
+        let proxy = balancer.isEmpty ? "" : ", proxyProtocol: \(list(balancer.listItems))"
+        var listeners = "{ address: \"\(place):2525\", tls: \"\(publicName.isEmpty ? "off" : "optional")\"\(proxy) }"
+        if services.contains(.submission) {
+            let submission = #"{ address: "0.0.0.0:587", tls: "required", authentication: "required"\#(proxy) }"#
+            listeners = "\n      \(listeners),\n      \(submission),\n    "
+        }
+        var smtp = ["  smtp: {", "    hostname: \(hostname.jsonQuoted),", "    listeners: [\(listeners)],"]
+        if !publicName.isEmpty { smtp.append("    \(Self.certificate),  // public name: \(publicName)") }
+        smtp += ["    relayFrom: \(list(Self.loopback + relayFrom)),", "  },"]
+        return configuration(of: host, directory: directory, data: data, sections: smtp + deliveryLines + httpLines)
     }
 
-    /// Builds the configuration file with `sections` in place of the `smtp` and `upstreams` settings.
+    /// Builds the configuration file with `sections` in place of the settings for listeners and delivery.
     func configuration(of host: String?, directory: String, data: String, sections: [String]) -> String {
         var lines = [
             "// Written by baton setup. All settings: baton config example",
             "{",
-            "  node: { name: \(quoted(host.map(ClusterPlan.name) ?? "baton")), dataDirectory: \(quoted(data)) },",
+            "  node: { name: \((host.map(Self.name) ?? "baton").jsonQuoted), dataDirectory: \(data.jsonQuoted) },",
         ]
         if let host {
-            let peers = hosts.map { quoted(ClusterPlan.address($0)) }.joined(separator: ", ")
+            let port = HostPort(text: host)?.port ?? Self.port
             lines += [
                 "  cluster: {",
-                "    listen: \"0.0.0.0:\(ClusterPlan.port)\", advertise: \(quoted(ClusterPlan.address(host))),",
-                "    peers: [\(peers)],",
-                "    secretFiles: [\(quoted(directory + "/cluster.secret"))],",
+                "    listen: \"0.0.0.0:\(port)\", advertise: \(Self.address(host).jsonQuoted),",
+                "    peers: \(list(hosts.map(Self.address))),",
+                "    secretFiles: \(list([directory + "/cluster.secret"])),",
                 "  },",
             ]
         }
         lines += sections
-        if let senderPolicy { lines.append("  senderReputation: { policy: \(quoted(senderPolicy)) },") }
-        if !balancer.isEmpty { lines.append("  health: { listen: \"0.0.0.0:7481\" },  \(ClusterPlan.healthComment)") }
+        if let senderPolicy { lines.append("  senderReputation: { policy: \(senderPolicy.jsonQuoted) },") }
+        if !balancer.isEmpty { lines.append("  health: { listen: \"0.0.0.0:7481\" },  \(Self.healthComment)") }
         return (lines + ["}"]).joined(separator: "\n") + "\n"
     }
 
-    private var upstreamLines: [String] {
-        guard !upstream.isEmpty else { return ["  upstreams: [],  \(ClusterPlan.noUpstreamComment)"] }
-        // Port 465 uses implicit TLS (RFC 8314 §3.3).
-        let address = "address: [\(quoted(upstream))]" + (upstream.hasSuffix(":465") ? ClusterPlan.implicitTLS : "")
-        let password = "user: \(quoted(user)), passwordFile: \(quoted(passwordFile))"
-        guard let provider else {
-            return ["  upstreams: [{ name: \"first\", \(address)\(user.isEmpty ? "" : ", " + password) }],"]
+    private var deliveryLines: [String] {
+        let comment = upstreams.isEmpty ? "  " + Self.noUpstreamComment : ""
+        var lines = ["  upstreams: [\(upstreams.map(\.text).joined(separator: ", "))],\(comment)"]
+        let (main, fallback) = (upstreams.filter { !$0.isFallback }, upstreams.filter(\.isFallback))
+        if !fallback.isEmpty {
+            lines.append(
+                "  routes: [{ upstreams: \(list(main.map(\.name))), fallback: \(list(fallback.map(\.name))) }],")
         }
-        var login = ["    \(password),"]
+        if !bounceFrom.isEmpty { lines.append("  delivery: { bounces: { from: \(bounceFrom.jsonQuoted) } },") }
+        return lines
+    }
+
+    private var httpLines: [String] {
+        let sections: [(isOn: Bool, key: String, port: Int, more: String)] = [
+            (hasFeedback, "feedback", 7443, ""),
+            (services.contains(.api), "api", 8025, ""),
+            (services.contains(.tracking), "tracking", 443, " url: \"https://\(publicName)\","),
+            (services.contains(.dashboard), "admin", 7480, " tokenFile: \"admin.token\","),
+        ]
+        return sections.filter(\.isOn).map {
+            "  \($0.key): { listen: \"0.0.0.0:\($0.port)\",\($0.more) \(Self.certificate) },"
+        }
+    }
+
+    private func list(_ items: [String]) -> String { "[\(items.map(\.jsonQuoted).joined(separator: ", "))]" }
+
+    static func address(_ host: String) -> String {
+        (HostPort(text: host) ?? HostPort(host: host, port: port)).description
+    }
+
+    /// The entry of `hosts` for a peer's address.
+    static func entry(_ address: String) -> String { address.hasSuffix(":\(port)") ? host(of: address) : address }
+
+    /// `HOST` of `HOST:PORT`.
+    static func host(of address: String) -> String { HostPort(text: address)?.host ?? address }
+
+    /// The node's name: the first label of a host name, or the whole of an address.
+    static func name(_ entry: String) -> String {
+        let host = host(of: entry)
+        let isAddress = host.contains(":") || host.allSatisfy { $0.isNumber || $0 == "." }
+        return isAddress
+            ? "node-" + host.map { $0.isLetter || $0.isNumber ? String($0) : "-" }.joined()
+            : String(host.prefix { $0 != "." })
+    }
+}
+
+struct UpstreamPlan: Equatable {
+    /// For a provider, its name and possibly a number: `ses`, `ses-2`.
+    var name = ""
+    var address = ""
+    var user = ""
+    var passwordFile = ""
+    var oauth: MailProvider.OAuth?
+    /// The value of the provider's `feedbackKey`.
+    var feedback: String?
+    var isFallback = false
+
+    var provider: MailProvider? { MailProvider(rawValue: String(name.prefix { $0 != "-" })) }
+    var host: String { ClusterPlan.host(of: address) }
+    var loginFiles: [String] {
+        [passwordFile, oauth?.clientSecretFile ?? "", oauth?.refreshTokenFile ?? ""].filter { !$0.isEmpty }
+    }
+
+    fileprivate var text: String {
+        // Port 465 uses implicit TLS (RFC 8314 §3.3).
+        let tls = address.hasSuffix(":465") ? ClusterPlan.implicitTLS : ""
+        let start = "name: \(name.jsonQuoted), address: [\(address.jsonQuoted)]\(tls)"
+        let password = "user: \(user.jsonQuoted), passwordFile: \(passwordFile.jsonQuoted)"
+        guard let provider else { return "{ \(start)\(user.isEmpty ? "" : ", " + password) }" }
+        var lines = ["\(start), tls: \"verify\",", provider.settings + ","]
         if let oauth {
             let members = [
                 ("tokenUrl", oauth.tokenUrl), ("clientId", oauth.clientId),
                 ("clientSecretFile", oauth.clientSecretFile),
                 ("scope", oauth.scope), ("refreshTokenFile", oauth.refreshTokenFile),
             ]
-            login = ["    user: \(quoted(user)),", "    oauth: {"]
-            for case (let key, let value?) in members { login.append("      \(key): \(quoted(value)),") }
-            login.append("    },")
+            lines += ["user: \(user.jsonQuoted),", "oauth: {"]
+            for case (let key, let value?) in members { lines.append("  \(key): \(value.jsonQuoted),") }
         }
-        let start = ["  upstreams: [{", "    name: \"\(provider.rawValue)\", \(address), tls: \"verify\","]
-        return start + ["    \(provider.settings),"] + login + ["  }],"]
+        lines.append(oauth == nil ? password + "," : "},")
+        if let feedback, let key = provider.feedbackKey {
+            lines.append("feedback: { type: \"\(provider.rawValue)\", \(key): \(feedback.jsonQuoted) },")
+        }
+        return "{\n\(lines.map { "    \($0)\n" }.joined())  }"
     }
+}
 
-    private func quoted(_ text: String) -> String {
-        String(decoding: (try? JSONEncoder().encode(text)) ?? Data("\"\"".utf8), as: UTF8.self)
+extension String {
+    var jsonQuoted: String {
+        String(decoding: (try? JSONEncoder().encode(self)) ?? Data("\"\"".utf8), as: UTF8.self)
             .replacing("\\/", with: "/")
     }
 
-    static func address(_ host: String) -> String { "\(host.contains(":") ? "[\(host)]" : host):\(port)" }
-
-    /// `HOST` of `HOST:PORT`.
-    static func host(of address: String) -> String {
-        address[..<(address.lastIndex(of: ":") ?? address.endIndex)].filter { $0 != "[" && $0 != "]" }
-    }
-
-    /// The node's name: the first label of a host name, or the whole of an address.
-    static func name(_ host: String) -> String {
-        let isAddress = host.contains(":") || host.allSatisfy { $0.isNumber || $0 == "." }
-        return isAddress
-            ? "node-" + host.map { $0.isLetter || $0.isNumber ? String($0) : "-" }.joined()
-            : String(host.prefix { $0 != "." })
-    }
+    var listItems: [String] { split { $0 == "," || $0 == " " }.map(String.init) }
 }

@@ -14,16 +14,23 @@ struct ExistingConfiguration: Equatable {
         guard let file = try? decoder.decode(File.self, from: Data(text.utf8)) else { return nil }
         hostname = file.smtp.hostname
         data = file.node.dataDirectory
-        host = file.cluster.map { ClusterPlan.host(of: $0.advertise) }
-        plan.hosts = file.cluster?.peers.map(ClusterPlan.host) ?? []
-        plan.upstream = file.upstreams.first?.address.first ?? ""
-        plan.user = file.upstreams.first?.user ?? ""
-        plan.passwordFile = file.upstreams.first?.passwordFile ?? ""
-        plan.provider = file.upstreams.first.flatMap { MailProvider(rawValue: $0.name) }
-        plan.oauth = file.upstreams.first?.oauth
+        host = file.cluster.map { ClusterPlan.entry($0.advertise) }
+        plan.hosts = file.cluster?.peers.map(ClusterPlan.entry) ?? []
+        plan.upstreams = file.upstreams.map {
+            UpstreamPlan(
+                name: $0.name, address: $0.address.first ?? "", user: $0.user ?? "",
+                passwordFile: $0.passwordFile ?? "", oauth: $0.oauth,
+                feedback: $0.feedback?.first { $0.key != "type" }?.value,
+                isFallback: file.routes?.first?["fallback"]?.contains($0.name) == true)
+        }
+        plan.bounceFrom = file.delivery?["bounces"]?["from"] ?? ""
+        plan.publicName = ClusterPlan.publicName(in: text) ?? ""
+        let sections: [ClusterPlan.Service: _] = [.api: file.api, .tracking: file.tracking, .dashboard: file.admin]
+        plan.services = Set(sections.compactMapValues(\.self).keys)
+        if file.smtp.listeners.count > 1 { plan.services.insert(.submission) }
         plan.senderPolicy = file.senderReputation?["policy"]
         plan.relayFrom = Array(file.smtp.relayFrom.dropFirst(ClusterPlan.loopback.count))
-        plan.balancer = file.smtp.listeners.first?.proxyProtocol?.first ?? ""
+        plan.balancer = file.smtp.listeners.first?.proxyProtocol?.joined(separator: ",") ?? ""
         let rewritten = plan.configuration(of: host, hostname: hostname, directory: directory, data: data)
         // Only setup's own comments may differ: a rewrite would lose those that an operator added.
         let updated = Self.formerLines.reduce(text) { $0.replacing($1.key + "\n", with: $1.value + "\n") }
@@ -63,12 +70,15 @@ struct ExistingConfiguration: Equatable {
         struct SMTP: Decodable { var hostname: String, listeners: [Listener], relayFrom: [String] }
         struct Upstream: Decodable {
             var name: String, address: [String], user: String?, passwordFile: String?, oauth: MailProvider.OAuth?
+            var feedback: [String: String]?
         }
 
         var node: Node
         var cluster: Cluster?
         var smtp: SMTP
         var upstreams: [Upstream]
-        var senderReputation: [String: String]?
+        var routes: [[String: [String]]]?
+        var delivery: [String: [String: String]]?
+        var senderReputation, api, tracking, admin: [String: String]?
     }
 }

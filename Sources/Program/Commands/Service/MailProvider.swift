@@ -51,6 +51,11 @@ enum MailProvider: String, CaseIterable, Codable {
         }
     }
 
+    /// The setting that authenticates the provider's feedback; nil if it sends none.
+    var feedbackKey: String? {
+        [.ses: "topic", .sendgrid: "publicKeyFile", .mailgun: "secretFile", .postmark: "secretFile"][self]
+    }
+
     /// What `--user` is at this provider.
     var userDescription: String {
         switch self {

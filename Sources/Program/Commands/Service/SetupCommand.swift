@@ -1,11 +1,12 @@
 internal import Configuration
 internal import FoundationEssentials
 internal import Glibc
+internal import Platform
 internal import PostfixImport
 internal import Primitives
 internal import Relay
 
-let setupCommands = [
+let setupCommands: [CommandSpec] = [
     CommandSpec(
         ["setup"], "writes the configuration for a node or a new cluster", arguments: "[INVITATION]",
         options: [
@@ -13,60 +14,96 @@ let setupCommands = [
             OptionSpec("upstream", "HOST:PORT", "the server to deliver mail through; can be added later"),
             OptionSpec("provider", "NAME", MailProvider.names),
             OptionSpec("region", "REGION", "for ses, an AWS region; for mailgun, us or eu"),
+            OptionSpec("role", "ROLE", "keeps the other upstreams: main, fallback, or none to remove this one"),
             OptionSpec("user", "NAME", "the user name for logging in to the upstream"),
-            OptionSpec(
-                "password-file", "FILE", "file with the upstream password, on each host, private to Baton's user"),
+            OptionSpec("password-file", "FILE", "file with the upstream password; - asks for it and stores it"),
             OptionSpec("tenant", "ID", "OAuth 2 at microsoft365: the directory (tenant) ID"),
             OptionSpec("client-id", "ID", "OAuth 2: the application's client ID"),
-            OptionSpec("client-secret-file", "FILE", "OAuth 2: file with the client secret, on each host"),
-            OptionSpec("refresh-token-file", "FILE", "OAuth 2 at google: file with the refresh token, on each host"),
+            OptionSpec("client-secret-file", "FILE", "OAuth 2: file with the client secret, or -"),
+            OptionSpec("refresh-token-file", "FILE", "OAuth 2 at google: file with the refresh token, or -"),
+            OptionSpec("feedback-topic", "ARN", "for ses: the SNS topic that reports bounces and complaints"),
+            OptionSpec("feedback-file", "FILE", "for other providers: file with their webhook's key, or -"),
+            OptionSpec("bounce-from", "ADDRESS", "the sender of bounces; one that the providers accept"),
+            OptionSpec("services", "LIST", "any of submission, api, tracking and dashboard"),
+            OptionSpec("public-name", "HOST", "the name by which clients reach the balancer, or a single node"),
+            OptionSpec("certificate-file", "FILE", "the certificate for that name, with its chain; it is copied"),
+            OptionSpec("key-file", "FILE", "the certificate's private key; it is copied"),
             OptionSpec("from-postfix", "DIR", "converts the Postfix configuration in this directory"),
             OptionSpec(
                 "relay-from", "NETWORK", "clients that may relay without a login; never a balancer or NAT address"),
-            OptionSpec("balancer", "ADDRESS", "a load balancer that passes client addresses by the PROXY protocol"),
+            OptionSpec("balancer", "ADDRESS", "load balancers that pass client addresses by the PROXY protocol"),
             OptionSpec("node", "HOST", "which of the hosts this machine is (default: detected by address)"),
             OptionSpec("directory", "DIR", "the directory to write the files to (default /etc/baton)"),
             OptionSpec("data", "DIR", "the data directory (default /var/lib/baton)"),
             OptionSpec("replace", nil, "discards the existing configuration and writes a new one"),
+            OptionSpec("start", nil, "also starts or restarts the node with systemctl"),
+            OptionSpec("print", "WHAT", "changes nothing, and prints haproxy, ports, urls or invitation"),
             OptionSpec("dry-run", nil, "prints the configuration and writes nothing"),
         ],
         examples: [
             "baton setup --upstream smtp.example.com:587 --user me --password-file /etc/baton/password",
             "baton setup --hosts 10.0.0.1,10.0.0.2,10.0.0.3 --upstream smtp.example.com:587",
-            "baton setup --provider sendgrid --password-file /etc/baton/sendgrid.key",
+            "baton setup --provider sendgrid --password-file - --role fallback --start",
             "baton setup --from-postfix /etc/postfix --dry-run",
         ], run: setUp)
 ]
 
 private func setUp(_ arguments: Arguments) async throws -> Int32 {
     let invitation = try arguments.plain(0...1, "the invitation that baton setup printed on the first host").first
+        .map(Invitation.init(text:))
     let directory = arguments.text("directory") ?? "/etc/baton"
-    let path = directory + "/baton.json5"
+    let (path, postfix) = (directory + "/baton.json5", arguments.text("from-postfix"))
+    if let topic = arguments.text("print") {
+        if let other = arguments.setupOption(besides: ["print", "directory"]) {
+            throw UsageError("--print changes nothing: run setup with --\(other) first")
+        }
+        Output.write(try Deployment(path).text(of: topic))
+        return 0
+    }
+    let starts = arguments.has("start")
+    if starts, postfix != nil || FileAccess.resolved(directory) != FileAccess.resolved("/etc/baton") {
+        throw UsageError("--start conflicts with --from-postfix and --directory; start the node yourself")
+    }
     let existing = arguments.has("replace") ? nil : try existingConfiguration(at: path, in: directory)
-    let data = arguments.text("data") ?? existing?.data ?? "/var/lib/baton"
-    let invited = try invitation.map { text throws(UsageError) in try ClusterPlan(invitation: text) }
-    var plan = try applyOptions(arguments, to: invited ?? existing?.plan)
-    let knownSecret = firstLine(directory + "/cluster.secret")
-    plan.secret = invited?.secret ?? knownSecret ?? newSecret()
-    let node = arguments.text("node") ?? existing?.host
-    let host = plan.hosts.isEmpty ? nil : try thisHost(of: plan.hosts, node)
-    if let member = existing?.host, host != member || plan.secret != knownSecret {
+    let (data, hostname) = (
+        arguments.text("data") ?? existing?.data ?? "/var/lib/baton", existing?.hostname ?? ownHostName()
+    )
+    let sharedOption = arguments.setupOption(besides: [
+        "hosts", "node", "directory", "data", "replace", "start", "dry-run",
+    ])
+    if let invitation, invitation.plan == nil, let sharedOption {
+        throw UsageError("--\(sharedOption): a joining host gets its settings from the cluster; omit the option")
+    }
+    let base = invitation.map { $0.plan ?? ClusterPlan(hosts: $0.hosts) } ?? existing?.plan
+    var options = SetupOptions(
+        arguments: arguments, directory: directory,
+        isAsking: base == nil && postfix == nil && !starts && !arguments.has("services")
+            && isatty(STDIN_FILENO) == 1, plan: base ?? ClusterPlan())
+    try options.apply()
+    let (plan, knownSecret) = (options.plan, firstLine(directory + "/cluster.secret"))
+    let secret = invitation?.secret ?? knownSecret ?? SetupOptions.newSecret()
+    let host = plan.hosts.isEmpty ? nil : try thisHost(of: plan.hosts, arguments.text("node") ?? existing?.host)
+    if let member = existing?.host, host != member || secret != knownSecret {
         throw CommandFailure(
             "\(path) was not changed: \(member) would leave its cluster, or get another name or secret. "
                 + "If that is intended, add --replace")
     }
-    var text = plan.configuration(
-        of: host, hostname: existing?.hostname ?? ownHostName(), directory: directory, data: data)
-    var files = host == nil || plan.secret == knownSecret ? [:] : ["cluster.secret": Array((plan.secret + "\n").utf8)]
-    var report = ""
-    let postfix = arguments.text("from-postfix")
+    var text = plan.configuration(of: host, hostname: hostname, directory: directory, data: data)
+    var (files, report) = (options.files, "")
     if let postfix {
         let conversion = try convert(postfix, plan)
         text = plan.configuration(of: host, directory: directory, data: data, sections: conversion.lines)
         report = conversion.report
         files.merge(conversion.files) { $1 }
         files["postfix-differences.txt"] = Array(report.utf8)
+    } else if let invitation, sharedOption == nil,
+        invitation.plan?.upstreams.flatMap(\.loginFiles).allSatisfy(options.exists) != true
+    {
+        (text, files) = try await JoinSettings.fetch(invitation, hostname: hostname, directory: directory) {
+            ClusterPlan(hosts: plan.hosts).configuration(of: host, directory: directory, data: data, sections: $0)
+        }
     }
+    if host != nil, secret != knownSecret { files["cluster.secret"] = Array((secret + "\n").utf8) }
     if arguments.has("dry-run") {
         Output.write(text)
         Output.write(report, to: STDERR_FILENO)
@@ -80,8 +117,12 @@ private func setUp(_ arguments: Arguments) async throws -> Int32 {
             "warning: a balancer or NAT gateway within \(plan.relayFrom.joined(separator: ", ")) would make this an "
                 + "open relay; name a balancer with --balancer")
     }
-    if let host, let former = formerNode(data), former != ClusterPlan.name(host) {
-        // The data directory and its queue belong to another node name: the standalone node that the package started.
+    let owner = formerNode(data)
+    // The data directory may belong to another node name: the standalone node that the package started.
+    let former = host == nil || owner == host.map(ClusterPlan.name) ? nil : owner
+    if starts {
+        try await startNode(SetupFiles(directory: directory), replacing: former)
+    } else if let former {
         Output.line("start the node with an empty queue; the queue of node \(former) is kept in \(data).before:")
         Output.line("\n    systemctl stop baton; mv \(data) \(data).before; systemctl start baton\n")
     } else {
@@ -89,25 +130,76 @@ private func setUp(_ arguments: Arguments) async throws -> Int32 {
             postfix == nil
                 ? "start the node: systemctl restart baton" : "for the cut-over, see postfix.md in the manual")
     }
-    if invitation == nil, !plan.hosts.isEmpty, plan.hosts != existing?.plan.hosts || arguments.has("hosts") {
+    guard invitation == nil else { return 0 }
+    let deployment = try Deployment(path)
+    Output.write(deployment.ports + deployment.urls)
+    guard host != nil else { return 0 }
+    if owner == nil || former != nil || plan.hosts != existing?.plan.hosts || arguments.has("hosts") {
         let others = plan.hosts.filter { $0 != host }.joined(separator: ", ")
+        let invitation = Invitation(hosts: plan.hosts, secret: secret, plan: starts ? nil : plan)
+        let more = postfix.map { " --from-postfix \($0.shellQuoted)" } ?? (starts ? " --start" : "")
         Output.line(
-            "then run this on \(others) (keep it private: it contains the cluster's secret):\n\n"
-                + "    baton setup \(plan.invitation)\(postfix.map { " --from-postfix \($0.shellQuoted)" } ?? "")\n")
-        Output.line(
-            "mail is accepted once \(min(3, plan.hosts.count)) nodes are connected; to wait for all nodes, run: baton wait"
-        )
-    } else if invitation == nil, !plan.hosts.isEmpty {
+            """
+            once this node runs, run this on \(others) (keep it private: it contains the cluster's secret):
+
+                baton setup \(invitation.text)\(more)
+
+            mail is accepted once \(min(3, plan.hosts.count)) nodes are connected; to wait for all nodes, run: baton wait
+            """)
+    } else if ["relay-from", "balancer", "certificate-file"].contains(where: arguments.has) {
+        // `config apply` leaves each node its certificate and its listeners' addresses.
         Output.line("only this host was changed: run the same command on the others")
+    } else {
+        Output.line("only this host was changed; to change the shared settings on all: baton config apply \(path)")
     }
+    if !plan.balancer.isEmpty { Output.line("for the balancer's configuration, run: baton setup --print haproxy") }
     return 0
 }
 
+extension Arguments {
+    fileprivate func setupOption(besides allowed: Set<String>) -> String? {
+        setupCommands.flatMap(\.options).map(\.name).first { has($0) && !allowed.contains($0) }
+    }
+}
+
+/// Restarts the service. The data of a `former` node is set aside, provided that it holds no mail.
+private func startNode(_ files: SetupFiles, replacing former: String?) async throws {
+    func systemctl(_ action: String) throws {
+        guard system("systemctl \(action) baton") == 0 else {
+            throw CommandFailure("systemctl \(action) baton failed; see: journalctl -u baton -n 5")
+        }
+    }
+    let reading = try ServiceCheck.load(files.configurationPath)
+    let data = try files.require(reading, or: "the node was not started").node.dataDirectory
+    if let former {
+        Output.line("checking the queue of the former node \(former)")
+        guard await Baton.run(["wait", "--for", "empty", "--timeout", "10s", "--data", data], serve: { _ in 1 }) == 0
+        else {
+            throw CommandFailure(
+                "the node was not started, because the former node \(former) may still have mail. Try again when its "
+                    + "queue is empty, or give up that mail: systemctl stop baton; mv \(data) \(data).before")
+        }
+        try systemctl("stop")
+        // Inside, because the directory may be a mount point. `node.json` goes last, as it marks what remains.
+        let (entries, kept) = (try directoryEntries(data), "\(data)/before-\(time(nil))")
+        guard mkdir(kept, 0o700) == 0 else { throw SetupFiles.failure(kept) }
+        for name in entries.filter({ !["lost+found", "node.json"].contains($0) }) + ["node.json"] {
+            guard rename("\(data)/\(name)", "\(kept)/\(name)") == 0 else { throw SetupFiles.failure("\(data)/\(name)") }
+        }
+        Output.line("moved the data of the former node \(former), with any keys, users and history, to \(kept)")
+    }
+    try systemctl("restart")
+    Output.line("started the node")
+}
+
 private func convert(_ directory: String, _ plan: ClusterPlan) throws -> PostfixConversion {
-    guard plan.upstream.isEmpty else {
+    if let upstream = plan.upstreams.first {
         throw CommandFailure(
-            "--from-postfix would replace the upstream \(plan.upstream); omit --upstream and --provider, "
+            "--from-postfix would replace the upstream \(upstream.address); omit --upstream and --provider, "
                 + "and discard an existing configuration with --replace")
+    }
+    guard plan.publicName.isEmpty, plan.bounceFrom.isEmpty else {
+        throw UsageError("--from-postfix conflicts with --public-name, --services and --bounce-from")
     }
     let networks = try plan.relayFrom.map { text in
         guard let range = AddressRange(text) else {
@@ -155,102 +247,9 @@ private func existingConfiguration(at path: String, in directory: String) throws
     guard let existing = ExistingConfiguration(text, directory: directory) else {
         throw CommandFailure(
             "\(path) was not changed: it has edits that baton setup would lose. Make the change in that file "
-                + "(see baton config example) and run baton reload, or discard the file with --replace")
+                + "(see baton config example) and run baton config apply, or discard the file with --replace")
     }
     return existing
-}
-
-/// Applies the options to `base`. Without a base, it prompts on a terminal for missing options.
-private func applyOptions(_ arguments: Arguments, to base: ClusterPlan?) throws -> ClusterPlan {
-    var plan = base ?? ClusterPlan()
-    let isAsking = base == nil && !arguments.has("from-postfix") && isatty(STDIN_FILENO) == 1
-    func answer(_ option: String, _ question: String, if isRelevant: Bool = true) -> String? {
-        if let given = arguments.text(option) { return given }
-        guard isAsking, isRelevant else { return nil }
-        Output.write(Array("\(question): ".utf8), to: STDERR_FILENO)
-        return readLine()
-    }
-    func list(_ text: String) -> [String] { text.split { $0 == "," || $0 == " " }.map(String.init) }
-    plan.hosts =
-        answer("hosts", "All hosts of the cluster, separated by commas (empty: only this one)").map(list) ?? plan.hosts
-    guard plan.hosts.count != 1, Set(plan.hosts).count == plan.hosts.count else {
-        throw UsageError("--hosts: expected three or more different hosts; for a single node, omit the option")
-    }
-    if let name = arguments.text("provider") {
-        try plan.use(provider: name, arguments)
-    } else if let option = (MailProvider.oauthOptions + ["region"]).first(where: arguments.has) {
-        throw UsageError("--\(option) requires --provider")
-    } else if let upstream = answer(
-        "upstream", "Upstream server to deliver through, such as smtp.example.com:587 (empty: add it later)")
-    {
-        let former = ClusterPlan.host(of: plan.upstream)
-        if ClusterPlan.host(of: upstream) != former {
-            guard plan.user.isEmpty || arguments.has("user") else {
-                throw UsageError(
-                    "--upstream: \(upstream) would receive the password for \(former); "
-                        + "give --user and --password-file, or --user '' for no login")
-            }
-            (plan.provider, plan.oauth) = (nil, nil)
-        }
-        plan.upstream = upstream
-    }
-    let userQuestion = "User name for the upstream (\(plan.provider?.userDescription ?? "empty: no login"))"
-    plan.user = answer("user", userQuestion, if: !plan.upstream.isEmpty && plan.user.isEmpty) ?? plan.user
-    if let file = answer(
-        "password-file", "File that contains the password", if: !plan.user.isEmpty && plan.oauth == nil)
-    {
-        (plan.passwordFile, plan.oauth) = (file, nil)
-    }
-    if !plan.user.isEmpty, plan.upstream.isEmpty { throw UsageError("--user requires --upstream") }
-    try plan.checkProviderLogin()
-    plan.relayFrom =
-        answer("relay-from", "Other hosts that may relay, such as 10.0.0.20 (empty: none)").map(list) ?? plan.relayFrom
-    plan.balancer =
-        answer("balancer", "Address of the load balancer in front of the nodes (empty: none)") ?? plan.balancer
-    return plan
-}
-
-extension ClusterPlan {
-    fileprivate mutating func use(provider name: String, _ arguments: Arguments) throws(UsageError) {
-        guard let chosen = MailProvider(rawValue: name) else {
-            throw UsageError("--provider: expected one of \(MailProvider.names), got \(name)")
-        }
-        guard !arguments.has("upstream") else {
-            throw UsageError("--provider conflicts with --upstream: give only one")
-        }
-        let address = try chosen.address(region: arguments.text("region"))
-        // If the upstream host changes, drop the credentials, so that the new host never receives the old one's.
-        if ClusterPlan.host(of: address) != ClusterPlan.host(of: upstream) {
-            (user, passwordFile, oauth) = (chosen == .sendgrid ? "apikey" : "", "", nil)
-        }
-        (provider, upstream) = (chosen, address)
-        if let given = try chosen.oauth(arguments) { (oauth, passwordFile) = (given, "") }
-    }
-
-    fileprivate func checkProviderLogin() throws(UsageError) {
-        guard let provider else { return }
-        if user.isEmpty {
-            throw UsageError("--provider \(provider.rawValue) needs --user with \(provider.userDescription)")
-        }
-        if provider == .sendgrid, user != "apikey" {
-            throw UsageError("--user: SendGrid's user name is always apikey, got \(user); omit the option")
-        }
-        guard oauth == nil else { return }
-        if passwordFile.isEmpty {
-            let hasOAuth = provider == .microsoft365 || provider == .google
-            throw UsageError(
-                "--provider \(provider.rawValue) needs \(hasOAuth ? "--client-id and the other OAuth 2 options, or " : "")--password-file"
-            )
-        }
-        if provider == .microsoft365 {
-            Output.error("warning: Microsoft 365 is disabling password logins for SMTP; use OAuth 2 (--client-id)")
-        }
-    }
-}
-
-private func newSecret() -> String {
-    // The system generator is cryptographically secure.
-    Data((0..<32).map { _ in UInt8.random(in: 0 ... .max) }).base64EncodedString()
 }
 
 /// Which of the hosts this machine is, by its own addresses and names.
@@ -271,7 +270,7 @@ private func thisHost(of hosts: [String], _ given: String?) throws -> String {
         }
         freeifaddrs(first)
     }
-    guard let found = hosts.first(where: own.contains) else {
+    guard let found = hosts.first(where: { own.contains(ClusterPlan.host(of: $0)) }) else {
         throw CommandFailure(
             "no address of this machine matches \(hosts.joined(separator: ", ")); name this host with --node HOST")
     }

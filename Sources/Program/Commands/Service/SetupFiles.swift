@@ -1,6 +1,8 @@
 internal import Configuration
+internal import Events
 internal import Glibc
 internal import Platform
+internal import Primitives
 
 /// Writes what `baton setup` produces into the configuration directory.
 struct SetupFiles {
@@ -15,41 +17,68 @@ struct SetupFiles {
         let (path, draft) = (configurationPath, configurationPath + ".new")
         try write(Array(text.utf8), to: draft)
         defer { unlink(draft) }
-        let changed = files.map {
-            (path: "\(directory)/\($0)", new: $1, former: FileContent.read("\(directory)/\($0)"))
-        }
-        .filter { $0.new != $0.former }
-        // Validating the draft reads these files, so write them first.
-        for file in changed { try write(file.new, to: file.path) }
-        let reading = Configuration.load(path: draft)
-        for error in reading.errors { Output.error("\(path): \(error)") }
-        for warning in reading.warnings { Output.error("\(path): warning: \(warning)") }
-        for file in changed {
-            if let former = file.former {
-                try write(former, to: reading.errors.isEmpty ? file.path + ".before" : file.path)
-            } else if !reading.errors.isEmpty {
-                unlink(file.path)
+        var written: [(path: String, hadFormer: Bool)] = []
+        do {
+            // Validating the draft reads these files, so write them first.
+            for (name, bytes) in files where FileContent.read("\(directory)/\(name)") != bytes {
+                let file = "\(directory)/\(name)"
+                try makeParent(of: file)
+                written.append((file, try keepFormer(file)))
+                try write(bytes, to: file)
             }
+            let reading = Configuration.load(path: draft)
+            for warning in reading.warnings { Output.error("\(path): warning: \(warning)") }
+            try FeedbackServer.checkKeys(require(reading, or: "\(path) was not changed: the result would be invalid"))
+            _ = try keepFormer(path)
+            guard rename(draft, path) == 0 else { throw Self.failure(path) }
+        } catch {
+            for (file, hadFormer) in written { _ = hadFormer ? rename(file + ".before", file) : unlink(file) }
+            throw error
         }
-        guard reading.errors.isEmpty else {
-            throw CommandFailure("\(path) was not changed: the result would be invalid")
-        }
-        if let former = FileContent.read(path) { try write(former, to: path + ".before") }
-        guard rename(draft, path) == 0 else { throw Self.failure(path) }
+    }
+
+    /// Prints the errors of an invalid configuration, and throws.
+    func require(_ reading: Configuration.Reading, or failure: String) throws -> Configuration {
+        for error in reading.errors { Output.error("\(configurationPath): \(error)") }
+        guard let configuration = reading.configuration else { throw CommandFailure(failure) }
+        return configuration
+    }
+
+    /// Returns false if there is no such file.
+    private func keepFormer(_ path: String) throws -> Bool {
+        guard access(path, F_OK) == 0 else { return false }
+        unlink(path + ".before")
+        guard link(path, path + ".before") == 0 else { throw Self.failure(path) }
+        return true
     }
 
     /// Writes a file that only Baton's user can read, because the node refuses a secret that others can read.
+    ///
+    /// That user can write to the directory, so the file is created anew and never reached through a link.
     private func write(_ bytes: [UInt8], to path: String) throws {
-        if access(directory, F_OK) != 0 {
-            do throws(FileError) { try makeDirectory(directory) } catch { throw CommandFailure(error.description) }
-            chmod(directory, 0o755)
-        }
-        // Overwriting a file keeps its mode, so restrict the mode first.
-        guard chmod(path, 0o600) == 0 || errno == ENOENT, FileContent.write(bytes, to: path) else {
+        try makeParent(of: path)
+        let draft = path + ".part"
+        unlink(draft)
+        guard FileContent.create(bytes, at: draft), giveToService(draft), rename(draft, path) == 0 else {
             throw Self.failure(path)
         }
-        guard let user = getpwnam("baton"), getuid() == 0 else { return }
-        guard chown(path, user.pointee.pw_uid, user.pointee.pw_gid) == 0 else { throw Self.failure(path) }
+    }
+
+    private func makeParent(of path: String) throws {
+        guard let parent = path.split(atLast: "/")?.before else { return }
+        if access(parent, F_OK) != 0 {
+            if parent != directory { try makeParent(of: parent) }
+            do throws(FileError) { try makeDirectory(parent) } catch { throw CommandFailure(error.description) }
+            guard giveToService(parent) else { throw Self.failure(parent) }
+        }
+        guard FileAccess.isInside(FileAccess.resolved(parent), FileAccess.resolved(directory)) else {
+            throw CommandFailure("\(parent) leads out of \(directory); copy \(path) yourself")
+        }
+    }
+
+    private func giveToService(_ path: String) -> Bool {
+        guard let user = getpwnam("baton"), getuid() == 0 else { return true }
+        return lchown(path, user.pointee.pw_uid, user.pointee.pw_gid) == 0
     }
 
     static func failure(_ path: String) -> CommandFailure {

@@ -152,6 +152,9 @@ extension Peers {
             case .malformed(let reason): warn("peer-refused", about: about, reason)
             case .timedOut: warn("peer-refused", about: about, "the peer sent no greeting")
             case .ended: break
+            case .joining:
+                connection.write(await answerJoin?(about) ?? [])
+                await connection.finish(deadline: Clock.instant() + Joining.timeout)
             }
         }
         return nil
@@ -253,6 +256,7 @@ extension Peers {
             } catch {
                 throw HelloError(error)
             }
+            if connection.input.withUnreadBytes({ $0.elementsEqual(Joining.request) }) { throw .joining }
             connection.input.withUnreadBytes { reader.push($0) }
             connection.input.consumeAll()
         }
@@ -270,6 +274,8 @@ enum HelloError: Error {
     case malformed(String)
     case timedOut
     case ended
+    /// The other side is `baton setup`, not a node.
+    case joining
 
     init(_ error: ConnectionError) {
         if case .timedOut = error { self = .timedOut } else { self = .ended }
@@ -279,7 +285,7 @@ enum HelloError: Error {
         switch self {
         case .malformed(let reason): .rejected(reason, nil)
         case .timedOut: .hung("the peer accepted the connection but sent nothing (paused or overloaded?)")
-        case .ended: .endedEarly("the peer accepted the connection and closed it")
+        case .ended, .joining: .endedEarly("the peer accepted the connection and closed it")
         }
     }
 }

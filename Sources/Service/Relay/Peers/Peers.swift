@@ -28,6 +28,7 @@ package final class Peers {
     var clockHeard: () -> Void = {}
     /// See `VersionGate.isNewCluster`.
     package var isNewCluster: () -> Bool = { true }
+    var answerJoin: Joining.Responder?
 
     private(set) var acquaintances: Acquaintances
     private(set) var peers: [ReplicaID: Peer] = [:]

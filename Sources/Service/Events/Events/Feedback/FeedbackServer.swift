@@ -65,6 +65,9 @@ package final class FeedbackServer: Sendable {
         return options
     }
 
+    /// Throws if an upstream's key would keep the listener from starting.
+    package static func checkKeys(_ configuration: Configuration) throws { _ = try proofs(configuration) }
+
     private static func proofs(_ configuration: Configuration) throws(HTTPServerError) -> [String: FeedbackAPI.Proof] {
         var proofs: [String: FeedbackAPI.Proof] = [:]
         guard configuration.feedback.listen != nil else { return proofs }

@@ -1,0 +1,96 @@
+internal import Configuration
+internal import EventLoop
+internal import FoundationEssentials
+package import NodeServices
+internal import Platform
+internal import Primitives
+internal import Relay
+
+/// What a node gives to a joining host: its configuration, and the files in that directory that it names.
+package struct JoinSettings: Codable, Sendable {
+    private var text = Data()
+    private var files: [String: Data] = [:]
+    private var failure: String?
+
+    package static func offer(_ path: String, _ services: NodeServices) async {
+        await services.relay.answerJoiningHosts { client in
+            let thread = WorkThread("join")
+            defer { thread.stop() }
+            let caller = Caller(name: "invitation", reason: "", origin: client, action: "setup")
+            await services.audit(AuditedChange("copy of the configuration and its secrets"), by: caller)
+            // Encoding strings and bytes cannot fail.
+            return await thread.run { Array((try? JSONEncoder().encode(JoinSettings(path))) ?? Data()) }
+        }
+    }
+
+    private init(_ path: String) {
+        // Base64 and its escaping need the other half.
+        var room = Joining.maximumSize / 2
+        func read(_ path: String) throws -> Data {
+            let file = try OpenFile(path, .read)
+            let size = Int(clamping: try file.size)
+            guard size <= room else { throw ConfigurationProblem(path: path, line: 0, text: "too large to copy") }
+            room -= size
+            return Data(try file.read(at: 0, count: size))
+        }
+        let directory = path.split(atLast: "/")?.before ?? "."
+        do {
+            text = try read(path)
+            for name in Set(try ConfigurationText(Array(text)).namedFiles.compactMap { $0.name(in: directory) }) {
+                files[name] = try read("\(directory)/\(name)")
+            }
+        } catch {
+            failure = "\(error)"
+        }
+    }
+
+    /// Asks the nodes in turn. Returns this host's configuration, and the files to write beside it.
+    ///
+    /// - Parameter own: Builds this host's local settings from further sections.
+    static func fetch(_ invitation: Invitation, hostname: String, directory: String, own: ([String]) -> String)
+        async throws -> (text: String, files: [String: [UInt8]])
+    {
+        let secrets = try ClusterSecrets([Array(invitation.secret.utf8)], cluster: invitation.cluster ?? "baton")
+        var failures: [String] = []
+        for node in invitation.hosts.compactMap({ HostPort(text: ClusterPlan.address($0)) }) {
+            do {
+                let (bytes, local) = try await Joining.fetch(from: node, secrets: secrets)
+                let offer = try? JSONDecoder().decode(Self.self, from: Data(bytes))
+                guard let offer, offer.failure == nil else {
+                    failures.append("\(node): \(offer?.failure ?? "it sent no settings; it may run an older version")")
+                    continue
+                }
+                let theirs = try ConfigurationText(Array(offer.text))
+                let ours = try ConfigurationText(Array(own(offer.localSections(hostname, local)).utf8))
+                var files: [String: [UInt8]] = [:]
+                for file in theirs.namedFiles {
+                    guard let name = file.name(in: directory) else { continue }
+                    if file.isLocal, unreadable("\(directory)/\(name)") == nil { continue }
+                    files[name] = offer.files[name].map(Array.init)
+                }
+                return (String(decoding: try ours.adoptingSharedSettings(of: theirs).bytes, as: UTF8.self), files)
+            } catch {
+                failures.append("\(node): \(error)")
+            }
+        }
+        throw CommandFailure(
+            "no node sent the settings (\(printable(failures.joined(separator: "; ")))). Start the first host's node, "
+                + "and open its cluster port to this host; for a current invitation, run there: "
+                + "baton setup --print invitation")
+    }
+
+    /// Where the other node listens on one address of its machine, this host listens on `address`.
+    private func localSections(_ hostname: String, _ address: String) -> [String] {
+        func moved(_ theirs: HostPort) -> HostPort {
+            theirs.isUnspecified || theirs.isLoopback ? theirs : HostPort(host: address, port: theirs.port)
+        }
+        let other = Configuration.read(Array(text)).configuration
+        let listeners = other?.smtp.listeners.map(\.address) ?? []
+        var lines = ["  smtp: {", "    hostname: \(hostname.jsonQuoted),"]
+        if listeners.map(moved) != listeners {
+            lines.append("    listeners: [\(listeners.map { "{ address: \"\(moved($0))\" }," }.joined())],")
+        }
+        let services = other?.httpListeners.filter { !$0.address.isUnspecified } ?? []
+        return lines + ["  },"] + services.map { "  \($0.name): { listen: \"\(moved($0.address))\" }," }
+    }
+}

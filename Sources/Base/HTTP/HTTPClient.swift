@@ -1,5 +1,6 @@
 internal import CCurl
 internal import Glibc
+internal import Platform
 internal import Primitives
 
 /// A blocking HTTP client on libcurl. It verifies certificates and follows no redirects.
@@ -77,7 +78,7 @@ package struct HTTPClient: Sendable {
         baton_curl_set_long(curl, CURLOPT_TIMEOUT_MS, Int(timeout.milliseconds))
         // A name such as ".." in the path must not select another route.
         baton_curl_set_long(curl, CURLOPT_PATH_AS_IS, 1)
-        if let caFile { baton_curl_set_string(curl, CURLOPT_CAINFO, caFile) }
+        baton_curl_set_string(curl, CURLOPT_CAINFO, caFile ?? SystemAuthorities.file)
         // Without TLS, a proxy named in the environment could read the token.
         if url.hasPrefix(bytes: "http://") { baton_curl_set_string(curl, CURLOPT_PROXY, "") }
         if let body {

@@ -97,6 +97,7 @@ private final class Post: @unchecked Sendable {
         baton_curl_set_string(handle, CURLOPT_URL, url)
         baton_curl_set_string(handle, CURLOPT_USERAGENT, "baton")
         baton_curl_set_string(handle, CURLOPT_PROXY, "")
+        baton_curl_set_string(handle, CURLOPT_CAINFO, SystemAuthorities.file)
         baton_curl_set_long(handle, CURLOPT_NOSIGNAL, 1)
         baton_curl_set_long(handle, CURLOPT_TIMEOUT_MS, Int(timeout.milliseconds))
         baton_curl_set_pointer(handle, CURLOPT_HTTPHEADER, headers)

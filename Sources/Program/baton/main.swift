@@ -5,6 +5,8 @@ internal import Glibc
 internal import Platform
 internal import Relay
 
+SystemAuthorities.export()
+
 // Block signals before any thread starts, because a thread without the mask would receive them. Only `serve` reads
 // signals.
 if CommandLine.arguments.dropFirst().first == "serve" {

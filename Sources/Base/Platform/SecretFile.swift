@@ -1,7 +1,8 @@
 internal import CLinux
 internal import Glibc
+internal import Primitives
 
-/// Reads a secret from a file. Files that every user of the machine can access are rejected.
+/// Reads a secret from a file. Files that every user of the machine can access are rejected, except in a container.
 package enum SecretFile {
     package struct Refusal: Error, Hashable, Sendable, CustomStringConvertible {
         package var text: String
@@ -10,11 +11,18 @@ package enum SecretFile {
         package init(text: String) { self.text = text }
     }
 
+    /// Followed by a name, this takes the place of a path for a secret that is in an environment variable.
+    package static let variablePrefix = "(environment) "
+
+    private static func variable(_ path: String) -> [UInt8]? {
+        path.removing(prefix: variablePrefix).flatMap(ProcessEnvironment.value).map { Array($0.utf8) }
+    }
+
     /// Returns the file's first line without surrounding space. It must not be empty, and the file may have up to 64
     /// KiB, because OAuth tokens can be long.
     package static func read(_ path: String) throws(Refusal) -> [UInt8] {
         if let problem = problem(of: path) { throw Refusal(text: problem) }
-        switch readFile(path, limit: 64 << 10) {
+        switch variable(path).map(Result.success) ?? readFile(path, limit: 64 << 10) {
         case .failure(let failure): throw Refusal(text: "\(path) cannot be read: \(failure.text)")
         case .success(let bytes):
             let line = bytes.prefix { $0 != 0x0a && $0 != 0x0d }.drop { $0 == 0x20 || $0 == 0x09 }
@@ -34,14 +42,26 @@ package enum SecretFile {
 
     /// Why a file cannot serve as a secret; nil when it can.
     package static func problem(of path: String) -> String? {
+        if variable(path) != nil { return nil }
         if let problem = unreadable(path) { return problem }
         var status = stat()
         guard stat(path, &status) == 0 else { return "\(path): \(systemError())" }
-        if status.st_mode & 0o007 != 0 {
+        if status.st_mode & 0o007 != 0, !isFromContainerRuntime(path, mode: status.st_mode) {
             return "\(path) is readable or writable by every user of this machine; try: chmod o= \(path)"
         }
         if status.st_size == 0 { return "\(path) is empty: expected the secret in its first line" }
         return nil
+    }
+
+    /// Runtimes provide secrets with mode 444 or 644, on a read-only mount or as copies in /run/secrets.
+    private static func isFromContainerRuntime(_ path: String, mode: mode_t) -> Bool {
+        // systemd's ProtectSystem makes the host's own files read-only too, and the host has other users.
+        guard ProcessEnvironment.value("SYSTEMD_EXEC_PID") != "\(getpid())", FileAccess.hidden.isEmpty else {
+            return false
+        }
+        var system = statvfs()
+        if statvfs(path, &system) == 0, system.f_flag & UInt(ST_RDONLY) != 0 { return true }
+        return mode & S_IWOTH == 0 && FileAccess.isInside(FileAccess.resolved(path), "/run/secrets")
     }
 }
 

@@ -23,6 +23,8 @@ func serve(configurationFile path: String) async throws -> Int32 {
         for error in reading.errors { Output.error("baton: \(path): \(error)") }
         return configurationError
     }
+    // SQLite needs temporary files also on a read-only root. No other thread reads the environment yet.
+    if access("/tmp", W_OK) != 0 { setenv("SQLITE_TMPDIR", configuration.node.dataDirectory, 0) }
     let runner: NodeRunner
     var options = NodeRunner.Options()
     options.version = BatonVersion.current

@@ -22,6 +22,7 @@ extension Configuration {
     package static func load(
         path: String, readsNamedFiles: Bool = true, context: (Configuration, _ check: () -> Reading) throws -> Reading
     ) rethrows -> Reading {
+        if path == environmentPath { return loadEnvironment() }
         let text: [UInt8]
         switch readFile(drafts[path] ?? path, limit: maximumFileSize) {
         case .success(let bytes): text = bytes
@@ -36,7 +37,7 @@ extension Configuration {
         return try reading.configuration.map { try context($0, check) } ?? check()
     }
 
-    private static func addingFiles(to reading: Reading, _ text: [UInt8], directory: String) -> Reading {
+    static func addingFiles(to reading: Reading, _ text: [UInt8], directory: String) -> Reading {
         var reading = reading
         var (configuration, _) = parse(text, directory: directory)
         reading.errors += configuration.fileProblems

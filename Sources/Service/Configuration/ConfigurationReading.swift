@@ -1,3 +1,4 @@
+internal import Platform
 import Primitives
 
 extension Configuration {
@@ -20,18 +21,25 @@ extension Configuration {
     static func parse(_ text: [UInt8], directory: String) -> (Configuration, ConfigurationReport) {
         let report = ConfigurationReport()
         var configuration = Configuration()
-        let root: JSON5
+        var root: JSON5
         do throws(JSON5Error) {
             root = try JSON5Reader.read(text)
         } catch {
             report.error("", error.place, error.text)
             return (configuration, report)
         }
+        // Opt-in, because `${` is ordinary text in other files.
+        if case .object = root.kind, ConfigurationSection(anyKeysOf: root, at: "", report)?.boolean("variables") == true
+        {
+            var expansion = VariableExpansion(report: report, lookUp: ProcessEnvironment.value)
+            expansion.expand(&root)
+            guard report.errors.isEmpty else { return (configuration, report) }
+        }
         let keys = [
             "node", "cluster", "smtp", "upstreams", "routes", "routing", "delivery", "suppressions", "admin", "health",
             "http",
             "log", "feedback", "dns", "dkim", "history", "api", "rewrite", "events", "tracking", "recipients",
-            "senderReputation",
+            "senderReputation", "variables",
         ]
         if let file = ConfigurationSection(root, at: "", keys: keys, report) {
             configuration.read(file, directory: directory)

@@ -4,15 +4,16 @@ apiVersion: v1
 kind: ConfigMap
 metadata: { name: baton, labels: { app: baton } }
 data:
-  # One for all pods: each puts its own name in the place of @POD@.
+  # One file for all pods: the variable POD holds the pod's name.
   baton.json5: |
     {
-      node: { name: "@POD@", dataDirectory: "/var/lib/baton" },
+      variables: true,
+      node: { name: "${POD}", dataDirectory: "/var/lib/baton" },
 
       cluster: {
         name: "mail",
         listen: "0.0.0.0:7400",
-        advertise: "@POD@.baton-nodes:7400",          // pods change their addresses, not their names
+        advertise: "${POD}.baton-nodes:7400",         // pods change their addresses, not their names
         peers: ["baton-0.baton-nodes:7400", "baton-1.baton-nodes:7400", "baton-2.baton-nodes:7400"],
         secretFiles: ["/etc/baton-secret/cluster.secret"],
       },
@@ -74,7 +75,7 @@ spec:
       terminationGracePeriodSeconds: 660
       securityContext:
         runAsNonRoot: true
-        runAsUser: 2525
+        runAsUser: 2525                               # any ids work; omit all three where the platform assigns them
         runAsGroup: 2525
         fsGroup: 2525
         fsGroupChangePolicy: OnRootMismatch
@@ -84,26 +85,18 @@ spec:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector: { matchLabels: { app: baton } }
-      initContainers:
-        - name: configuration
-          image: baton:0.3.0
-          command: [sh, -c, 'sed "s/@POD@/$POD/g" /configuration/baton.json5 >/etc/baton/baton.json5']
-          env: [{ name: POD, valueFrom: { fieldRef: { fieldPath: metadata.name } } }]
-          securityContext: &restricted
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
-          volumeMounts:
-            - { name: configuration, mountPath: /configuration, readOnly: true }
-            - { name: etc, mountPath: /etc/baton }
       containers:
         - name: baton
           image: baton:0.3.0
+          env: [{ name: POD, valueFrom: { fieldRef: { fieldPath: metadata.name } } }]
           ports:
             - { name: smtp, containerPort: 2525 }
             - { name: cluster, containerPort: 7400 }
             - { name: health, containerPort: 7481 }
-          securityContext: *restricted
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
           resources: { requests: { cpu: 250m, memory: 256Mi } }
           # Opening a long queue takes time.
           startupProbe:
@@ -129,12 +122,11 @@ spec:
                 command: [sh, -c, "baton wait --for can-lose-one --timeout 10m; sleep 5"]
           volumeMounts:
             - { name: data, mountPath: /var/lib/baton }
-            - { name: etc, mountPath: /etc/baton, readOnly: true }
+            - { name: configuration, mountPath: /etc/baton, readOnly: true }
             - { name: secret, mountPath: /etc/baton-secret, readOnly: true }
       volumes:
         - { name: configuration, configMap: { name: baton } }
-        - { name: etc, emptyDir: {} }
-        - { name: secret, secret: { secretName: baton, defaultMode: 0440 } }
+        - { name: secret, secret: { secretName: baton } }
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:

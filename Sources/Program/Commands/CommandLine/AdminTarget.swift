@@ -24,7 +24,7 @@ extension AdminClient {
             }
             target = .unix(configuration.adminSocketPath)
         } else {
-            target = .unix("/var/lib/baton/admin.sock")
+            target = .unix(Configuration.defaultDataDirectory + "/admin.sock")
         }
     }
 

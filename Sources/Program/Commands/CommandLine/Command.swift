@@ -88,8 +88,7 @@ package enum Baton {
             let arguments = try Arguments(rest, command.options)
             if case .parsed(let run) = command.action { return try await run(arguments) }
             _ = try arguments.plain(0...0, "no arguments")
-            guard let path = arguments.text("config") else { throw UsageError("--config FILE is missing") }
-            return try await serve(path)
+            return try await serve(arguments.text("config") ?? DefaultConfiguration.require(or: "--config FILE"))
         } catch let error as UsageError {
             Output.error("\(name): \(error.text)\n  see: \(name) --help")
             return 2

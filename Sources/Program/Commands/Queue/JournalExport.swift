@@ -1,4 +1,5 @@
 internal import Backup
+internal import Configuration
 internal import Node
 internal import Platform
 internal import Primitives
@@ -20,7 +21,8 @@ private func exportJournals(_ arguments: Arguments) async throws -> Int32 {
     let directory = try arguments.plain(1...1, "one output directory")[0]
     let queue: OfflineQueue
     do {
-        queue = try OfflineQueue(try journalFiles((arguments.text("data") ?? "/var/lib/baton") + "/journals"))
+        queue = try OfflineQueue(
+            try journalFiles((arguments.text("data") ?? Configuration.defaultDataDirectory) + "/journals"))
     } catch let error as FileError {
         throw CommandFailure(error.description)
     }

@@ -7,7 +7,7 @@ let serveCommands = [
         examples: ["baton serve --config /etc/baton/baton.json5"],
         action: .serve),
     CommandSpec(
-        ["config", "check"], "reports all errors and warnings in a configuration file", arguments: "FILE",
+        ["config", "check"], "reports all errors and warnings in a configuration file", arguments: "[FILE]",
         options: [
             OptionSpec("user", "NAME", "the user that the node runs as (see below)"),
             OptionSpec("json", nil, "prints JSON: errors[] and warnings[], each {path, line, text}"),
@@ -25,7 +25,7 @@ let serveCommands = [
 ]
 
 private func check(_ arguments: Arguments) async throws -> Int32 {
-    let path = try arguments.plain(1...1, "one configuration file")[0]
+    let path = try arguments.plain(0...1, "one configuration file").first ?? DefaultConfiguration.require(or: "FILE")
     let reading = try ServiceCheck.load(path, user: arguments.text("user"))
     if arguments.has("json") {
         Output.write(try ConfigurationCheckText.json(reading))

@@ -2,7 +2,6 @@ internal import AdminTypes
 internal import Cluster
 internal import ClusterStatus
 internal import Configuration
-internal import Glibc
 internal import Relay
 
 let upgradeCommands = [
@@ -71,9 +70,8 @@ private func upgrade(_ arguments: Arguments) async throws -> Int32 {
         )
     }
     var answer = UpgradeAnswer()
-    let usual = "/etc/baton/baton.json5"
     let isElsewhere = ["data", "socket", "node"].contains(where: arguments.has)
-    let path = arguments.text("config") ?? (!isElsewhere && access(usual, F_OK) == 0 ? usual : nil)
+    let path = arguments.text("config") ?? (isElsewhere ? nil : DefaultConfiguration.find())
     var client: AdminClient?
     if let path {
         let reading = try ServiceCheck.load(path)

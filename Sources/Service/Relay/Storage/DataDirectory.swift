@@ -70,6 +70,9 @@ package final class DataDirectory: Sendable {
             try self.init(locking: path, cluster: cluster, node: node, readable)
         } catch let error as DataDirectoryError {
             throw error
+        } catch let error as FileError where error.code == EACCES {
+            throw DataDirectoryError(
+                "data directory \(path): \(error); run as its owner, or: chown -R \(geteuid()) \(path.shellQuoted)")
         } catch {
             throw DataDirectoryError("data directory \(path): \(error)")
         }

@@ -1,0 +1,23 @@
+internal import Configuration
+internal import Glibc
+internal import Logging
+
+/// The configuration of a command that names none: the `BATON_…` variables, or else the packages' file.
+enum DefaultConfiguration {
+    private static let file = "/etc/baton/baton.json5"
+
+    static func find() -> String? {
+        let hasFile = access(file, F_OK) == 0
+        guard Configuration.isInEnvironment else { return hasFile ? file : nil }
+        if hasFile {
+            Output.error("baton: warning: \(file) is ignored, because BATON_UPSTREAM is set", level: .warning)
+        }
+        return Configuration.environmentPath
+    }
+
+    /// - Parameter usage: How the command names a file.
+    static func require(or usage: String) throws(UsageError) -> String {
+        if let path = find() { return path }
+        throw UsageError("no configuration: add \(usage), create \(file), or set BATON_UPSTREAM=HOST:PORT")
+    }
+}

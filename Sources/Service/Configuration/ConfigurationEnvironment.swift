@@ -1,0 +1,178 @@
+internal import Authentication
+internal import Glibc
+internal import Platform
+internal import Primitives
+
+extension Configuration {
+    /// Takes the place of a file's path for a node that `BATON_…` variables configure.
+    package static let environmentPath = "(environment)"
+
+    package static var isInEnvironment: Bool {
+        ["BATON_UPSTREAM", "BATON_UPSTREAM_FILE"].contains { ProcessEnvironment.value($0) != nil }
+    }
+
+    /// Where commands look for the node unless an option names it.
+    package static var defaultDataDirectory: String {
+        EnvironmentSettings().dataDirectory ?? Configuration().node.dataDirectory
+    }
+
+    static func loadEnvironment() -> Reading {
+        func withoutNulls(_ value: JSON) -> JSON {
+            switch value {
+            case .null: .absent
+            case .list(let items): .list(items.map(withoutNulls))
+            case .members(let members): .members(members.map { ($0, withoutNulls($1)) })
+            default: value
+            }
+        }
+        let settings = EnvironmentSettings()
+        let user = settings.user()
+        let text = withoutNulls(settings.document(hasUser: user != nil)).bytes
+        var reading = addingFiles(to: read(text), text, directory: "")
+        if let user { reading.configuration?.smtp.users[user.name] = user }
+        // A variable that cannot be read would be reported again as a missing setting.
+        reading.errors = settings.report.errors.isEmpty ? reading.errors.map(settings.renamed) : settings.report.errors
+        reading.warnings = settings.misspellings + reading.warnings.map(settings.renamed)
+        if !reading.errors.isEmpty { reading.configuration = nil }
+        return reading
+    }
+}
+
+/// Translates `BATON_…` variables into the text of a configuration file, so that both are validated alike.
+private final class EnvironmentSettings {
+    /// The same for each reload, which would otherwise report a changed user.
+    private static let salt = randomBytes(16)
+    let report = ConfigurationReport()
+    /// The variables that were looked up, and the setting that each provides.
+    private var known: [(name: String, setting: String?)] = []
+
+    var dataDirectory: String? { text("BATON_DATA_DIRECTORY", "node.dataDirectory") }
+
+    func document(hasUser: Bool) -> JSON {
+        let certificate = plain("BATON_CERTIFICATE_FILE", "smtp.certificateFile")
+        let tls: JSON = [
+            "certificateFile": certificate, "privateKeyFile": plain("BATON_PRIVATE_KEY_FILE", "smtp.privateKeyFile"),
+        ]
+        let smtp: JSON = [
+            "hostname": text("BATON_HOSTNAME", "smtp.hostname") ?? Self.hostname,
+            "listeners": [listener(hasUser: hasUser, hasCertificate: certificate != nil)],
+            // Not even loopback by default: outside clients have that address behind a sidecar or a port forwarder.
+            "relayFrom": list("BATON_RELAY_FROM", "smtp.relayFrom"),
+            "senderDomains": list("BATON_SENDER_DOMAINS", "smtp.senderDomains"),
+        ]
+        let upstream: JSON = [
+            "name": "upstream", "address": list("BATON_UPSTREAM", "upstreams[0].address"),
+            "user": text("BATON_UPSTREAM_USER", "upstreams[0].user"),
+            "passwordFile": secretPath("BATON_UPSTREAM_PASSWORD", "upstreams[0].passwordFile"),
+            "tls": text("BATON_UPSTREAM_TLS", "upstreams[0].tls"),
+            "caFile": plain("BATON_UPSTREAM_CA_FILE", "upstreams[0].caFile"),
+        ]
+        return [
+            // The name is fixed, because a data directory belongs to one name and a container's host name changes.
+            "node": ["name": "baton", "dataDirectory": dataDirectory] as JSON,
+            "smtp": smtp.merging(tls), "upstreams": [upstream],
+            "api": text("BATON_API_LISTEN", "api.listen").map { tls.adding("listen", $0) },
+            "health": ["listen": text("BATON_HEALTH_LISTEN", "health.listen")] as JSON,
+            "log": ["level": text("BATON_LOG_LEVEL", "log.level"), "format": text("BATON_LOG_FORMAT", "log.format")]
+                as JSON,
+        ]
+    }
+
+    private func listener(hasUser: Bool, hasCertificate: Bool) -> JSON {
+        let flag = "BATON_AUTHENTICATION_WITHOUT_TLS"
+        let withoutTLS = text(flag, "smtp.listeners[0].authenticationWithoutTls") ?? "false"
+        let offersLogin = hasCertificate || withoutTLS == "true"
+        if hasUser, !offersLogin {
+            let remedy = "set BATON_CERTIFICATE_FILE and BATON_PRIVATE_KEY_FILE, or \(flag)=true on a trusted network"
+            report.error("BATON_USER", nil, "a login needs TLS: \(remedy)")
+        }
+        return [
+            "address": text("BATON_LISTEN", "smtp.listeners[0].address") ?? "0.0.0.0:2525",
+            "tls": hasCertificate ? "optional" : "off", "authentication": offersLogin ? "optional" : "off",
+            "authenticationWithoutTls": Bool(withoutTLS).map(JSON.flag) ?? JSON.text(withoutTLS),
+        ]
+    }
+
+    func user() -> User? {
+        let (name, path) = (text("BATON_USER"), secretPath("BATON_PASSWORD"))
+        guard let name, let path else {
+            if name != nil || path != nil {
+                report.error("", nil, "BATON_USER and BATON_PASSWORD must be set together")
+            }
+            return nil
+        }
+        if let problem = UsersFile.problem(of: name) { report.error("BATON_USER", nil, problem) }
+        do throws(SecretFile.Refusal) {
+            let text = String(decoding: try SecretFile.readText(path), as: UTF8.self)
+            guard StoredPassword(text: text) == nil, let password = StoredPassword(text, salt: Self.salt) else {
+                let rule = "up to \(StoredPassword.maximumPassword) bytes without control characters"
+                throw SecretFile.Refusal(text: "expected a password, not its hash, of \(rule)")
+            }
+            return User(name: name, password: password, senders: list("BATON_SENDER_DOMAINS") ?? ["*"])
+        } catch {
+            report.error("BATON_PASSWORD", nil, error.text)
+            return nil
+        }
+    }
+
+    private static var hostname: String {
+        var bytes = [UInt8](repeating: 0, count: 256)
+        gethostname(&bytes, 255)
+        let name = String(decoding: bytes.prefix { $0 != 0 }, as: UTF8.self)
+        return isDomainName(name) ? name : "localhost.localdomain"
+    }
+
+    // MARK: Variables
+
+    private func plain(_ name: String, _ setting: String?) -> String? {
+        known.append((name, setting))
+        return ProcessEnvironment.value(name)
+    }
+
+    private func source(_ name: String, _ setting: String?) -> (value: String?, file: String?) {
+        let (value, file) = (plain(name, setting), plain(name + "_FILE", nil))
+        if value != nil, file != nil { report.error(name, nil, "conflicts with \(name)_FILE: set only one of them") }
+        return (value, file)
+    }
+
+    private func secretPath(_ name: String, _ setting: String? = nil) -> String? {
+        let (value, file) = source(name, setting)
+        return value == nil ? file : SecretFile.variablePrefix + name
+    }
+
+    private func text(_ name: String, _ setting: String? = nil) -> String? {
+        let (value, file) = source(name, setting)
+        guard let file else { return value }
+        switch readFile(file, limit: SmallFile.limit) {
+        case .failure(let failure): report.error(name + "_FILE", nil, "\(file) cannot be read: \(failure.text)")
+        case .success(let bytes):
+            let text = String(decoding: bytes, as: UTF8.self).trimmingScalars { $0 <= " " || $0 == "\u{feff}" }
+            if !text.isEmpty { return text }
+            report.error(name + "_FILE", nil, "\(file) is empty; write the value into it")
+        }
+        return nil
+    }
+
+    private func list(_ name: String, _ setting: String? = nil) -> [String]? {
+        text(name, setting)?.split { $0 == "," || $0.isWhitespace }.map(String.init)
+    }
+
+    // MARK: Problems
+
+    /// The problem with the name of the variable instead of the setting.
+    func renamed(_ problem: ConfigurationProblem) -> ConfigurationProblem {
+        let name = known.first { $0.setting.map(problem.path.hasPrefix(bytes:)) == true }?.name ?? problem.path
+        let text = problem.text.hasPrefix("missing: expected a file") ? "missing: set it or \(name)_FILE" : problem.text
+        return ConfigurationProblem(path: name, line: 0, text: text)
+    }
+
+    /// Only near misses, because Kubernetes sets variables such as `BATON_PORT` for a service named baton.
+    var misspellings: [ConfigurationProblem] {
+        let names = known.compactMap { $0.name.removing(prefix: "BATON_") }
+        return ProcessEnvironment.names.compactMap { variable in
+            guard let name = variable.removing(prefix: "BATON_"), let best = nearest(name, of: names), best != name
+            else { return nil }
+            return ConfigurationProblem(path: variable, line: 0, text: "unknown variable; did you mean BATON_\(best)?")
+        }
+    }
+}

@@ -97,8 +97,8 @@ def shared_port():
         fails(command(node, "reload"), 1, "already used by health.listen")
 
 
-def forgotten_reload():
-    """doctor reports a certificate that expires soon, was renewed without a reload, or was deleted"""
+def forgotten_key():
+    """doctor reports a certificate that was renewed without its key, or was deleted"""
     with Stage() as stage:
         pem, key = certificate(stage)
         node = stage.node([Upstream(stage).port], smtp={"certificateFile": pem, "privateKeyFile": key}).start()
@@ -111,11 +111,12 @@ def forgotten_reload():
             metric = re.search(rb"(?m)^baton_certificate_expiry_timestamp_seconds\S+ (\S+)", node.get("/metrics")[1])
             equal(round((float(metric[1]) - time.time()) / 86400), days, "days until the expiry in the metrics")
 
-        equal(verdict(), "fail", "the verdict two days before the expiry")
-        subprocess.run(["openssl", "req", "-x509", "-key", key, "-days", "90", "-subj", "/CN=localhost", "-out", pem],
-                       check=True, capture_output=True)
-        equal(verdict(), "warn", "the verdict before the reload")
+        equal(verdict(), "pass", "the verdict on a new certificate for two days")
+        subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-keyout", f"{key}.new",
+                        "-days", "90", "-subj", "/CN=localhost", "-out", pem], check=True, capture_output=True)
+        equal(verdict(), "warn", "the verdict without the new key")
         check_expiry(2)
+        Path(f"{key}.new").replace(key)
         equal(command(node, "reload").returncode, 0, "exit status of reload")
         equal(verdict(), "pass", "the verdict after the reload")
         check_expiry(90)
@@ -178,5 +179,5 @@ def reply_rules():
 
 
 if __name__ == "__main__":
-    main(suppression_dry_run, repeated_import, tokens, shared_port, forgotten_reload, damaged_identity, upgrade_check,
+    main(suppression_dry_run, repeated_import, tokens, shared_port, forgotten_key, damaged_identity, upgrade_check,
          reply_rules)

@@ -192,12 +192,12 @@ struct UpstreamHealthTests {
         #expect(health.factor(at: now + .minutes(5)) == 1, "and is forgotten")
     }
 
-    @Test("a certificate is near its end two weeks before")
+    @Test("a certificate is near its expiry within its notice period")
     func certificate() {
         var health = UpstreamHealth(maximumConnections: 20)
         let wall = WallTime(milliseconds: 1_790_000_000_000)
         #expect(!health.isCertificateNearExpiry(at: wall))
-        health.certificateExpiry = wall + .days(15)
+        (health.certificateExpiry, health.certificateNotice) = (wall + .days(15), .days(14))
         #expect(!health.isCertificateNearExpiry(at: wall))
         #expect(health.isCertificateNearExpiry(at: wall + .days(2)))
         #expect(health.isCertificateNearExpiry(at: wall + .days(100)))

@@ -120,8 +120,10 @@ groups:
           summary: "{{ $labels.instance }}: disk writes take more than half a second"
           description: "Every 250 reply waits for a disk sync. Check: iostat -x 5"
       - alert: BatonCertificateExpires
-        expr: baton_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        expr: >-
+          baton_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+          unless baton_certificate_expiry_timestamp_seconds - time() >= baton_certificate_lifetime_seconds / 5
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }}: {{ $labels.file }} expires in {{ $value | humanizeDuration }}"
-          description: "Replace the certificate and key files, then run: systemctl reload baton"
+          description: "Replace the certificate and key files; Baton loads them by itself. Check: baton doctor"

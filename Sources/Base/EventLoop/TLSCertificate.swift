@@ -9,6 +9,7 @@ package struct TLSCertificate: Hashable, Sendable {
     package let names: [String]
     /// The end of the validity period (RFC 5280 §4.1.2.5).
     package let expiry: WallTime?
+    private let start: WallTime?
     /// SHA-256 of the whole certificate, as `openssl x509 -fingerprint -sha256` prints it.
     package let fingerprint: [UInt8]
     /// SHA-256 of its public key (SubjectPublicKeyInfo, RFC 7469 §2.4).
@@ -39,13 +40,29 @@ package struct TLSCertificate: Hashable, Sendable {
                 decoding: UnsafeRawBufferPointer(rebasing: UnsafeRawBufferPointer(room)[..<Int(count)]), as: UTF8.self)
         }
         names = text.split(separator: "\n").map { $0.lowercased() }
-        var time = tm()
-        let end = X509_get0_notAfter(certificate)
-        expiry = ASN1_TIME_to_tm(end, &time) == 1 ? WallTime(milliseconds: Int64(timegm(&time)) * 1000) : nil
+        func time(_ field: UnsafePointer<ASN1_TIME>?) -> WallTime? {
+            var time = tm()
+            return ASN1_TIME_to_tm(field, &time) == 1 ? WallTime(milliseconds: Int64(timegm(&time)) * 1000) : nil
+        }
+        (start, expiry) = (time(X509_get0_notBefore(certificate)), time(X509_get0_notAfter(certificate)))
         var digest = [UInt8](repeating: 0, count: 32)
         X509_digest(certificate, EVP_sha256(), &digest, nil)
         fingerprint = digest
         publicKey = baton_public_key_digest(certificate, &digest) == 1 ? digest : []
+    }
+
+    package var lifetime: Duration { (expiry ?? .epoch) - (start ?? .epoch) }
+
+    /// How long before the expiry to warn. ACME clients renew with a third of the lifetime left.
+    package var notice: Duration { min(.days(14), lifetime / 5) }
+
+    package func isValid(at now: WallTime) -> Bool { start ?? now <= now && now <= expiry ?? now }
+
+    package enum Urgency: String, Sendable { case ok, warning, critical }
+
+    package func urgency(at now: WallTime) -> Urgency {
+        let left = (expiry ?? now) - now
+        return left < min(.days(3), notice / 4) ? .critical : left < notice ? .warning : .ok
     }
 
     /// Parses a SHA-256 digest: hexadecimal with or without colons, or base64 with or without curl's `sha256//` prefix.

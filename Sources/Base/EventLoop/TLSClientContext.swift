@@ -6,7 +6,7 @@ package final class TLSClientContext: Sendable {
     let context: TLSContext
     let sessions = TLSSessions()
     /// The client certificate, presented to servers that request one.
-    package let certificate: (files: CertificateFiles, certificate: TLSCertificate)?
+    package let certificate: LoadedCertificate?
 
     /// Trusts the authorities in `authorityFile` (PEM), or the system's if it is nil.
     package init(authorityFile: String? = nil, certificate: CertificateFiles? = nil) throws(TLSConfigurationError) {
@@ -22,8 +22,7 @@ package final class TLSClientContext: Sendable {
         } else {
             SSL_CTX_set_default_verify_paths(pointer)
         }
-        self.certificate = try certificate.map { files throws(TLSConfigurationError) in (files, try context.use(files))
-        }
+        self.certificate = try certificate.map(context.use)
         self.context = context
         let mode = SSL_SESS_CACHE_CLIENT | SSL_SESS_CACHE_NO_INTERNAL
         SSL_CTX_ctrl(pointer, SSL_CTRL_SET_SESS_CACHE_MODE, Int(mode), nil)

@@ -43,7 +43,8 @@ final class TLSContext: @unchecked Sendable {
     deinit { SSL_CTX_free(pointer) }
 
     /// Loads the certificate and key that this context presents, and returns the certificate's properties.
-    func use(_ files: CertificateFiles) throws(TLSConfigurationError) -> TLSCertificate {
+    func use(_ files: CertificateFiles) throws(TLSConfigurationError) -> LoadedCertificate {
+        let version = files.version
         ERR_clear_error()
         guard SSL_CTX_use_certificate_chain_file(pointer, files.certificate) == 1 else {
             throw TLSConfigurationError(
@@ -60,7 +61,7 @@ final class TLSContext: @unchecked Sendable {
         guard let certificate = SSL_CTX_get0_certificate(pointer) else {
             throw TLSConfigurationError(description: "\(files.certificate): no certificate (\(takeTLSErrors()))")
         }
-        return TLSCertificate(certificate)
+        return LoadedCertificate(files: files, version: version, certificate: TLSCertificate(certificate))
     }
 }
 

@@ -5,33 +5,44 @@ internal import Primitives
 /// new context; open connections keep the old one.
 package final class TLSServerContext: Sendable {
     /// The loaded certificates, in the order of their files.
-    package let certificates: [(files: CertificateFiles, certificate: TLSCertificate)]
+    package let certificates: [LoadedCertificate]
+    private let profile: TLSServerProfile
     private let contexts: [TLSContext]
     /// For each DNS name, the index of the first certificate that has it.
     private let byName: [String: Int]
 
     /// `files` must not be empty. Its first certificate is the default, for clients that request an unknown name or
     /// none.
-    package init(_ files: [CertificateFiles], profile: TLSServerProfile = .strict) throws(TLSConfigurationError) {
-        var certificates: [(CertificateFiles, TLSCertificate)] = []
-        var contexts: [TLSContext] = []
-        var byName: [String: Int] = [:]
-        for files in files {
-            let context = try TLSContext(TLS_server_method())
-            let certificate = try context.use(files)
-            guard profile.apply(to: context) else {
-                throw TLSConfigurationError(description: "OpenSSL: \(takeTLSErrors())")
-            }
-            SSL_CTX_set_num_tickets(context.pointer, 1)
-            baton_on_server_name(context.pointer, chooseCertificate)
-            for name in certificate.names where byName[name] == nil { byName[name] = contexts.count }
-            certificates.append((files, certificate))
-            contexts.append(context)
+    package convenience init(_ files: [CertificateFiles], profile: TLSServerProfile = .strict)
+        throws(TLSConfigurationError)
+    {
+        self.init(try files.map { files throws(TLSConfigurationError) in try Self.load(files, profile) }, profile)
+    }
+
+    private init(_ pairs: [(LoadedCertificate, TLSContext)], _ profile: TLSServerProfile) {
+        precondition(!pairs.isEmpty, "a server needs a certificate")
+        (certificates, contexts, self.profile) = (pairs.map(\.0), pairs.map(\.1), profile)
+        let names = pairs.indices.flatMap { index in pairs[index].0.certificate.names.map { ($0, index) } }
+        byName = Dictionary(names, uniquingKeysWith: min)
+    }
+
+    private static func load(_ files: CertificateFiles, _ profile: TLSServerProfile) throws(TLSConfigurationError) -> (
+        LoadedCertificate, TLSContext
+    ) {
+        let context = try TLSContext(TLS_server_method())
+        let certificate = try context.use(files)
+        guard profile.apply(to: context) else {
+            throw TLSConfigurationError(description: "OpenSSL: \(takeTLSErrors())")
         }
-        precondition(!contexts.isEmpty, "a server needs a certificate")
-        self.certificates = certificates
-        self.contexts = contexts
-        self.byName = byName
+        SSL_CTX_set_num_tickets(context.pointer, 1)
+        baton_on_server_name(context.pointer, chooseCertificate)
+        return (certificate, context)
+    }
+
+    /// A copy that has reread only these files, so that one broken pair does not delay the renewal of the others.
+    package func renewing(_ files: CertificateFiles) throws -> TLSServerContext {
+        let pairs = try zip(certificates, contexts).map { $0.files == files ? try Self.load(files, profile) : ($0, $1) }
+        return TLSServerContext(pairs, profile)
     }
 
     package convenience init(certificateFile: String, keyFile: String) throws(TLSConfigurationError) {

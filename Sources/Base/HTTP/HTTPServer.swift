@@ -1,4 +1,5 @@
 internal import CMicroHTTPD
+internal import EventLoop
 internal import Glibc
 internal import Platform
 package import Primitives
@@ -13,6 +14,7 @@ package final class HTTPServer: Sendable {
     package struct Certificate: Hashable, Sendable {
         var chain: String
         var key: String
+        var loaded: LoadedCertificate?
     }
 
     package struct Options: Hashable, Sendable {
@@ -48,7 +50,9 @@ package final class HTTPServer: Sendable {
                 }
                 return String(decoding: bytes, as: UTF8.self)
             }
-            tls = Certificate(chain: try read(certificate, "certificateFile"), key: try read(key, "privateKeyFile"))
+            let loaded = LoadedCertificate(CertificateFiles(certificate: certificate, key: key))
+            tls = Certificate(
+                chain: try read(certificate, "certificateFile"), key: try read(key, "privateKeyFile"), loaded: loaded)
         }
     }
 
@@ -85,6 +89,17 @@ package final class HTTPServer: Sendable {
         guard old == new else { return nil }
         let credentials = try new.tls.map(TLSCredentials.init)
         return PreparedChange(commit: { [self] in current.withLock { $0 = (new, credentials) } }, cancel: {})
+    }
+
+    /// Rereads the certificate if it comes from these files. A concurrent reload wins.
+    func renew(_ files: CertificateFiles) throws(HTTPServerError) {
+        var new = options
+        guard let old = new.tls, old.loaded?.files == files else { return }
+        try new.readCertificate(files.certificate, files.key, String(clients.listener.prefix { $0 != "." }))
+        let credentials = try new.tls.map(TLSCredentials.init)
+        // Without `loaded`, the files were being rewritten, and would no longer be watched.
+        guard new.tls?.loaded != nil else { return }
+        current.withLock { if $0.options.tls == old { ($0.options.tls, $0.credentials) = (new.tls, credentials) } }
     }
 
     /// The bound port of a TCP listener, which the system chose if 0 was configured.

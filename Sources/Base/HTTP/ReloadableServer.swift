@@ -50,6 +50,15 @@ package final class ReloadableServer: Sendable {
     /// The bound port; 0 if the server is not listening.
     package var port: UInt16 { current.withLock { $0?.server.port ?? 0 } }
 
+    package var certificate: LoadedCertificate? { current.withLock { $0 }?.server.options.tls?.loaded }
+
+    /// Rereads the certificate if it comes from these files.
+    package func renew(_ files: CertificateFiles) throws(HTTPServerError) {
+        do { try current.withLock { $0 }?.server.renew(files) } catch {
+            throw HTTPServerError(text: "\(name): \(error)")
+        }
+    }
+
     /// Prepares a reload. If it needs a new server, that runs beside the old one until the change is committed or cancelled.
     package func prepare(_ address: HostPort?, _ options: HTTPServer.Options) throws(HTTPServerError) -> PreparedChange
     {

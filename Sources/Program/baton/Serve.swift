@@ -65,6 +65,7 @@ func serve(configurationFile path: String) async throws -> Int32 {
         )
     }
     await runner.handle.watch(admin.clients + [sending.clients, feedback.clients, tracking.clients])
+    runner.handle.watchCertificates(with: [admin.remote, sending.server, feedback.server, tracking.server])
     ServiceManager.link(adminSocket: admin.localPath)
     ServiceManager.watch(runner.loop)
     try await waitForTheEnd(

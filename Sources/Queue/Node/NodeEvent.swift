@@ -25,6 +25,8 @@ package struct ConnectionFacts: Hashable, Sendable {
     package var greeting: Duration?
     /// When the upstream's certificate expires; nil if it presented none.
     package var certificateExpiry: WallTime?
+    /// How long before that to warn.
+    package var certificateNotice: Duration
     /// Whether the connection uses TLS with a verified certificate (RFC 8689 §4.2.1).
     package var isVerified: Bool
     /// The entry of `sourceAddresses` that was used, if any.
@@ -32,11 +34,11 @@ package struct ConnectionFacts: Hashable, Sendable {
 
     package init(
         connect: Duration? = nil, greeting: Duration? = nil, certificateExpiry: WallTime? = nil,
-        isVerified: Bool = false, source: String? = nil
+        certificateNotice: Duration = .zero, isVerified: Bool = false, source: String? = nil
     ) {
         self.connect = connect
         self.greeting = greeting
-        self.certificateExpiry = certificateExpiry
+        (self.certificateExpiry, self.certificateNotice) = (certificateExpiry, certificateNotice)
         self.isVerified = isVerified
         self.source = source
     }

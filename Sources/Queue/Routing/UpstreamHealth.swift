@@ -29,8 +29,6 @@ package struct UpstreamHealth: Hashable, Sendable {
     private static let loginGap = Duration.minutes(1)
     /// The longest backoff for an upstream that accepts connections and then fails.
     private static let longestWait = Duration.seconds(30)
-    /// How long before an upstream's certificate expires the warning starts.
-    package static let certificateNotice = Duration.days(14)
 
     /// After the upstream reports a concurrency limit: the wait before allowing one more connection, and between later increases.
     private static let firstGrowth = Duration.seconds(5)
@@ -68,6 +66,8 @@ package struct UpstreamHealth: Hashable, Sendable {
     package private(set) var averages = UpstreamAverages()
     /// When the last certificate that the upstream presented expires; nil if it presented none.
     package var certificateExpiry: WallTime?
+    /// How long before that the warning starts.
+    package var certificateNotice = Duration.zero
     /// A description of the last connection's TLS. Empty for a plaintext connection, and before the first connection.
     package var tls = ""
     var probes: UpstreamProbes
@@ -86,7 +86,7 @@ package struct UpstreamHealth: Hashable, Sendable {
     package var isConcurrencyLimited: Bool { nextGrowth != nil }
 
     package func isCertificateNearExpiry(at now: WallTime) -> Bool {
-        certificateExpiry.map { $0 - now < UpstreamHealth.certificateNotice } ?? false
+        certificateExpiry.map { $0 - now < certificateNotice } ?? false
     }
 
     /// The health factor of the upstream's weight, up to 1 (see `UpstreamAverages`). It is 0 if the upstream is not

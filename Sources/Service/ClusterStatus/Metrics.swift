@@ -288,10 +288,13 @@ package struct Metrics {
         if !facts.certificates.isEmpty {
             let name = "baton_certificate_expiry_timestamp_seconds"
             header(name, "gauge", "Expiry time of a certificate that is presented to clients or upstreams.")
-            // Two upstreams may use the same certificate, but a sample must not appear twice.
-            let expiries = facts.certificates.map { ($0.file, $0.certificate.expiry?.milliseconds ?? 0) }
-            for (file, expiry) in Dictionary(expiries, uniquingKeysWith: min).sorted(by: { $0.key < $1.key }) {
-                sample(name, [("file", file)], Double(expiry) / 1000)
+            for shown in facts.certificates {
+                sample(name, [("file", shown.file)], Double(shown.certificate.expiry?.milliseconds ?? 0) / 1000)
+            }
+            header("baton_certificate_lifetime_seconds", "gauge", "Length of a certificate's validity period.")
+            for shown in facts.certificates {
+                sample(
+                    "baton_certificate_lifetime_seconds", [("file", shown.file)], shown.certificate.lifetime.inSeconds)
             }
             header(
                 "baton_tls_handshakes_total", "counter", "TLS handshakes started by clients, by result.")

@@ -46,6 +46,8 @@ extension StatusAnswer {
         /// A checksum for each section that `configuration` covers; nil for released versions.
         package var configurationSections: [String: String]?
         package var certificateExpiry: String?
+        /// `ok`, `warning` or `critical`, for its most urgent certificate; nil for released versions.
+        package var certificateUrgency: String?
         /// Nil if it keeps no history, or runs a release that does not copy it.
         package var history: HistoryProgress?
     }
@@ -89,6 +91,8 @@ extension StatusAnswer.NodeAnswer {
         // `StatusMerge` fills this in from the node's gossip.
         configuration = ""
         certificateExpiry = facts.certificates.compactMap(\.certificate.expiry).min()?.rfc3339
+        let urgencies = facts.certificates.map { $0.certificate.urgency(at: status.time) }
+        certificateUrgency = [.critical, .warning, .ok].first(where: urgencies.contains)?.rawValue
     }
 
     /// Describes a node that has not responded, from what a peer knows about it.

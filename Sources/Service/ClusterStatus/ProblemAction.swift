@@ -28,7 +28,7 @@ extension ProblemAnswer.Action {
             .logBlocked, .historyTrimmed, .historyDamaged:
             return nil
         case .diskLow, .mailRefused, .credentialExpiring, .foreignFrom, .reloadRefused, .restartNeeded,
-            .certificateExpiry, .diskBroken, .queueFull,
+            .certificateExpiry, .certificateUnusable, .diskBroken, .queueFull,
             .destinationDeferred, .providerOutage,
             .journalDamaged, .journalNewer, .nodeDown, .noMajority, .tooFewNodes, .journalOwnerless, .noAnswer,
             .partition, .packetLoss,

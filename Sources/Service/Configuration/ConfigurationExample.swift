@@ -48,7 +48,7 @@ extension Configuration {
               // Rejects malformed mail from trusted clients too, instead of repairing it.
               // { address: "0.0.0.0:2528", malformed: "reject" },
             ],
-            // certificateFile: "relay.pem",    // with its chain; required for TLS. SIGHUP reloads certificates
+            // certificateFile: "relay.pem",    // with its chain; required for TLS. Reloaded when it changes
             // privateKeyFile: "relay.key",     // readable by this user only
             // Further certificates, selected by the requested server name (SNI). The one above is the default.
             // certificates: [{ certificateFile: "mx.pem", privateKeyFile: "mx.key" }],

@@ -6,7 +6,7 @@ internal import SMTP
 /// The TLS settings for clients: the server's certificates, the checks of client certificates, and which of those
 /// permit relaying. It is rebuilt at each reload; open sessions keep the settings that they started with.
 package struct ClientTLS: Sendable {
-    package let server: TLSServerContext
+    package private(set) var server: TLSServerContext
     /// One context per profile in use. Each has its own ticket keys, so a weak session cannot resume on a strict listener.
     private var contexts: [TLSServerProfile: TLSServerContext] = [:]
     private let checks: [HostPort: TLSClientCheck]
@@ -26,6 +26,12 @@ package struct ClientTLS: Sendable {
         for profile in Set(smtp.listeners.map(\.tlsProfile)) where profile != .strict {
             contexts[profile] = try TLSServerContext(smtp.allCertificates, profile: profile)
         }
+    }
+
+    package func renewing(_ files: CertificateFiles) throws -> ClientTLS {
+        var new = self
+        (new.server, new.contexts) = try (server.renewing(files), contexts.mapValues { try $0.renewing(files) })
+        return new
     }
 
     func context(for listener: Configuration.Listener) -> TLSServerContext { contexts[listener.tlsProfile] ?? server }

@@ -26,7 +26,7 @@ package final class SMTPServer: @unchecked Sendable {
     package var isDraining: Bool { drainStage > .serving }
     /// When a client last sent a message.
     package internal(set) var lastMessage: Instant?
-    package private(set) var tls: ClientTLS?
+    package var tls: ClientTLS?
     package internal(set) var handshakes = Handshakes()
     let logins: Logins
     /// The number of connections that the file descriptor limit allows. More could leave no descriptor for a journal.

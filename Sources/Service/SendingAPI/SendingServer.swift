@@ -6,7 +6,7 @@ internal import Synchronization
 
 /// The listener of the sending API (`api.listen`).
 package final class SendingServer: Sendable {
-    private let server: ReloadableServer
+    package let server: ReloadableServer
     private let maximumMessageSize = MessageSizeLimit()
 
     /// Starts listening, if an address is configured.

@@ -141,13 +141,17 @@ struct Checks {
         }
         let ends = status.nodes.compactMap { node in
             node.certificateExpiry.flatMap { WallTime(rfc3339: $0) }.map {
-                (node: node.name, left: ($0 - now).inSeconds)
+                (node: node.name, left: ($0 - now).inSeconds, urgency: node.certificateUrgency)
             }
         }
         guard let first = ends.min(by: { $0.left < $1.left }) else { return (.ok, "no certificate is configured", nil) }
         guard first.left > 0 else { return (.critical, "a certificate on \(first.node) has expired", first.left) }
         let words = "the next certificate expires in \(span(first.left)), on \(first.node)"
-        return (first.left < 3 * 86400 ? .critical : first.left < 14 * 86400 ? .warning : .ok, words, first.left)
+        // Older nodes report no urgency.
+        let all = ends.map {
+            $0.urgency ?? ($0.left < 3 * 86400 ? "critical" : $0.left < 14 * 86400 ? "warning" : "ok")
+        }
+        return (all.contains("critical") ? .critical : all.contains("warning") ? .warning : .ok, words, first.left)
     }
 }
 

@@ -35,6 +35,7 @@ extension Node {
             router.providers.learn(domain: domain.name, mxHost: String(remote.prefix { $0 != "[" }))
         } else if let expiry = facts.certificateExpiry {
             router.health[lane].certificateExpiry = expiry
+            router.health[lane].certificateNotice = facts.certificateNotice
         }
         let upstreamRecovered = router.health[lane].connected(
             connect: facts.connect, greeting: facts.greeting, at: now.instant)

@@ -10,6 +10,7 @@ package struct Problem: Hashable, Sendable {
         case reloadRefused = "reload-refused"
         case restartNeeded = "restart-needed"
         case certificateExpiry = "certificate-expiry"
+        case certificateUnusable = "certificate-unusable"
         case credentialExpiring = "credential-expiring"
         case mailRefused = "mail-refused"
         case foreignFrom = "foreign-from"

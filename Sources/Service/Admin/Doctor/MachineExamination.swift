@@ -101,11 +101,10 @@ struct MachineExamination: Sendable {
         let names = shown.certificate.names.prefix(3).joined(separator: ", ")
         let text = "\(shown.file) (\(names)) " + (left > .zero ? "expires in \(left.short)" : "has expired")
         if present.fingerprint != shown.certificate.fingerprint {
-            return line(
-                .warn, "certificate",
-                "\(text); the file now holds a different certificate, load it with: systemctl reload baton")
+            return line(.warn, "certificate", "\(text); the file holds another that is not loaded: see baton status")
         }
-        return line(left < .days(3) ? .fail : left < .days(14) ? .warn : .pass, "certificate", text)
+        let urgency = shown.certificate.urgency(at: status.time)
+        return line(urgency == .critical ? .fail : urgency == .warning ? .warn : .pass, "certificate", text)
     }
 
     // MARK: The network

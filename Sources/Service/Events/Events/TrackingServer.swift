@@ -16,7 +16,7 @@ internal import Tracking
 /// The listener for pixels, links and unsubscribe pages (`tracking.listen`).
 package final class TrackingServer: Sendable {
     package let clients = HTTPClients(listener: "tracking.listen")
-    private let server: ReloadableServer
+    package let server: ReloadableServer
     private let service: TrackingService
 
     /// Starts listening, if an address is configured.

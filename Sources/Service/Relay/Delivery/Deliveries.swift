@@ -101,10 +101,17 @@ final class Deliveries {
     /// The client certificates that are presented to upstreams.
     var certificates: [ShownCertificate] {
         routes.values.sorted { $0.upstream.name < $1.upstream.name }.compactMap { route in
-            route.tls.client?.certificate.map {
-                ShownCertificate(file: $0.files.certificate, certificate: $0.certificate, upstream: route.upstream.name)
-            }
+            route.tls.client?.certificate.map { ShownCertificate(loaded: $0, upstream: route.upstream.name) }
         }
+    }
+
+    func upstreams(using files: CertificateFiles) -> [Upstream] {
+        routes.values.map(\.upstream).filter { $0.ownCertificate == files }
+    }
+
+    /// Applies the result of `readTLS` to the upstreams that no reload has changed meanwhile.
+    func renew(_ upstreams: [Upstream], _ tls: [String: UpstreamTLS]) {
+        for (name, route) in routes where upstreams.contains(route.upstream) { route.tls = tls[name] ?? route.tls }
     }
 
     func connect(_ id: ConnectionID, _ name: String, for domain: DirectDomain?, from source: String?) {

@@ -258,6 +258,7 @@ final class UpstreamConnection {
         let facts = ConnectionFacts(
             connect: stood - began, greeting: Clock.instant() - stood,
             certificateExpiry: opened.tls?.peerCertificate?.expiry,
+            certificateNotice: opened.tls?.peerCertificate?.notice ?? .zero,
             isVerified: opened.tls?.verified ?? false && target.tls?.isSecure ?? true, source: usedSource)
         self.opened = Opened(remote: target.remote, tls: UpstreamTLS.words(opened.tls), facts: facts)
         return .ready

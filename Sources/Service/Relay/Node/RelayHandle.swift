@@ -35,6 +35,7 @@ package final class RelayHandle: @unchecked Sendable {
     /// Callers have timed out after this long, so the trace is abandoned.
     private static let traceTimeout = Duration.seconds(25)
     let history: History
+    let certificateWatch = Mutex(CertificateWatch())
     /// Why the last reload was refused; nil if it succeeded.
     private let refusedReload = Mutex<String?>(nil)
     /// The current configuration, including reloads. `configuration` is the one from start-up.

@@ -9,7 +9,7 @@ internal import Relay
 /// The listener for upstreams' events (`feedback.listen`). It also connects `FeedbackDesk` to the other nodes.
 package final class FeedbackServer: Sendable {
     private let api: FeedbackAPI
-    private let server: ReloadableServer
+    package let server: ReloadableServer
     private let thread = WorkThread("feedback-fetch")
 
     /// Starts listening, if an address is configured. Call it after `AdminServer` handles peers' requests.

@@ -6,6 +6,7 @@ internal import Events
 package import HTTP
 internal import History
 internal import NodeServices
+internal import Primitives
 internal import QueueControl
 internal import Relay
 
@@ -36,7 +37,7 @@ package struct AdminAPI: HTTPService {
         // Reject early only over TCP: the body then stays unread, so a Unix socket client would often miss the response.
         guard case .remote = scope, head.path.hasPrefix(bytes: AdminAPI.routes.prefix) else { return nil }
         do throws(BadRequest) {
-            _ = try AdminAPI.routes.route(for: head, from: authenticate(head))
+            _ = try AdminAPI.routes.route(for: head.withoutEnsure, from: authenticate(head))
             return nil
         } catch {
             return error.response
@@ -61,13 +62,24 @@ package struct AdminAPI: HTTPService {
         }
         do throws(BadRequest) {
             let caller = try authenticate(request)
-            var request = request
+            let path = request.path
+            var request = request.withoutEnsure
             if case .remote = scope, case .user(let name, _) = caller { request.user = name }
             // A change is decided by the local records, such as whether the key to remove exists.
             let isCurrent = request.method == "POST" && !isPeer ? await services.records.catchUpRecords() : true
-            let response = await AdminAPI.routes.respondWithinLimits(to: request, from: caller, in: self) {
-                () throws(ServiceError) in
-                try AdminAPI.checkFields(of: request, from: caller)
+            func respond() async -> HTTPResponse {
+                await AdminAPI.routes.respondWithinLimits(to: request, from: caller, in: self) {
+                    () throws(ServiceError) in
+                    try AdminAPI.checkFields(of: request, from: caller)
+                }
+            }
+            let response: HTTPResponse
+            if request.path == path {
+                response = await respond()
+            } else {
+                let route = try AdminAPI.routes.route(for: request, from: caller).route
+                let isRemoval = ["/remove", "/lift", "/forget"].contains(where: route.path.hasSuffix)
+                response = await services.ensure(isRemoval: isRemoval, isCurrent: isCurrent, respond)
             }
             guard isCurrent || response.status != 404 else {
                 return .error(503, "not found on this node, which has not caught up with a majority: try again")
@@ -102,6 +114,17 @@ package struct AdminAPI: HTTPService {
             throw BadRequest("a peer is not a user", status: 404)
         }
         return UserAnswer(name: name, role: role.rawValue)
+    }
+}
+
+extension HTTPRequest {
+    /// The request with the path of its route, if it is in the idempotent form.
+    fileprivate var withoutEnsure: HTTPRequest {
+        var plain = self
+        if method == "POST", let rest = path.removing(prefix: Ensure.prefix) {
+            plain.path = AdminAPI.routes.prefix + rest
+        }
+        return plain
     }
 }
 

@@ -8,7 +8,7 @@ internal import SMTP
 internal import Submission
 
 /// Where alerts are sent: the cluster record `alert/NAME`.
-struct AlertChannel: RecordValue {
+struct AlertChannel: RecordValue, Equatable {
     enum Format: String, Codable, CaseIterable { case json, slack, alertmanager, heartbeat, mail }
 
     static let kind = "alert"

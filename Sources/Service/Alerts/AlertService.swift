@@ -47,25 +47,34 @@ package struct AlertService: Service {
 
     package func add(_ request: HTTPRequest) async throws(ServiceError) -> AddedAlertAnswer {
         let (status, all) = await (services.state.status(), services.stored(AlertChannel.self))
-        let channel = try AlertService.channel(request, by: caller.name, at: status.time)
+        var channel = try AlertService.channel(request, by: caller.name, at: status.time)
         let name = channel.recordName
         // An older node would count as a watcher, and send nothing.
         guard status.versions.mayWrite(3) else {
             throw ServiceError("alerts need cluster version 3: \(VersionGate.finalizeCommand)", .conflict)
         }
-        guard !all.contains(where: { $0.recordName == name }) else {
-            throw ServiceError("an alert channel named \(name) already exists; remove it first", .conflict)
+        let old = all.first { $0.recordName == name }
+        if var old {
+            guard Ensure.isRequested else {
+                throw ServiceError(
+                    "an alert channel named \(name) already exists; to change it, add --ensure", .conflict)
+            }
+            if old.format == channel.format { channel.endpoint.secret = old.endpoint.secret }
+            let new = channel.endpoint
+            (old.endpoint.id, old.endpoint.by, old.endpoint.created) = (new.id, new.by, new.created)
+            if old == channel { return AddedAlertAnswer(text: "\(name) already has these settings") }
         }
-        guard all.count < AlertService.maximumCount else {
+        guard old != nil || all.count < AlertService.maximumCount else {
             throw ServiceError("the limit of \(all.count) alert channels is reached; remove one first", .conflict)
         }
-        try await confirm(
-            services.records.write([channel.write], by: caller.name), as: .init("\(name): \(channel.target)"))
+        // A changed channel has a new id, so that its new target hears of the open problems.
+        let writes = [channel.write] + (old.map { [OpenAlerts(recordName: $0.endpoint.id).removal] } ?? [])
+        try await confirm(services.records.write(writes, by: caller.name), as: .init("\(name): \(channel.target)"))
         let caveat = "mail needs a majority, disk space and a working upstream, so add a channel with --url too; "
         return AddedAlertAnswer(
             text:
                 "\(name) is added; \(channel.format == .mail ? caveat : "")try it: baton alert test \(name.shellQuoted)",
-            secret: channel.format == .json ? channel.endpoint.secret : nil)
+            secret: channel.format == .json && old?.format != .json ? channel.endpoint.secret : nil)
     }
 
     package func remove(_ name: String) async throws(ServiceError) -> DoneAnswer {

@@ -65,21 +65,27 @@ package struct SuppressionService: Service {
         let now = await services.state.time()
         let end = try Parse.end(asked.until, from: now)
         var change = SuppressionsChange(dryRun: asked.dryRun ?? false, added: 0, changed: 0, removed: 0, refused: [])
-        var writes: [String: RecordWrite] = [:]
+        var entries: [String: Suppression] = [:]
         for (index, entry) in asked.suppressions.enumerated() {
             do throws(ServiceError) {
-                let write = try suppression(entry, asked, until: end, now).write
-                writes[write.key] = write
+                let new = try suppression(entry, asked, until: end, now)
+                entries[Suppression.key(new.address)] = new
             } catch {
                 change.refused.append(.init(index: index, address: entry.address, text: error.text))
             }
         }
-        await services.catchUp()
+        let isCurrent = await services.catchUp()
         let source = await SuppressionSource(services)
-        change.changed = try await source.find(Set(writes.keys), at: now).count
-        change.added = writes.count - change.changed
-        guard !change.dryRun, !writes.isEmpty else { return change }
-        let sorted = writes.values.sorted { $0.key < $1.key }
+        let present = try await source.find(Set(entries.keys), at: now)
+        change.added = entries.count - present.count
+        for record in Ensure.isRequested && isCurrent ? present : [] {
+            guard let old = Suppression(record), var new = entries[record.key] else { continue }
+            (new.address, new.by, new.at, new.user) = (old.address, old.by, old.at, old.user)
+            if new.write == old.write { entries[record.key] = nil }
+        }
+        change.changed = entries.count - change.added
+        guard !change.dryRun, !entries.isEmpty else { return change }
+        let sorted = entries.values.map(\.write).sorted { $0.key < $1.key }
         try await confirm(
             source.write(sorted, by: caller.name),
             as: .init(listing: Self.addresses(of: sorted)))
@@ -98,7 +104,7 @@ package struct SuppressionService: Service {
             let key = Suppression.key(entry.address)
             if known.contains(key) {
                 keys.insert(key)
-            } else {
+            } else if !Ensure.isRequested {
                 change.refused.append(.init(index: index, address: entry.address, text: "not on the suppression list"))
             }
         }

@@ -27,6 +27,7 @@ struct AdminClient: Sendable {
     private static let maximumPath = 30_000
 
     let target: Target
+    var ensure: Ensure?
 
     init(_ target: Target) { self.target = target }
 
@@ -46,7 +47,7 @@ struct AdminClient: Sendable {
         _ path: String, posting body: (any Encodable)? = nil, _ arguments: Arguments, text: (Answer) throws -> Void
     ) throws -> Int32 {
         let bytes = try ask(path, posting: body)
-        if arguments.has("json") { Output.write(bytes) } else { try text(try decode(bytes)) }
+        if arguments.has("json") { arguments.output(json: bytes) } else { try text(try decode(bytes)) }
         return 0
     }
 
@@ -57,7 +58,7 @@ struct AdminClient: Sendable {
     ) throws -> Answer {
         let bytes = try ask(path, posting: body)
         let answer: Answer = try decode(bytes)
-        if arguments.has("json") { Output.write(bytes) } else { text(answer) }
+        if arguments.has("json") { arguments.output(json: bytes) } else { text(answer) }
         return answer
     }
 
@@ -99,6 +100,8 @@ struct AdminClient: Sendable {
             client.unixSocket = socket
         case .remote(let url, let token, let caFile): (base, client.bearerToken, client.caFile) = (url, token, caFile)
         }
+        let ensure = method == "POST" ? ensure : nil
+        let path = ensure == nil ? path : Ensure.prefix + path.dropFirst("/api/v1/".count)
         let response: (status: Int, body: [UInt8])
         do throws(HTTPClient.Failure) {
             response = try client.send(to: base + path, body: method == "POST" ? body : nil)
@@ -109,11 +112,16 @@ struct AdminClient: Sendable {
         }
         guard (200..<300).contains(response.status) else {
             let text = (try? JSONDecoder().decode(ErrorAnswer.self, from: Data(response.body)))?.error
+            if ensure != nil, text?.hasPrefix("no such route: POST \(Ensure.prefix)") == true {
+                throw CommandFailure("\(name) does not support --ensure, so nothing was done; upgrade the node")
+            }
             throw CommandFailure(
                 text ?? "\(name) returned status \(response.status)",
                 code: [400, 401, 403].contains(response.status) ? 2 : 1)
         }
-        return response.body
+        guard let ensure else { return response.body }
+        guard let result = ensure.unwrap(response.body) else { throw try decode(response.body) as AbsentAnswer }
+        return result
     }
 
     var name: String {

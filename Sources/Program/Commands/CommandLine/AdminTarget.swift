@@ -9,6 +9,7 @@ extension AdminClient {
     ///
     /// - Parameter invalidConfiguration: The exit status if the file of `--config` has errors.
     init(_ arguments: Arguments, invalidConfiguration: Int32 = 2) throws {
+        ensure = arguments.ensure
         if let url = arguments.text("node") {
             target = try AdminClient.remote(
                 url, tokenFile: arguments.text("token-file"), caFile: arguments.text("ca-file"))

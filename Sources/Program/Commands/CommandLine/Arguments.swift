@@ -1,4 +1,5 @@
 internal import Configuration
+internal import NodeServices
 internal import Primitives
 internal import Relay
 
@@ -24,6 +25,8 @@ struct OptionSpec: Equatable, Sendable {
 struct Arguments: Sendable {
     private var values: [String: [String]] = [:]
     private(set) var plain: [String] = []
+    /// With `--ensure`: whether any request of the command has changed something.
+    private(set) var ensure: Ensure?
 
     init(_ words: some Collection<String>, _ options: [OptionSpec]) throws(UsageError) {
         var rest = Array(words)[...]
@@ -53,6 +56,7 @@ struct Arguments: Sendable {
                 values[name, default: []].append(value)
             }
         }
+        if has("ensure") { ensure = Ensure() }
     }
 
     func has(_ name: String) -> Bool { values[name] != nil }
@@ -86,8 +90,10 @@ struct Arguments: Sendable {
 
     /// Prints a command's result: as JSON with `--json`, otherwise through `text`.
     func output(_ result: some Encodable, text: () throws -> Void) throws {
-        if has("json") { Output.write(try JSONText.bytes(result)) } else { try text() }
+        if has("json") { output(json: try JSONText.bytes(result)) } else { try text() }
     }
+
+    func output(json: [UInt8]) { Output.write(ensure?.wrap(json) ?? json) }
 
     /// Returns the positional arguments; throws if their number is outside `range`.
     func plain(_ range: ClosedRange<Int>, _ expectation: String) throws(UsageError) -> [String] {

@@ -50,7 +50,8 @@ package enum Baton {
     /// Runs a node from a configuration file. The program supplies it, so that the commands do not depend on the servers.
     package typealias Serve = (_ path: String) async throws -> Int32
 
-    static let commands: [CommandSpec] =
+    static let commands = declaredCommands.map(\.withEnsureOption)
+    private static let declaredCommands: [CommandSpec] =
         serveCommands + setupCommands + upgradeCommands + statusCommands + checkCommands + clusterCommands
         + maintenanceCommands + configurationCommands + queueCommands + quarantineCommands + suppressionCommands
         + traceCommands + findCommands

@@ -68,6 +68,7 @@ private func add(_ arguments: Arguments) async throws -> Int32 {
     if arguments.has("take-over") { settings.secret = try readSecret("existing secret") }
     try AdminClient(arguments).report("/api/v1/webhooks", posting: settings, arguments) { (answer: WebhookAnswer) in
         if let secret = answer.secret { return Output.line(secret) }
+        if answer.secretKept == true { return Output.error("\(name) keeps its secret", level: .info) }
         Output.error("this format has no signature: protect the endpoint with a user name and password in its URL")
     }
     return 0

@@ -58,7 +58,7 @@ private struct ListChange: Encodable {
         var sorted = self
         sorted.refused.sort { $0.line < $1.line }
         if arguments.has("json") {
-            Output.write(try JSONText.bytes(sorted))
+            arguments.output(json: try JSONText.bytes(sorted))
             return refused.isEmpty ? 0 : 1
         }
         for entry in sorted.refused { Output.error((withLines ? "line \(entry.line): " : "") + printable(entry.text)) }

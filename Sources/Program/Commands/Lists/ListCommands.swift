@@ -63,8 +63,10 @@ func listRequest(_ members: [String: String] = [:], _ arguments: Arguments) -> [
 
 private func delete(_ arguments: Arguments) async throws -> Int32 {
     let (name, client) = (try arguments.plain(1...1, "the list's name")[0], try AdminClient(arguments))
-    let list: ListAnswer = try client.get(listPath(name, "", [:], arguments))
-    guard try isConfirmed("delete \(name) with \(counted(list.contacts, "contact"))?", arguments) else { return 1 }
+    if !arguments.has("yes") {
+        let list: ListAnswer = try client.get(listPath(name, "", [:], arguments))
+        guard try isConfirmed("delete \(name) with \(counted(list.contacts, "contact"))?", arguments) else { return 1 }
+    }
     return try client.perform(listPath(name, "/remove"), listRequest([:], arguments), arguments)
 }
 

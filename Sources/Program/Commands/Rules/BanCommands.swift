@@ -25,7 +25,8 @@ private func liftBans(_ arguments: Arguments) async throws -> Int32 {
     var addresses = try arguments.plain(arguments.has("all") ? 0...0 : 1...1000, "addresses, or --all")
     if arguments.has("all") { addresses = try client.get("/api/v1/bans", as: BansAnswer.self).bans.map(\.address) }
     guard !addresses.isEmpty else {
-        Output.line("no address is banned")
+        let answer = DoneAnswer(text: "no address is banned")
+        try arguments.output(answer) { Output.line(answer.text) }
         return 0
     }
     _ = try client.perform("/api/v1/bans/lift", BansRequest(addresses, by: invoker), arguments)

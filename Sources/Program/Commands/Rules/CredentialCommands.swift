@@ -68,6 +68,7 @@ enum CredentialCommands: String {
         return try AdminClient(arguments).show(path, posting: request, arguments) { (saved: SavedCredential) in
             if let warning = saved.warning { Output.error("warning: \(warning)") }
             for line in saved.secrets.map(Self.table) ?? [] { Output.error(line) }
+            if arguments.has("ensure"), saved.key ?? saved.password == nil { return }
             guard let id = saved.accessKeyId, let key = saved.key else {
                 return Output.line(saved.key ?? saved.password ?? "the \(self) \(saved.name) is saved")
             }

@@ -34,6 +34,15 @@ extension CredentialService {
         let names = await services.records.records(prefix: StoredDomainKey.prefix).map(\.key)
         let known = Set(names.compactMap { $0.removing(prefix: StoredDomainKey.prefix)?.split(atFirst: "/")?.before })
         guard !known.contains(domain) else {
+            let keys = Ensure.isRequested ? try await managedKeys(domain) : []
+            let given = try asked.key.map(Self.signingKey)
+            for old in keys
+            where old.state != .retired && [nil, old.key.selector].contains(asked.selector?.lowercased()) {
+                guard [nil, old.key.key].contains(given), [nil, old.stored.subdomains].contains(asked.subdomains) else {
+                    continue
+                }
+                return DomainsAnswer.Domain(name: domain, keys: keys.map { DomainsAnswer.Key($0) })
+            }
             throw ServiceError("\(domain) already has a key; to replace it: baton domain rotate \(domain)", .conflict)
         }
         guard known.count < StoredDomainKey.maximumDomains else {

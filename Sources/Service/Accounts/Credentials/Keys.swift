@@ -12,15 +12,16 @@ extension CredentialService {
     package func addKey(_ asked: CredentialRequest) async throws(ServiceError) -> SavedCredential {
         let (known, now) = await (services.stored(SendingKey.self), services.state.time())
         if var key = known.first(where: { $0.name == asked.name }) {
-            guard asked.replace == true, asked.key == nil, asked.accessKeyId == nil,
-                asked.ses != true || key.accessKeyID != nil
+            let hash = asked.key.map { SendingKey.hash(Array($0.utf8)) }
+            guard asked.replace == true || Ensure.isRequested, [nil, key.hash].contains(hash),
+                [nil, key.accessKeyID].contains(asked.accessKeyId), asked.ses != true || key.accessKeyID != nil
             else {
                 throw ServiceError(
                     "a key named \(asked.name) already exists; change its settings with --replace, or its secret with: "
                         + "baton key rotate \(asked.name.shellQuoted)", .conflict)
             }
             try key.apply(asked, at: now)
-            return try await save(key)
+            return Ensure.isRequested && known.contains(key) ? SavedCredential(name: key.name) : try await save(key)
         }
         guard asked.replace != true || asked.senders != nil else {
             throw ServiceError("no key is named \(asked.name); to create it, give its senders", .notFound)

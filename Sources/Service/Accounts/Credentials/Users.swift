@@ -18,7 +18,7 @@ extension CredentialService {
         try await requireFinalizedCluster(for: "cluster-wide users")
         let all = await services.stored(StoredUser.self)
         let old = all.first { $0.name == asked.name } ?? fileUsers[asked.name].map { StoredUser($0) }
-        guard old == nil || asked.replace == true else {
+        guard old == nil || asked.replace == true || Ensure.isRequested else {
             throw ServiceError("a user named \(asked.name) already exists; to change it, add --replace", .conflict)
         }
         guard old != nil || asked.replace != true || asked.senders != nil else {
@@ -40,6 +40,7 @@ extension CredentialService {
             generated = try user.setPassword(asked.password)
             if user.password != old?.password { user.terms?.oldSecrets = nil }
         }
+        if Ensure.isRequested, all.contains(user) { return SavedCredential(name: user.name) }
         var saved = try await save(user, isNew: old == nil)
         saved.password = generated
         return saved

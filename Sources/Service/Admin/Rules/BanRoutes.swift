@@ -16,10 +16,10 @@ extension AdminAPI {
         let asked: BansRequest = try request.json(like: #"{"addresses": ["192.0.2.1"]}"#)
         guard !asked.addresses.isEmpty else { throw ServiceError("addresses: expected at least one") }
         let known = Set(await bans().bans.map(\.address))
-        if let other = asked.addresses.first(where: { !known.contains($0) }) {
+        let addresses = known.intersection(asked.addresses).sorted()
+        if let other = asked.addresses.first(where: { !known.contains($0) }), addresses.isEmpty || !Ensure.isRequested {
             throw ServiceError("\(other) is not banned", .notFound)
         }
-        let addresses = Set(asked.addresses).sorted()
         let writes = addresses.map { RecordWrite(key: Ban.prefix + $0, value: nil) }
         try await confirm(
             services.records.write(writes, by: request.person(asked.by)), as: .init(listing: addresses), request)

@@ -38,8 +38,13 @@ extension AdminAPI {
         let rule = MailRule(
             subject, action, by: request.person(asked.by), reason: asked.reason ?? "", at: status.time, until: until)
         guard rule.key.utf8.count <= ClusterRecords.maximumKey else { throw ServiceError("value: too long") }
-        let isNew = !status.rules.contains { $0.key == rule.key }
-        guard !isNew || status.rules.count < MailRule.maximumCount else {
+        let old = status.rules.first { $0.key == rule.key }
+        if Ensure.isRequested, let old,
+            (old.action, old.reason, old.until) == (action, String(rule.reason.prefix(400)), until)
+        {
+            return DoneAnswer(text: AdminAPI.words(rule))
+        }
+        guard old != nil || status.rules.count < MailRule.maximumCount else {
             throw ServiceError("the limit of \(MailRule.maximumCount) rules is reached; remove one first", .conflict)
         }
         var change = AuditedChange(

@@ -24,6 +24,11 @@ extension CampaignService {
         let owner =
             if let owner = try owner(key) { owner } else { try await existingList(name, key: nil, lists).id.key }
         let entry = StoreEntry(collection: titles, key: "\(owner)\t\(name)", value: Array(title.utf8))
+        if Ensure.isRequested, await services.catchUp(),
+            try await services.title(ofList: name, key: owner) ?? "" == title
+        {
+            return DoneAnswer(text: "\(name) of \(owner) already has this title")
+        }
         guard
             try await lists.store.entries(in: titles, prefix: owner + "\t").count(where: { $0.key != entry.key })
                 < Self.maximumTitles

@@ -53,7 +53,11 @@ extension CampaignService {
         try await services.waitForStore()
         let store = try await listStore()
         let list = try await existingList(listName, key: key, store).id
-        guard try await store.segments(of: list).count(where: { $0.name != name }) < Self.maximumSegments else {
+        let segments = try await store.segments(of: list)
+        if Ensure.isRequested, segments.contains(where: { $0.name == name && $0.filter == filter }) {
+            return DoneAnswer(text: "the segment \(name) of \(list.name) already has this filter")
+        }
+        guard segments.count(where: { $0.name != name }) < Self.maximumSegments else {
             throw ServiceError(
                 "a list can have at most \(Self.maximumSegments) segments; remove one first", .conflict)
         }

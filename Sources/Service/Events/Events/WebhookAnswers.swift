@@ -42,8 +42,9 @@ package struct WebhookSettings: Codable, Hashable, Sendable {
 
 package struct WebhookAnswer: Codable, Hashable, Sendable {
     package var name: String
-    /// What the receiver verifies requests with; nil in a format without signatures.
+    /// What the receiver verifies requests with; nil in a format without signatures, and if `secretKept`.
     package var secret: String?
+    package var secretKept: Bool?
 }
 
 /// The body of `POST /api/v1/webhooks/NAME/test`, `replay` and `remove`.

@@ -43,7 +43,7 @@ package struct WebhookService: Service {
         }
         let (all, now) = (try await services.withEvents { $0.log.webhooks }, await services.state.time())
         let old = all.first { $0.name == asked.name }
-        guard old == nil || asked.replace == true else {
+        guard old == nil || asked.replace == true || Ensure.isRequested else {
             throw ServiceError("a webhook named \(asked.name) already exists; to change it, add --replace", .conflict)
         }
         guard old != nil || asked.url != nil else {
@@ -61,12 +61,16 @@ package struct WebhookService: Service {
         if let secret = asked.secret, let problem = webhook.problem(ofSecret: secret) {
             throw ServiceError("secret: \(problem)")
         }
-        if old?.format != webhook.format || asked.newSecret == true || asked.secret != nil {
+        if old?.format != webhook.format || asked.secret.map({ $0 != old?.secret }) ?? (asked.newSecret == true) {
             // Where a format allows two signatures, receivers get a day to switch to the new secret.
             webhook.previousSecret = old?.format == webhook.format ? old?.secret : nil
             webhook.previousSecretUntil = webhook.previousSecret.map { _ in (now + .days(1)).milliseconds }
             webhook.secret = asked.secret ?? webhook.newSecret(randomBytes(32))
         }
+        var answer = WebhookAnswer(name: webhook.name, secret: webhook.secret.isEmpty ? nil : webhook.verificationKey)
+        // A secret is shown only once. The verification key of the format `sendgrid` is public.
+        if let old, answer.secret == old.secret { (answer.secret, answer.secretKept) = (nil, true) }
+        if Ensure.isRequested, webhook == old { return answer }
         let value: Data
         do { value = try JSONEncoder().encode(webhook) } catch { throw ServiceError("\(error)", .failed) }
         let write = RecordWrite(key: Webhook.recordPrefix + webhook.name, value: Array(value))
@@ -76,7 +80,7 @@ package struct WebhookService: Service {
         // Wait until every node has seen the webhook, so that no later event is missed. Sleep fails only on cancellation.
         try? await Task.sleep(for: .seconds(1))
         _ = await services.state.eventServices()
-        return WebhookAnswer(name: webhook.name, secret: webhook.secret.isEmpty ? nil : webhook.verificationKey)
+        return answer
     }
 
     package func remove(_ name: String) async throws(ServiceError) -> DoneAnswer {

@@ -1,0 +1,64 @@
+package import HTTP
+internal import Primitives
+internal import Relay
+internal import Store
+internal import Synchronization
+
+/// The idempotent form of a change: `--ensure`, or a POST below `/api/v1/ensure/`.
+///
+/// A service skips the writes that would change nothing. Every write is audited, which is how the response knows of it.
+package final class Ensure: Sendable {
+    /// A path and not a field, so that an older node rejects the request before it changes anything.
+    package static let prefix = "/api/v1/ensure/"
+    @TaskLocal static var current: Ensure?
+
+    package static var isRequested: Bool { current != nil }
+
+    private let changed = Atomic(false)
+
+    package init() {}
+
+    package var hasChanged: Bool { changed.load(ordering: .relaxed) }
+    package func noteChange() { changed.store(true, ordering: .relaxed) }
+
+    /// Wraps the usual JSON of a response or a command.
+    package func wrap(_ result: [UInt8]) -> [UInt8] {
+        Self.head(changed: hasChanged) + result.dropLast(result.last == 0x0a ? 1 : 0) + Array("}\n".utf8)
+    }
+
+    /// The inverse of `wrap`, which notes a change. Nil if the body has no result.
+    package func unwrap(_ body: [UInt8]) -> [UInt8]? {
+        guard let changed = [true, false].first(where: { body.starts(with: Self.head(changed: $0)) }) else {
+            return nil
+        }
+        if changed { noteChange() }
+        return Array(body.dropFirst(Self.head(changed: changed).count).dropLast(2))
+    }
+
+    private static func head(changed: Bool) -> [UInt8] { Array(#"{"changed":\#(changed),"result":"#.utf8) }
+}
+
+/// The response to an idempotent removal of something that does not exist. It ends a command early.
+package struct AbsentAnswer: Codable, Error {
+    var changed = false
+    package var absent: String
+}
+
+extension NodeServices {
+    /// - Parameter isCurrent: Whether this node's records have caught up with a majority.
+    package func ensure(isRemoval: Bool, isCurrent: Bool, _ respond: () async -> HTTPResponse) async -> HTTPResponse {
+        let ensure = Ensure()
+        var response = await Ensure.$current.withValue(ensure) { await respond() }
+        let absence: ErrorAnswer? = isRemoval && response.status == 404 ? response.decode() : nil
+        guard response.status == 200 || absence != nil else { return response }
+        if !ensure.hasChanged {
+            // The local copy may be stale, or hold the change of an earlier request that no majority confirmed.
+            guard isCurrent, await catchUp(), await relay.store()?.confirm(within: .seconds(10)) != false else {
+                return .error(
+                    503, "no majority of the nodes confirms the present state; try again, or see baton status")
+            }
+        }
+        response.body = ensure.wrap(response.body)
+        return absence.map { .json(AbsentAnswer(absent: $0.error)) } ?? response
+    }
+}

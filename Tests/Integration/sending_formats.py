@@ -257,6 +257,15 @@ def parts():
         references = message.get_body(("html",)).get_content().split()
         equal(([images[f"<{one[4:]}>"].decode() for one in references], len(images)), (names, 5), "inline images")
 
+        message = api.message(api.post("/v3/mail/send", {
+            "from": {"email": SHOP}, "subject": "Logo", "personalizations": [{"to": [{"email": ANN}]}],
+            "content": [{"type": "text/html", "value": "cid:logo"}],
+            "attachments": [{"filename": "a.png", "content": "eA==", "disposition": "inline", "contentId": "logo"}]}))
+        equal([part["Content-ID"] for part in message.walk() if part["Content-ID"]], ["<logo>"], "contentId")
+        authors = api.message(api.resend(**{"from": f"Acme, Inc. <{SHOP}>"}))["From"].addresses
+        equal([(one.display_name, one.addr_spec) for one in authors], [("Acme, Inc.", SHOP)], "a comma in the name")
+        equal(api.resend(**{"from": f"{ANN}, Acme <{SHOP}>"})[0], 422, "two senders")
+
         for charset, codec, name in ("iso-2022-jp", "iso-2022-jp", "山田"), ("ks_c_5601-1987", "cp949", "김, 철수"):
             to = f"=?{charset}?B?{b64(name.encode(codec))}?= <{ANN}>"
             equal(api.message(api.resend(to=to))["To"].addresses[0].display_name, name, charset)

@@ -57,7 +57,13 @@ package struct Mailbox: Hashable, Sendable {
 
     /// Parses exactly one mailbox; nil if the text is missing or empty.
     static func one(_ text: String?, _ field: String) throws(RequestError) -> Mailbox? {
-        guard let text, !text.isEmpty else { return nil }
+        guard var text, !text.isEmpty else { return nil }
+        // Only one mailbox is expected, so the comma in `Acme, Inc. <shop@example.com>` is part of the name.
+        if text.utf8.contains(0x2c), let (name, rest) = text.split(atFirst: "<"),
+            !name.utf8.contains(where: "@\"".utf8.contains)
+        {
+            text = "\(name.doubleQuoted)<\(rest)"
+        }
         let found = try list(text, field)
         guard found.count == 1 else {
             throw RequestError(.malformed, field, "expected one mail address, got \(found.count)")

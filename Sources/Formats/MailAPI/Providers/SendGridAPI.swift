@@ -91,7 +91,8 @@ struct SendGridAPI: MailAPI {
             mail.attachments.append(
                 try Attachment(
                     file.file("content"), name: file.text("filename"), type: file.text("type") ?? MediaTypes.unknown,
-                    isInline: file.text("disposition")?.lowercased() == "inline", contentID: file.text("content_id")))
+                    isInline: file.text("disposition")?.lowercased() == "inline",
+                    contentID: file.firstText("content_id", "contentId")))
             // The Go library has this field, which SendGrid ignores.
             file.ignore("name")
             try file.end()

@@ -141,6 +141,7 @@ struct RelayTLSTests {
         let files = try TestCertificates(directory: directory).make("relay")
         try await withNode {
             $0.show(files, .optional)
+            $0.smtp.listeners[0].malformed = .reject
         } _: { loop, address, _, _ in
             let client = try await TestClient(address, on: loop)
             try await client.begin()

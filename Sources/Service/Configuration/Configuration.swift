@@ -72,6 +72,7 @@ package struct Configuration: Hashable, Sendable {
         package var perAddress = PerAddress()
         /// The sender domains that are accepted; empty accepts all.
         package var senderDomains: [Glob] = []
+        package var rejectedSenders: AddressPatterns?
         package var earlyTalkers = EarlyTalkers.refuse
         /// The longest delay of a reply to a client outside `relayFrom` that keeps causing errors.
         package var tarpit = Duration.seconds(10)
@@ -85,6 +86,8 @@ package struct Configuration: Hashable, Sendable {
         package var addMissingHeaders = true
         /// Whether the `Bcc` field stays in the header, where all recipients can see it.
         package var keepBcc = false
+        /// Whether Baton's `Received` field omits the client's name and address.
+        package var hideClient = false
         /// The domain that is appended to addresses without one. If it is empty, such addresses are rejected.
         package var domain = ""
         /// The header field that holds a client's idempotency key. A message that repeats a key within 15 minutes is a
@@ -131,6 +134,8 @@ package struct Configuration: Hashable, Sendable {
         package var authentication = Authentication.off
         /// Whether AUTH is allowed without TLS, which sends passwords unencrypted.
         package var authenticationWithoutTLS = false
+        /// Whether SCRAM-SHA-256-PLUS is offered. mutt chooses it without supporting it, and then gives up.
+        package var channelBinding = false
         /// The load balancers. Their connections must start with a PROXY header, and no other connection may.
         package var proxyProtocol: [AddressRange] = []
         /// The proxies that may name the original client with XCLIENT.
@@ -255,6 +260,8 @@ package struct Configuration: Hashable, Sendable {
     package var tracking = Tracking()
     package var rewrites: [Rewrite] = []
     package var recipients = RecipientPolicy()
+    /// The file that `load` reads into `recipients.aliases`.
+    var aliasesFile: String?
     package var log = Log()
 
     /// The Unix socket of the admin API, which needs no token.

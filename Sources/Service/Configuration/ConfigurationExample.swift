@@ -71,6 +71,7 @@ extension Configuration {
             maximumHold: "30d",                 // how far ahead clients may schedule mail (FUTURERELEASE); or "off"
             addMissingHeaders: true,            // From, Date and Message-ID
             keepBcc: false,                     // false: the Bcc header is removed
+            hideClient: false,                  // true: Received omits the client's name and address
             // domain: "example.com",           // appended to addresses without a domain
             idempotencyHeader: "Idempotency-Key",   // messages with the same key are duplicates; "" disables this
 
@@ -80,6 +81,7 @@ extension Configuration {
             tarpit: "10s",                      // longest reply delay after repeated errors; relayFrom is exempt
             earlyTalkers: "refuse",             // or "allow": clients that do not wait for the reply to EHLO
             // senderDomains: ["example.com", "*.example.com"],   // rejects other senders, so forged ones get no bounces
+            // rejectSenders: ["!ops@old.example", "old.example"],    // the first match decides; ! is an exception
           },
 
           // DKIM keys, selected by the From domain. Mail is signed once, on acceptance, with all of the domain's keys (RSA and

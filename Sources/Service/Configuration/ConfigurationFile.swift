@@ -46,6 +46,8 @@ extension Configuration {
         reading.configuration?.delivery.replyRules = configuration.delivery.replyRules
         reading.errors += configuration.readUsers()
         reading.configuration?.smtp.users = configuration.smtp.users
+        reading.errors += configuration.readAliasesFile()
+        reading.configuration?.recipients = configuration.recipients
         let keys = configuration.readDomainKeys()
         reading.errors += keys.errors
         reading.warnings += keys.warnings

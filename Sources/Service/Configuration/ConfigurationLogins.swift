@@ -5,7 +5,7 @@ import Routing
 
 /// SMTP AUTH at listeners and at upstreams. Both need TLS unless `authenticationWithoutTls` is set.
 extension Configuration {
-    static let listenerLoginKeys = ["authentication", "authenticationWithoutTls"]
+    static let listenerLoginKeys = ["authentication", "authenticationWithoutTls", "channelBinding"]
     static let upstreamLoginKeys = ["user", "authenticationWithoutTls"] + secretKeys
     private static let secretKeys = ["passwordFile", "tokenFile", "oauth"]
 
@@ -14,6 +14,7 @@ extension Configuration {
             entry.choice("authentication", of: Listener.Authentication.allCases) ?? listener.authentication
         listener.authenticationWithoutTLS =
             entry.boolean("authenticationWithoutTls") ?? listener.authenticationWithoutTLS
+        listener.channelBinding = entry.boolean("channelBinding") ?? listener.channelBinding
         guard listener.authentication != .off else { return }
         if listener.authenticationWithoutTLS {
             entry.warning("authenticationWithoutTls", "enabled: anyone on the network path can read client passwords")

@@ -68,7 +68,7 @@ extension Configuration {
         readTracking(file, directory)
         readAdmin(file, directory)
         readRewrites(file)
-        readRecipients(file)
+        readRecipients(file, directory)
         if let health = file.section("health", keys: ["listen"]) { self.health.listen = health.hostPort("listen") }
         if let log = file.section("log", keys: ["level", "format"]) {
             self.log.level = log.choice("level", of: Log.Level.allCases) ?? self.log.level

@@ -1,15 +1,21 @@
+internal import Platform
 import Primitives
 import Routing
 import SMTP
 
 extension Configuration {
     private static let maximumArchiveAddresses = 10
+    private static let maximumAliasesFileSize = 16 << 20
 
-    mutating func readRecipients(_ file: ConfigurationSection) {
-        let keys = ["aliases", "delimiter", "archive", "allow", "redirect"]
+    mutating func readRecipients(_ file: ConfigurationSection, _ directory: String) {
+        let keys = ["aliases", "aliasesFile", "delimiter", "archive", "allow", "redirect"]
         guard let section = file.section("recipients", keys: keys) else { return }
         readDelimiter(section)
-        readAliases(section)
+        if let value = section.value("aliases") { readAliases(value, at: section.path("aliases"), file.report) }
+        aliasesFile = section.string("aliasesFile").map { resolve($0, directory) }
+        if aliasesFile != nil, section.value("aliases") != nil {
+            section.error("aliasesFile", "conflicts with aliases: move those into the file")
+        }
         readRestriction(section)
         let archive = section.strings("archive", "a mail address") ?? []
         if archive.count > Self.maximumArchiveAddresses {
@@ -37,16 +43,30 @@ extension Configuration {
         }
     }
 
-    private mutating func readAliases(_ section: ConfigurationSection) {
-        guard let value = section.value("aliases"), case .object(let members) = value.kind else {
-            if let value = section.value("aliases") {
-                section.error("aliases", "expected an object {…}, got \(value.described)")
-            }
-            return
+    mutating func readAliasesFile() -> [ConfigurationProblem] {
+        guard let path = aliasesFile else { return [] }
+        let report = ConfigurationReport()
+        func problem(_ text: String) -> ConfigurationProblem {
+            .init(path: "recipients.aliasesFile", line: 0, text: text)
         }
+        do throws(JSON5Error) {
+            switch readFile(path, limit: Self.maximumAliasesFileSize) {
+            case .failure(let failure): return [problem("\(path) cannot be read: \(failure.text)")]
+            case .success(let text): readAliases(try JSON5Reader.read(text), at: "", report)
+            }
+        } catch {
+            report.error("", error.place, error.text)
+        }
+        return report.errors.map { problem("\(path): \($0)") }
+    }
+
+    private mutating func readAliases(_ value: JSON5, at path: String, _ problems: ConfigurationReport) {
+        guard let section = ConfigurationSection(anyKeysOf: value, at: path, problems),
+            case .object(let members) = value.kind
+        else { return }
         let expectation = "a mail address, or a domain such as \"@example.com\""
         func report(_ member: JSON5.Member, _ text: String) {
-            section.report.error("\(section.path("aliases")).\(member.key)", member.place, text)
+            section.report.error(section.path(member.key), member.place, text)
         }
         func address(_ text: String, in member: JSON5.Member) -> Address? {
             // `*` is valid in an address, but an operator who writes `*@` here expects a pattern, so it is rejected.
@@ -56,8 +76,7 @@ extension Configuration {
         }
         var names: [(Address, JSON5.Member)] = []
         for member in members {
-            let path = "\(section.path("aliases")).\(member.key)"
-            guard let items = section.strings(in: member.value, at: path, expectation),
+            guard let items = section.strings(in: member.value, at: section.path(member.key), expectation),
                 let name = address(member.key, in: member)
             else { continue }
             if items.isEmpty { report(member, "expected at least one address, got none") }

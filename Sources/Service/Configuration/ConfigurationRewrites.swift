@@ -31,9 +31,19 @@ extension Configuration {
         /// Header fields that replace the message's fields of the same name.
         package var replaced: [Field] = []
         package var added: [Field] = []
+        /// Field names, or patterns with `*` for a name or for `Name: value`.
         package var removed: [String] = []
         /// Whether later entries apply too.
         package var continues = false
+
+        package static func canRemove(_ name: String) -> Bool {
+            isFieldName(name) && !fixedFields.contains(name)
+                || ["received", "return-path", "dkim-signature", "reply-to"].contains(name)
+        }
+
+        package static func canAdd(_ name: String, _ value: String) -> Bool {
+            isFieldName(name) && !fixedFields.contains(name.lowercased()) && isOneLine(value)
+        }
 
         /// What the entry changes, in the words that `baton upstreams explain` prints.
         package var description: String {
@@ -48,7 +58,7 @@ extension Configuration {
         "user", "sender", "client", "recipientDomain", "envelopeSender", "from", "replyTo", "add", "replace", "remove",
         "fromAddress", "continue",
     ]
-    /// Fields that `add`, `replace` and `remove` cannot change: trace and MIME fields, and those with their own keys.
+    /// Fields that `add` and `replace` cannot change: trace and MIME fields, and those with their own keys.
     private static let fixedFields: Set<String> = [
         "received", "return-path", "dkim-signature", "date", "message-id", "mime-version", "content-type",
         "content-transfer-encoding", "from", "reply-to", "bcc", "resent-bcc",
@@ -104,7 +114,9 @@ extension Configuration {
             rewrite.replaced += fields(section, "replace")
             rewrite.added = fields(section, "add")
             rewrite.removed = (section.strings("remove") ?? []).compactMap { item in
-                isChangeable(item.text, section, "remove") ? item.text : nil
+                let (name, value) = item.text.split(atFirst: ":") ?? (item.text, "")
+                guard Rewrite.canRemove(name.lowercased()) || isChangeable(name, section, "remove") else { return nil }
+                return value.isEmpty ? name : "\(name): \(value.split(bytes: " ").joined(separator: " "))"
             }
             if rewrite.description.isEmpty {
                 file.report.error(
@@ -133,9 +145,12 @@ extension Configuration {
         text.utf8.count <= 900 && text.utf8.allSatisfy { $0 >= 0x20 && $0 != 0x7f }
     }
 
+    private static func isFieldName(_ name: String) -> Bool {
+        (1...76).contains(name.utf8.count) && name.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7f && $0 != 0x3a }
+    }
+
     private func isChangeable(_ name: String, _ section: ConfigurationSection, _ key: String) -> Bool {
-        let isName = (1...76).contains(name.utf8.count) && name.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7f && $0 != 0x3a }
-        if !isName {
+        if !Self.isFieldName(name) {
             section.error(key, "\"\(name)\" is not a valid header field name")
         } else if Configuration.fixedFields.contains(name.lowercased()) {
             section.error(

@@ -9,7 +9,7 @@ extension Configuration {
             "hostname", "postmaster", "listeners", "usersFile", "relayFrom", "maximumMessageSize", "maximumRecipients",
             "maximumConnections", "maximumConnectionsPerAddress", "maximumMessagesPerSession", "maximumSessionAge",
             "maximumHold", "addMissingHeaders", "keepBcc", "domain", "idempotencyHeader", "perAddress", "senderDomains",
-            "earlyTalkers", "tarpit", "foreignFrom",
+            "earlyTalkers", "tarpit", "foreignFrom", "hideClient", "rejectSenders",
         ] + smtpTLSKeys
 
     mutating func readSMTP(_ file: ConfigurationSection, _ directory: String) {
@@ -151,6 +151,7 @@ extension Configuration {
             }
         }
         smtp.addMissingHeaders = section.boolean("addMissingHeaders") ?? smtp.addMissingHeaders
+        smtp.hideClient = section.boolean("hideClient") ?? smtp.hideClient
         smtp.keepBcc = section.boolean("keepBcc") ?? smtp.keepBcc
         if case .string("")? = section.value("idempotencyHeader")?.kind {
             smtp.idempotencyHeader = ""
@@ -179,6 +180,9 @@ extension Configuration {
             }
             return Glob($0.text)
         }
+        let rejected = section.values(
+            "rejectSenders", "an address, a domain or a pattern with *", AddressPatterns.pattern)
+        if !rejected.isEmpty { smtp.rejectedSenders = AddressPatterns(rejected) }
         smtp.earlyTalkers = section.choice("earlyTalkers", of: EarlyTalkers.allCases) ?? smtp.earlyTalkers
         smtp.foreignFrom = section.choice("foreignFrom", of: ForeignFrom.allCases) ?? smtp.foreignFrom
         smtp.tarpit = section.duration("tarpit", in: .zero...Duration.minutes(1)) ?? smtp.tarpit

@@ -62,6 +62,15 @@ package enum UsersFile {
             ? nil : "expected a name of up to 128 bytes without spaces, commas or control characters"
     }
 
+    /// Rejects a hash in the notation of Baton, crypt(3), Dovecot or LDAP. Hashed again, it would lock its user out.
+    package static func problem(ofPassword text: String) -> String? {
+        let crypt = /SCRAM-SHA-\d+\$\d+:|\$(?:[1567]|2[abxy]?|g?y|apr1|argon2i?d?|scrypt|pbkdf2[-\w]*)\$.{22}/
+        let scheme = /(?i)\{[-\w]{0,12}(?:CRYPT|SHA|MD5|ARGON2|PBKDF2)[-.\w]{0,12}\}.{13}/
+        guard text.starts(with: crypt) || text.starts(with: scheme) else { return nil }
+        return
+            "expected the password itself, got a password hash; if only the hash is known, give the user a new password"
+    }
+
     private static func read(_ name: String, _ section: ConfigurationSection) -> User? {
         var user: User?
         if section.value("password") == nil {

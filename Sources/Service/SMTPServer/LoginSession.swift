@@ -10,7 +10,9 @@ extension SMTPSession {
     /// Runs one AUTH exchange to its end, passing challenges and responses between the SASL mechanism and the client.
     func logIn(by mechanism: String, initial: String?) async throws {
         let logins = server.logins
-        guard let exchange = try await logins.exchange(mechanism, on: connection) else {
+        guard
+            let exchange = try await logins.exchange(mechanism, on: connection, offersBinding: listener.channelBinding)
+        else {
             return try await perform(session.authenticationFailed(.mechanismUnusable))
         }
         if let client = client.address, let refusal = logins.banReply(for: client) {

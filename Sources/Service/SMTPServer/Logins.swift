@@ -22,7 +22,9 @@ final class Logins {
     }
 
     /// The SASL mechanisms, as the EHLO reply lists them.
-    static let mechanisms = ServerExchange.Mechanism.allCases.map(\.rawValue)
+    static func mechanisms(of listener: Configuration.Listener) -> [String] {
+        ServerExchange.Mechanism.allCases.filter { listener.channelBinding || $0 != .scramSHA256Plus }.map(\.rawValue)
+    }
 
     private let node: any NodeGateway
     private let worker: WorkThread
@@ -88,9 +90,10 @@ final class Logins {
     // MARK: Passwords
 
     /// Nil for a mechanism that cannot be used on this connection.
-    func exchange(_ mechanism: String, on connection: Connection) async throws -> ServerExchange? {
+    func exchange(_ mechanism: String, on connection: Connection, offersBinding: Bool) async throws -> ServerExchange? {
         guard let mechanism = ServerExchange.Mechanism(rawValue: mechanism) else { return nil }
-        let binding = try await connection.channelBinding()
+        // Given a binding, GNU SASL rejects a client that supports binding but saw no offer, as a downgrade.
+        let binding = offersBinding ? try await connection.channelBinding() : nil
         if mechanism == .scramSHA256Plus, binding == nil { return nil }
         return ServerExchange(
             mechanism, binding: binding, passwords: { [unowned self] in stored($0) },

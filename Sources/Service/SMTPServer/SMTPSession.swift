@@ -87,7 +87,7 @@ final class SMTPSession {
         if listener.authentication != .off {
             policy.authentication = ServerPolicy.Authentication(
                 isRequired: listener.authentication == .required,
-                isOfferedWithoutTLS: listener.authenticationWithoutTLS, mechanisms: Logins.mechanisms)
+                isOfferedWithoutTLS: listener.authenticationWithoutTLS, mechanisms: Logins.mechanisms(of: listener))
         }
         authentication = policy.authentication
         session = ServerSession(policy: policy, client: ClientInfo(address: identity.address.host))

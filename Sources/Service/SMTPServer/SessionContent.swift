@@ -178,7 +178,7 @@ extension SMTPSession {
         let id = server.node.allotMessageID()
         let trace = ReceivedField(session: session, envelope: envelope, id: id.ulid, time: time)
         var prefix: [UInt8] = []
-        trace.appendPrefix(for: summary, to: &prefix)
+        trace.appendPrefix(for: summary, hidesClient: server.pipeline.settings.hideClient, to: &prefix)
         summary.name(by: trace)
         var envelope = envelope
         server.addressPostmaster(in: &envelope)

@@ -63,7 +63,7 @@ package final class ArrivingMessage {
         self.rewrite = rewrite
         self.collector = collector
         framing = .data(declaredSize: envelope.declaredSize)
-        let removed = purpose == .mail ? pipeline.removedFields : purpose == .request ? Recognition.blindCopies : []
+        let removed = purpose == .mail ? pipeline.removedFields : purpose == .request ? Recognition.envelopeFields : []
         recognition = Recognition(keyField: purpose == .mail ? pipeline.keyField : [], removing: removed, and: fields)
         digest = purpose == .mail || purpose == .request ? pipeline.signer.digest : nil
         content.tail.reserveCapacity(min(Int(clamping: envelope.declaredSize ?? 0), pipeline.contentShare) + 4096)
@@ -227,10 +227,14 @@ package final class ArrivingMessage {
     ) throws(Refusal) {
         if let senders { try authorize(Originators(ofStuffed: piece), user: user, senders) }
         if let rewrite {
-            summary.size = UInt64(max(0, Int64(summary.size) + Int64(rewrite.apply(to: &piece))))
+            let growth = rewrite.apply(to: &piece, hops: summary.receivedCount)
+            summary.size = UInt64(max(0, Int64(summary.size) + Int64(growth)))
             summary.beginsWithHeader = true
         }
-        if summary.hasEightBit, digest?.isWanted(for: piece) == true {
+        // Encoding would break a signature that the client has made.
+        if summary.hasEightBit, digest?.isWanted(for: piece) == true,
+            HeaderSection.places(of: Array("dkim-signature".utf8), inStuffed: piece).isEmpty
+        {
             sevenBit = SevenBitContent(signing: piece, isWhole: isWhole)
         }
     }

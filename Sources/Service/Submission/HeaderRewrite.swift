@@ -59,24 +59,48 @@ extension Configuration.Rewrite {
         recipientDomains.isEmpty || recipientDomains.contains { $0.matches(recipient.domainKey.utf8) }
     }
 
+    /// Decides by a field's lower-case name and its value whether it is removed or replaced.
+    private var removal: (String, ArraySlice<UInt8>) -> Bool {
+        let names = Set((removed + replaced.map(\.name)).map { $0.lowercased() })
+        let patterns = removed.filter { $0.utf8.contains(where: "*:".utf8.contains) }.map(Glob.init)
+        return { name, value in
+            if names.contains(name) { return true }
+            guard !patterns.isEmpty, Self.canRemove(name) else { return false }
+            let line = Array("\(name): ".utf8) + value.split { $0 <= 0x20 }.joined(separator: [0x20])
+            return patterns.contains { $0.matches(name.utf8) || $0.matches(line) }
+        }
+    }
+
     /// Applies the rewrite to the header fields collected for routing. Each is `name:value`, with the name in lower case.
     func apply(to fields: inout [[UInt8]], wanted: [[UInt8]]) {
         guard !wanted.isEmpty else { return }
-        let gone = (removed + replaced.map(\.name)).map { Array("\($0.lowercased()):".utf8) }
-        fields.removeAll { field in gone.contains { field.starts(with: $0) } }
+        fields.removeAll { field in
+            let name = field.prefix { $0 != 0x3a }
+            return removal(String(decoding: name, as: UTF8.self), field.dropFirst(name.count + 1))
+        }
         for field in replaced + added where wanted.contains(Array(field.name.lowercased().utf8)) {
             fields.append(Array("\(field.name.lowercased()):\(field.value)".utf8))
         }
     }
 
     /// Changes the header, in wire form, at the beginning of a message; returns the change in size.
-    func apply(to content: inout [UInt8]) -> Int {
+    ///
+    /// - Parameter hops: The servers that the message has passed. `X-Baton-Hops` counts those whose `Received` field is
+    ///   removed, so that a mail loop still ends.
+    func apply(to content: inout [UInt8], hops: Int) -> Int {
         let before = content.count
         let hasHeader = !HeaderSection(ofStuffed: content, limit: 1024).bytes.isEmpty
-        let names = Set((removed + replaced.map(\.name)).map { $0.lowercased() })
-        if hasHeader { HeaderSection.remove(names.map { Array($0.utf8) }, fromStuffed: &content) }
+        let isRemoved = removal
+        var hiddenHops = hops
+        if hasHeader {
+            HeaderSection.remove(fromStuffed: &content) { name, value in
+                if name == "x-baton-hops" || isRemoved(name, value) { return true }
+                if name == "received" { hiddenHops -= 1 }
+                return false
+            }
+        }
         if hasHeader, !authors.isEmpty { HeaderSection.replaceAuthors(inStuffed: &content, by: replacement) }
-        var lines: [UInt8] = []
+        var lines = hiddenHops > 0 ? Array("X-Baton-Hops: \(hiddenHops)\r\n".utf8) : []
         for field in replaced + added {
             lines += EncodedField(field.name.lowercased(), Array("\(field.name): \(field.value)\r\n".utf8)).bytes
         }

@@ -85,7 +85,7 @@ package final class Pipeline: @unchecked Sendable {
         keyField = Array(settings.idempotencyHeader.lowercased().utf8)
         let key = keyField.isEmpty ? [] : [keyField]
         headerFields = Route.headerFields(of: configuration.routes).map { Array($0.utf8) } + key + Pipeline.optionFields
-        removedFields = key + (settings.keepBcc ? [] : Recognition.blindCopies)
+        removedFields = key + (settings.keepBcc ? [Recognition.returnPath] : Recognition.envelopeFields)
     }
 
     package func applyTracking(of credentials: [any Credential]) {
@@ -120,8 +120,11 @@ package final class Pipeline: @unchecked Sendable {
     }
 
     /// Rejects envelope senders that can only be forged, since they would receive the bounces: those outside
-    /// `smtp.senderDomains`, and invalid addresses in the report domain.
+    /// `smtp.senderDomains`, and invalid addresses in the report domain. Also applies `smtp.rejectSenders`.
     package func senderDomainReply(for sender: Address) -> Reply? {
+        if settings.rejectedSenders?.contains(sender) == true {
+            return Reply(553, 5, 7, 1, "This sender is not accepted (smtp.rejectSenders)")
+        }
         let domains = settings.senderDomains
         if !domains.isEmpty,
             !domains.contains(where: { $0.matches(sender.domain) || $0.matches(sender.withASCIIDomain.domain) })

@@ -282,7 +282,7 @@ extension Pipeline {
             $0.field.with($0.value)
         }
         var prefix: [UInt8] = []
-        trace.appendPrefix(for: summary, to: &prefix)
+        trace.appendPrefix(for: summary, hidesClient: settings.hideClient, to: &prefix)
         summary.name(by: trace)
         let answer: SubmissionAnswer
         if let original = mail.original {

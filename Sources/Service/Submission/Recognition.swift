@@ -4,9 +4,11 @@ internal import Primitives
 internal import SMTP
 
 /// Computes the fingerprint that identifies a client's retry of a message. It also removes what recipients must not see
-/// from the header: the idempotency key (`smtp.idempotencyHeader`), `Bcc`, and an mbox separator.
+/// from the header: the idempotency key (`smtp.idempotencyHeader`), `Bcc`, `Return-Path`, and an mbox separator.
 struct Recognition {
-    static let blindCopies = [Array("bcc".utf8), Array("resent-bcc".utf8)]
+    /// Only the final server may write it (RFC 5321 §4.4).
+    static let returnPath = Array("return-path".utf8)
+    static let envelopeFields = [Array("bcc".utf8), Array("resent-bcc".utf8), returnPath]
 
     /// The name of the idempotency key's field, in lower case; empty for none.
     private let keyField: [UInt8]
@@ -37,7 +39,7 @@ struct Recognition {
         _ content: inout [UInt8], _ envelope: Envelope, _ summary: inout ContentSummary, user: String
     ) -> Fingerprint? {
         let key = takeKey(&summary)
-        if !hasBegun, key != nil || summary.hasBlindCopies || summary.hasMboxSeparator || hasUnreportedFields {
+        if !hasBegun, key != nil || summary.hasEnvelopeFields || summary.hasMboxSeparator || hasUnreportedFields {
             HeaderSection.remove(removed, fromStuffed: &content)
         }
         if let key, !key.isEmpty { return Fingerprint(envelope, key: key, user: user) }

@@ -32,12 +32,12 @@ struct ClientOverrideTests {
             #expect(try await client.send(body).hasPrefix("550 5.7.1 "))
             _ = try await client.ask("RSET")
             #expect(try await client.ask("XCLIENT NAME=ann.test ADDR=203.0.113.5 PORT=4711").hasPrefix("220 "))
-            #expect(try await client.ask("MAIL FROM:<a@x.example>").hasPrefix("503 "))
             _ = try await client.ask("EHLO ann")
             #expect(try await client.send(body).hasPrefix("250 "))
             let stranger = try await TestClient(address, on: loop)
             _ = try await stranger.reply()
             #expect(try await stranger.ask("XCLIENT ADDR=198.51.100.1").hasPrefix("220 "))
+            #expect(try await stranger.ask("MAIL FROM:<a@x.example>").hasPrefix("503 "))
             _ = try await stranger.ask("EHLO eve")
             #expect(try await stranger.send(body).hasPrefix("550 5.7.1 "))
             // Whoever has authenticated at the proxy may send, wherever it is.

@@ -6,6 +6,7 @@ package struct ContentSummary: Hashable, Sendable {
     package var headerSize = 0
     /// `MessageRepair` may change the message.
     package var needsRepair = false
+    /// The `Received` fields, including the removed ones that `X-Baton-Hops` counts.
     package var receivedCount = 0
     package var hasDate = false
     package var hasFrom = false
@@ -14,8 +15,8 @@ package struct ContentSummary: Hashable, Sendable {
     package var hasMessageID = false
     /// An mbox separator (a `From ` line) precedes the header.
     package var hasMboxSeparator = false
-    /// The header has `Bcc` or `Resent-Bcc`, which recipients must not see.
-    package var hasBlindCopies = false
+    /// The header has `Bcc`, `Resent-Bcc` or `Return-Path`, which repeat the envelope and are not passed on.
+    package var hasEnvelopeFields = false
     /// The Message-ID, such as `<8f1c@shop.example>`; empty if there is none.
     package var messageID: [UInt8] = []
     /// The fields that were asked for, `name:value`: the name in lower case, the value unfolded.

@@ -75,7 +75,7 @@ struct HeaderScan {
     ) {
         if !wanted.isEmpty { keepField(bytes, name: name, body: body, &summary) }
         switch name.count {
-        case 3: if hasWord("BCC", in: bytes, at: name.lowerBound) { summary.hasBlindCopies = true }
+        case 3: if hasWord("BCC", in: bytes, at: name.lowerBound) { summary.hasEnvelopeFields = true }
         case 4:
             if hasWord("DATE", in: bytes, at: name.lowerBound) { summary.hasDate = true }
             guard hasWord("FROM", in: bytes, at: name.lowerBound), !summary.hasFrom else { return }
@@ -85,12 +85,17 @@ struct HeaderScan {
         case 8:
             if hasWord("RECEIVED", in: bytes, at: name.lowerBound) { summary.receivedCount += 1 }
         case 10:
-            if hasWord("RESENT-BCC", in: bytes, at: name.lowerBound) { summary.hasBlindCopies = true }
+            if hasWord("RESENT-BCC", in: bytes, at: name.lowerBound) { summary.hasEnvelopeFields = true }
             guard hasWord("MESSAGE-ID", in: bytes, at: name.lowerBound), !summary.hasMessageID else { return }
             summary.hasMessageID = true
             awaitsMessageID = true
             recordMessageID(bytes[body], &summary)
+        case 11: if hasWord("RETURN-PATH", in: bytes, at: name.lowerBound) { summary.hasEnvelopeFields = true }
         case 12:
+            if hasWord("X-BATON-HOPS", in: bytes, at: name.lowerBound) {
+                summary.receivedCount += Int(
+                    UInt8(String(decoding: bytes[body].drop(while: isBlank), as: UTF8.self)) ?? 0)
+            }
             guard hasWord("TLS-REQUIRED", in: bytes, at: name.lowerBound) else { return }
             let value = bytes[body].drop { isBlank($0) }
             summary.isTLSOptional =

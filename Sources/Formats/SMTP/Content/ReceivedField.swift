@@ -77,9 +77,9 @@ package struct ReceivedField: Hashable, Sendable {
 
     /// Appends the fields that precede the content: `Received`, and `Date` and `Message-ID` if the content lacks them.
     /// No line begins with a dot, so they need no dot-stuffing.
-    package func appendPrefix(for content: ContentSummary, to output: inout [UInt8]) {
+    package func appendPrefix(for content: ContentSummary, hidesClient: Bool = false, to output: inout [UInt8]) {
         output.append(atMost: size + messageIDDomain.count + 128) { output in
-            write(to: &output)
+            write(to: &output, hidesClient: hidesClient)
             if !content.hasDate {
                 output.append("Date: ")
                 output.append(date: time)
@@ -105,19 +105,23 @@ package struct ReceivedField: Hashable, Sendable {
             + (tls.map { $0.version.count + $0.cipher.count } ?? 0) + 256
     }
 
-    private func write(to output: inout TextSink) {
+    private func write(to output: inout TextSink, hidesClient: Bool = false) {
         var folder = FieldFolder()
-        output.append("Received: from ")
-        appendName(hello, to: &output)
-        output.append(" (")
-        if !clientName.isEmpty {
-            appendName(clientName, to: &output)
-            folder.endPiece(&output)
-            output.append(" ")
+        if hidesClient {
+            output.append("Received:")
+        } else {
+            output.append("Received: from ")
+            appendName(hello, to: &output)
+            output.append(" (")
+            if !clientName.isEmpty {
+                appendName(clientName, to: &output)
+                folder.endPiece(&output)
+                output.append(" ")
+            }
+            output.append(clientAddress.contains(0x3a) ? "[IPv6:" : "[")
+            appendName(clientAddress, to: &output)
+            output.append("])")
         }
-        output.append(clientAddress.contains(0x3a) ? "[IPv6:" : "[")
-        appendName(clientAddress, to: &output)
-        output.append("])")
         folder.endPiece(&output)
         output.append(" by ")
         appendName(hostname, to: &output)

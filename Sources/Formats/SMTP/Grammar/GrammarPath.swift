@@ -65,6 +65,27 @@ struct PathScanner {
         self.isLenient = isLenient
     }
 
+    /// Like `scanPath`. If `isLenient`, it also reads `<Ann Lee <ann@example.com>>` and `< ann@example.com >`, from
+    /// clients that put brackets around whatever their user typed.
+    @inline(__always)
+    mutating func scanCommandPath() throws(PathError) -> Path {
+        let start = position
+        do { return try scanPath() } catch { return try scanWrappedPath(from: start, orThrow: error) }
+    }
+
+    private mutating func scanWrappedPath(from start: Int, orThrow error: PathError) throws(PathError) -> Path {
+        position = start
+        guard isLenient, skip(0x3c) else { throw error }
+        while skip(0x20) {}
+        // What looks like a name may be another address, whose mail would be lost.
+        let name = line[position...].prefix { $0 != 0x3c }
+        if name.endIndex < line.count, name.reversed().prefix(while: { $0 != 0x22 }).contains(0x40) { throw error }
+        guard let path = try? scanPath(), case .mailbox = path else { throw error }
+        while skip(0x20) {}
+        guard skip(0x3e) else { throw error }
+        return path
+    }
+
     /// Reads a path in angle brackets, and stops after the closing one.
     mutating func scanPath() throws(PathError) -> Path {
         let isBare = isLenient && peek != 0x3c && !skipName()

@@ -1,3 +1,5 @@
+internal import Primitives
+
 /// A copy of the header of a message in wire form, and functions that find and remove fields in such a message.
 package struct HeaderSection: Hashable, Sendable {
     /// Without dot-stuffing and without the empty line that ends it; whole lines, each with its CRLF.
@@ -48,6 +50,15 @@ package struct HeaderSection: Hashable, Sendable {
         guard content.withUnsafeBytes({ isMboxSeparator($0) }) else { return }
         let end = HeaderReader(content, in: content.indices, lineEndings: .crlf).endOfLine(from: 0)
         content.removeSubrange(..<end)
+    }
+
+    /// Removes the fields that `isRemoved` selects by their lower-case name and their folded value.
+    package static func remove(fromStuffed content: inout [UInt8], where isRemoved: (String, ArraySlice<UInt8>) -> Bool)
+    {
+        let fields = HeaderReader(content, in: content.indices, lineEndings: .crlf).filter {
+            $0.isValid && isRemoved(String(lowercasing: content[$0.name]), content[$0.value])
+        }
+        content.removeSubranges(RangeSet(fields.map(\.range)))
     }
 
     /// Replaces addresses in the From fields. Display names and comments stay.

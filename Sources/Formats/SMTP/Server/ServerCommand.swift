@@ -118,7 +118,7 @@ extension ServerCommand {
         var path = PathScanner(line: line, from: afterSpaces(argument + 5), isLenient: policy.mayRelay)
         var mailbox: PathScanner.Mailbox?
         do throws(PathError) {
-            if case .mailbox(let found) = try path.scanPath() { mailbox = found }
+            if case .mailbox(let found) = try path.scanCommandPath() { mailbox = found }
         } catch {
             return refused(.malformedSender(error))
         }
@@ -153,7 +153,7 @@ extension ServerCommand {
         guard hasWord("TO:", in: line, at: argument) else { return refused(.recipientSyntax) }
         var path = PathScanner(line: line, from: afterSpaces(argument + 3), isLenient: mayRelay)
         let found: PathScanner.Path
-        do throws(PathError) { found = try path.scanPath() } catch { return refused(.malformedRecipient(error)) }
+        do throws(PathError) { found = try path.scanCommandPath() } catch { return refused(.malformedRecipient(error)) }
         guard case .mailbox(let mailbox) = found else { return refused(.malformedRecipient(.nullPath)) }
         var options = RecipientOptions()
         if path.position < end {

@@ -3,7 +3,7 @@ internal import Primitives
 /// MAIL, RCPT and DATA (RFC 5321 §3.3).
 extension ServerSession {
     mutating func mail(_ command: ServerCommand, refusal: (Address?) -> Reply?) -> Action {
-        if hello == nil { return fail(.sayHello) }
+        if needsHello { return fail(.sayHello) }
         if isInTransaction { return fail(.nestedMail) }
         if talksEarly, policy.refusesEarlyTalkers { return close(.earlyTalker) }
         if messages >= policy.maximumMessagesPerSession { return close(.tooManyMessages) }
@@ -89,6 +89,9 @@ extension ServerSession {
         return .collectMessage(envelope, .startMail)
     }
 
+    /// Like Postfix, Baton lets trusted scripts and devices skip HELO.
+    private var needsHello: Bool { hello == nil && !(mayRelay && policy.malformed == .repair) }
+
     var isInTransaction: Bool {
         switch stage {
         case .transaction, .chunks: true
@@ -111,6 +114,6 @@ extension ServerSession {
 
     mutating func failWithoutMail(mayWait: Bool = true) -> Action {
         if case .chunks = stage { return fail(.chunksBegan) }
-        return hello == nil ? fail(.sayHello) : rejectUncounted(.sayMail, mayWait: mayWait)
+        return needsHello ? fail(.sayHello) : rejectUncounted(.sayMail, mayWait: mayWait)
     }
 }

@@ -70,6 +70,7 @@ private func hash(_ arguments: Arguments) async throws -> Int32 {
         throw UsageError("--sender: expected an address, a domain, or * for any, got \(wrong)")
     }
     let password = try readSecret("password", isRepeated: true)
+    if let problem = UsersFile.problem(ofPassword: password) { throw CommandFailure(problem) }
     guard let stored = StoredPassword(password, salt: randomBytes(16)) else {
         throw CommandFailure(
             "this password cannot be used: expected 1 to \(StoredPassword.maximumPassword) bytes without control characters"

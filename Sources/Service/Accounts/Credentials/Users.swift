@@ -81,6 +81,7 @@ extension CredentialService {
 extension StoredUser {
     /// Without a password, it generates one and returns it.
     fileprivate mutating func setPassword(_ given: String?) throws(ServiceError) -> String? {
+        if let problem = given.flatMap(UsersFile.problem(ofPassword:)) { throw ServiceError("password: \(problem)") }
         // Some printers accept no more than 30 characters.
         let new = given ?? CredentialService.randomText(24)
         guard let hash = StoredPassword(new, after: password) else {

@@ -1,6 +1,7 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """`baton setup --from-postfix`: mail takes the same way as through real Postfix, or the difference is listed."""
 
+import functools
 import ipaddress
 import os
 import re
@@ -10,10 +11,11 @@ import ssl
 import subprocess
 from pathlib import Path
 
+import dkim
 from postfix import Postfix, is_possible
 from postfix_comparison import Comparison, Letter, convert
 from stage import can_connect
-from support import BATON, Skipped, Stage, Upstream, certificate, check, equal, free_port, main, until
+from support import BATON, Skipped, Stage, Upstream, certificate, check, equal, free_port, main, until, write_file
 
 APP = "app@example.com"
 MASTER = "smtp inet n - n - - smtpd\nsmtp unix - - n - - smtp\nerror unix - - n - - error\n"
@@ -154,6 +156,109 @@ def allow_lists():
         listed(same(comparison, letters, 5), "accepts the null sender", "also applies to alias targets")
 
 
+def relay_domains():
+    """Clients that may send only to relay_domains"""
+    for restrictions, domains in (("reject_unauth_destination, permit_mynetworks, reject", "hash:@dir@/domains"),
+                                  ("permit_auth_destination, reject", "example.net")):
+        with Stage() as stage:
+            comparison = Comparison(stage, f"""
+                relayhost = [127.0.0.1]:@main@
+                mynetworks = 127.0.0.0/24
+                relay_domains = {domains}
+                smtpd_client_restrictions = permit_mynetworks, reject
+                smtpd_relay_restrictions = {restrictions}""", {"domains": "example.net OK"})
+            recipients = "to@example.net to@a.example.net to@notexample.net to%example.org@example.net"
+            same(comparison, [Letter(APP, recipients, client) for client in ("127.0.0.2", "127.0.1.2")], 2)
+
+
+def rejected_senders():
+    """Tables of rejected senders, with exceptions, in Postfix's search order"""
+    with Stage() as stage:
+        comparison = Comparison(stage, """
+            relayhost = [127.0.0.1]:@main@
+            recipient_delimiter = +
+            smtpd_sender_restrictions = check_sender_access hash:@dir@/keys, check_sender_access regexp:@dir@/more""", {
+            "keys": """
+                old.example REJECT closed
+                ops@old.example OK
+                lab.old.example DUNNO
+                spam@example.com 550 5.7.1 no
+                root@ REJECT
+                @example.com REJECT""",
+            "more": r"/^cron@|\.invalid$/ REJECT"})
+        senders = [APP, "", "a@old.example", "a@b.OLD.example", "a@bold.example", "ops@old.example", "a@b.invalid",
+                   "ops+x@old.example", "root@lab.old.example", "cron@lab.old.example", "root+x@example.com",
+                   "Spam+x@example.com", '"spam"@example.com', "spammer@example.com"]
+        listed(same(comparison, [Letter(sender, "to@example.net") for sender in senders], 7), "never matches")
+
+
+def header_checks():
+    """IGNORE and PREPEND leave the same fields"""
+    with Stage() as stage:
+        comparison = Comparison(stage, "relayhost = [127.0.0.1]:@main@\nheader_checks = regexp:@dir@/checks", {
+            "checks": r"""
+                /^Received:\sfrom .*\[127\.0\.0\.1\]|^Received:.*\[10\./ IGNORE
+                /^\s*X-Spam/ IGNORE
+                /^(User-Agent|Organization|X-Set):/ IGNORE
+                /^X-Priority:\s*1/ STRIP
+                /^Subject:/ PREPEND X-Set: relay
+                /^Subject:/ PREPEND X-Never: reached
+                /^From:.*@shop\.example/ PREPEND X-Tenant: shop"""})
+        header = ("Return-Path: <old@example.com>\r\nReceived: from a\r\n\t([10.0.0.1]) by b\r\n"
+                  "Received: from c ([192.0.2.1]) by a\r\nX-Spam-Score: 1\r\nORGANIZATION: x\r\nX-Set: mine\r\n"
+                  "X-Priority:1\r\nX-Priority: 3\r\n")
+        letters = [Letter(sender, "to@example.net", header=header) for sender in (APP, "a@shop.example")]
+        listed(same(comparison, letters, 2), "line 6: not converted")
+        own = (b"date:", b"message-id:", b"received: by postfix.test.invalid", b"x-baton-hops: 1")
+        for copies in comparison.copies.values():
+            before, after = ([field for field in sorted(re.split(rb"\r\n(?![ \t])", copy))
+                              if not field.lower().startswith(own)] for copy in copies)
+            equal(after, before, "fields")
+
+
+def opendkim():
+    """Baton signs with the keys that OpenDKIM chose"""
+    senders = [APP, "a@sub.example.com", "a@example.org", "a@sub.example.org", "a@notexample.com"]
+    tables = "KeyTable {0}/keys\nSigningTable "
+    for settings, signing, count in (
+        ("Domain example.com,example.org\nSelector one # since May\nKeyFile {0}/example.com\nSubDomains yes", "", 4),
+        (tables + "refile:{0}/signing", "*@example.com com\n*@*.example.org org\n*@example.org org\n", 3),
+        (tables + "{0}/signing", "# By domain\nExample.com com\n.example.org org\nexample.org org\n", 3),
+    ):
+        with Stage() as stage:
+            port, key = free_port(), Path(certificate(stage)[1]).read_text()
+            comparison = Comparison(stage, f"relayhost = [127.0.0.1]:@main@\nsmtpd_milters = inet:127.0.0.1:{port}")
+            traditional = subprocess.check_output(["openssl", "genrsa", "-traditional", "1024"], text=True)
+            inline = "".join(traditional.splitlines()[1:-1])
+            write_file(stage, "example.com", key)
+            write_file(stage, "keys", f"com %:one:{stage.directory}/%\norg example.org:two:{inline}\n")
+            write_file(stage, "signing", signing)
+            comparison.postfix.write("opendkim.conf", f"Mode s\nSocket inet:{port}@127.0.0.1\nRequireSafeKeys no\n"
+                                                      f"{settings.format(stage.directory)}\n")
+            stage.spawn(["opendkim", "-f", "-x", f"{comparison.postfix.directory}/opendkim.conf"],
+                        f"{stage.directory}/opendkim.log")
+            until(functools.partial(can_connect, port), "OpenDKIM listens")
+            report = same(comparison, [Letter(sender, "to@example.net") for sender in senders], 5)
+            check("milters" not in report and inline[:40] not in report + comparison.configuration, report)
+            signed = [copies for copies in comparison.copies.values() if b"DKIM-Signature" in b"".join(copies)]
+            equal(len(signed), count, "signed messages")
+            for before, after in signed:
+                equal(*(sorted(re.findall(rb"\s[ds]=[\w.]+;", copy)) for copy in (after, before)), "signatures")
+                public = subprocess.check_output(["openssl", "pkey", "-pubout"], text=True,
+                                                 input=key if b"s=one;" in after else traditional)
+                record = "p=" + "".join(public.splitlines()[1:-1])
+                check(dkim.verify(after, dnsfunc=lambda *_, text=record, **__: text.encode()), "invalid signature")
+
+
+def many_aliases():
+    """15,000 aliases go into a file of their own"""
+    with Stage() as stage:
+        table = "\n".join(f"first.last{n}@department.example.com first.last{n}@mail.example.net" for n in range(15000))
+        comparison = Comparison(stage, "relayhost = [127.0.0.1]:@main@\nvirtual_alias_maps = hash:@dir@/virtual",
+                                {"virtual": table})
+        same(comparison, [Letter(APP, f"first.last{n}@department.example.com") for n in (0, 14999, 15000)], 3)
+
+
 def directory(stage, settings, master=MASTER, **tables):
     if not shutil.which("postconf"):
         raise Skipped("needs Postfix")
@@ -169,8 +274,9 @@ def directory(stage, settings, master=MASTER, **tables):
 def never_wider():
     """What cannot be evaluated leaves clients out, and says so"""
     own = "mynetworks = 10.0.0.0/24\n"
-    tables = {"blocked": "spam@example.com REJECT\n", "names": "bad.example.com REJECT\n10.0.0.1 OK\n",
+    tables = {"blocked": "spam@example.com HOLD\n", "names": "bad.example.com REJECT\n10.0.0.1 OK\n",
               "networks": "10.0.0.0/25 REJECT\n10.9.0.0/16 OK\n", "twice": "10.0.0.1 OK\n10.0.0.1 REJECT\n",
+              "mac": "a@example.com REJECT\rb@example.com REJECT\r",
               "comma": "10.0.0 OK, reject\n", "mixed": "10.7 OK\nbad.example.com REJECT\n"}
     for settings, expected, note in (
         ("mynetworks_style = subnet\ninet_protocols = ipv4", ["127.0.0.0/8"], ""),
@@ -186,6 +292,11 @@ def never_wider():
         (own + "smtpd_client_restrictions = check_client_access texthash:/etc/postfix/twice", [], "duplicate key"),
         (own + "smtpd_client_restrictions = check_client_access texthash:/etc/postfix/comma", [], "/24 may not"),
         (own + "smtpd_relay_restrictions = check_client_access texthash:/etc/postfix/mixed reject", [], "10.7.0.0/16"),
+        (own + "relay_domains = example.com\nsmtpd_relay_restrictions = check_client_access inline:{10.0.0.1=OK} "
+         "reject_unauth_destination", ["10.0.0.1/32"], "may no longer send to relay_domains"),
+        (own + "relay_domains = !a.example.com example.com\nsmtpd_relay_restrictions = reject_unauth_destination", [],
+         "10.0.0.0/24 may no longer"),
+        (own + "smtpd_sender_restrictions = check_sender_access texthash:/etc/postfix/mac", [], "end in CR"),
         (own + "smtpd_data_restrictions = check_policy_service unix:policy", [], "check_policy_service"),
         (own + "smtpd_client_restrictions = permit_mynetworks reject_rbl_client x.example", ["10.0.0.0/24"], "rbl"),
         (own + "smtpd_tls_security_level = encrypt", [], "requires TLS"),
@@ -200,6 +311,10 @@ def never_wider():
     with Stage() as stage:
         source = directory(stage, own, MASTER.replace("smtpd", "smtpd\n  -omynetworks=10.0.0.5"))
         listed(convert(stage, source, status=1).stderr, "master.cf, line 1", "-o NAME=VALUE")
+        source = directory(stage, own + "relay_domains = example.com\nsmtpd_sasl_auth_enable = yes\n"
+                           "smtpd_relay_restrictions = permit_sasl_authenticated reject_unauth_destination "
+                           "check_policy_service unix:policy")
+        listed(convert(stage, source, "--dry-run", "--relay-from", "10.0.0.0/24").stdout, 'authentication: "required"')
 
 
 def listeners():
@@ -315,5 +430,5 @@ def old_queue():
               ["ann@example.net", "archive@example.org", "archive@example.org", "bob@example.net"], "recipients")
 
 
-main(routing, rewriting, staging, clients, allow_lists, never_wider, listeners, transport_settings, errors,
-     old_queue)
+main(routing, rewriting, staging, clients, allow_lists, relay_domains, rejected_senders, header_checks, opendkim,
+     many_aliases, never_wider, listeners, transport_settings, errors, old_queue)

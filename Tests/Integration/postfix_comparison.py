@@ -20,6 +20,7 @@ class Letter:
     client: str = "127.0.0.1"
     author: str = ""
     port: str = "port"
+    header: str = ""
 
 
 def convert(stage, directory, *options, status=0):
@@ -38,6 +39,8 @@ class Comparison:
         if not is_possible():
             raise Skipped("needs Postfix and root")
         self.stage, self.tls, self.seen = stage, tls, set()
+        # For each letter, its copies: first those from Postfix, and then those from Baton.
+        self.copies = {}
         self.values = {"second": free_port(), "closed": free_port()}
         self.postfix = Postfix(stage, relay_to=self.values["closed"], starts=False)
         self.configure(settings, tables or {}, services)
@@ -55,6 +58,7 @@ class Comparison:
         def record(session, step, _):
             if step == ".":
                 number = int(re.search(rb"Subject: (\d+)", session.content)[1])
+                self.copies.setdefault(number, []).append(session.content)
                 author = re.search(rb"^From: (.*)\r", session.content, re.MULTILINE)[1].decode()
                 self.seen.update((number, name, session.login and session.login.split("\0", 1)[1], session.sender, to,
                                   author) for to in session.recipients)
@@ -79,7 +83,7 @@ class Comparison:
         """Returns the (letter, recipient) pairs that were accepted."""
         accepted = set()
         for number, letter in enumerate(letters):
-            content = f"From: Someone <{letter.author or letter.sender or 'daemon@example.com'}>\r\n"
+            content = f"{letter.header}From: Someone <{letter.author or letter.sender or 'daemon@example.com'}>\r\n"
             recipients = letter.recipients.split()
             try:
                 with smtplib.SMTP("127.0.0.1", self.values[letter.port], "app.example.com", 30,

@@ -30,7 +30,7 @@ struct PostfixImportTests {
     @Test("a converted expression matches what a regular expression engine matches")
     func expressions() throws {
         var random = SeededRandom(seed: 42)
-        let pieces = ["a", "b", "@", "\\.", ".*", "(a|b@)", "(a\\.)?", "(.*)", "b+", "[ab]", "|", "a?"]
+        let pieces = ["a", "b", "@", "\\.", ".*", "(a|b@)", "(a\\.)?", "(.*)", "b+", "[ab]", "|", "$|^", "a?"]
         var converted = 0
         for _ in 0..<500 {
             let body = (0..<Int.random(in: 1...4, using: &random)).compactMap { _ in

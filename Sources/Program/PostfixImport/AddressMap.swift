@@ -1,3 +1,4 @@
+internal import Configuration
 internal import Primitives
 internal import Routing
 internal import SMTP
@@ -14,31 +15,11 @@ struct AddressMap {
     }
 
     let rules: [Rule]
-    private var exact: [String: Int] = [:]
-    /// The patterns by their fixed ending, such as `@example.com`; those without one are under the empty string.
-    private var wildcards: [String: [(index: Int, glob: Glob)]] = [:]
+    private let index: AddressPatterns
 
-    init(_ rules: [Rule]) {
-        self.rules = rules
-        for (index, rule) in rules.enumerated() {
-            if rule.pattern.isWildcard {
-                let ending = rule.pattern.lowercased().suffixes.first { !$0.isWildcard && !$0.contains(bytes: "?") }
-                wildcards[ending ?? "", default: []].append((index, Glob(rule.pattern)))
-            } else if exact[rule.pattern] == nil {
-                exact[rule.pattern] = index
-            }
-        }
-    }
+    init(_ rules: [Rule]) { (self.rules, index) = (rules, AddressPatterns(rules.map(\.pattern))) }
 
-    func rule(for address: String) -> Rule? {
-        let key = address.lowercased()
-        var index = exact[key]
-        for suffix in wildcards.isEmpty ? [] : key.suffixes {
-            let earlier = wildcards[suffix]?.prefix { $0.index < index ?? .max }
-            index = earlier?.first { $0.glob.matches(key.utf8) }?.index ?? index
-        }
-        return index.map { rules[$0] }
-    }
+    func rule(for address: String) -> Rule? { index.firstIndex(matching: address).map { rules[$0] } }
 
     /// The address patterns that any of these chained maps may rewrite, with complete addresses before wildcards.
     ///
@@ -65,13 +46,6 @@ extension String {
     var localPart: String { split(atLast: "@")?.before ?? self }
     var domainPart: String { split(atLast: "@")?.after ?? "" }
 
-    /// The endings that start at an `@` or a dot, the longest first, and then the empty one.
-    var suffixes: [String] {
-        let bytes = Array(utf8)
-        return bytes.indices.filter { bytes[$0] == UInt8(ascii: "@") || bytes[$0] == UInt8(ascii: ".") }
-            .map { String(decoding: bytes[$0...], as: UTF8.self) } + [""]
-    }
-
     /// An address that this pattern matches, but no narrower pattern does.
     var sample: String { (self == "*" ? "*@*" : self).replacing(bytes: "*", with: .anything) }
 
@@ -97,7 +71,8 @@ extension Converter {
             }
             if entry.isPattern {
                 if let pattern = addressPattern(entry, isNarrowed: isNarrowed) { add(pattern, rank: 0) }
-            } else if entry.key.contains(where: "*?/".contains) || entry.key.hasSuffix("@") {
+            } else if entry.key.contains(where: "*?/".contains) || entry.key.hasSuffix("@") || entry.key.hasPrefix("!")
+            {
                 note(entry.origin, "not converted: this type of table has no patterns, so Postfix never matches it")
             } else if entry.key.hasPrefix(bytes: "@") {
                 add("*" + entry.key, rank: 2)

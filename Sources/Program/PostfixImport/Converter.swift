@@ -10,6 +10,8 @@ final class Converter {
     /// Patterns to which Postfix's restrictions limit senders and recipients.
     var senderDomains: [String]?
     var allowedRecipients: [String]?
+    /// The items for `smtp.rejectSenders`, for each access table.
+    var rejectedSenders: [[String]] = []
     var tables: [String: LookupTable] = [:]
     private(set) var differences: [String] = []
     private var noted: Set<String> = []
@@ -76,12 +78,29 @@ final class Converter {
     /// The domains for which Postfix delivers to local mailboxes.
     private(set) lazy var localDomains: [String] = domains(in: "mydestination")
 
-    func domains(in parameter: String) -> [String] {
-        main[parameter].words.compactMap { word in
-            if !word.contains(where: "/:![".contains) { return word.lowercased() }
-            note("\(parameter) \(word)", "not converted: only plain domain names are")
+    private(set) lazy var relayDomains: [String] = domains(in: "relay_domains").filter { !localDomains.contains($0) }
+
+    /// Reads a list of names, files and tables, up to the first exclusion.
+    private func domains(in parameter: String) -> [String] {
+        let items = main[parameter].words.flatMap { word -> [String] in
+            do throws(ImportFailure) {
+                if word.hasPrefix(bytes: "/") { return try words(inFile: word) }
+            } catch {
+                note(parameter, error.text)
+            }
+            return word.starts(with: /[a-z]+:/) ? table(named: word, in: parameter).entries.map(\.key) : [word]
+        }
+        var followsExclusion = false
+        return items.compactMap { item in
+            if item.hasPrefix(bytes: "!") { followsExclusion = true }
+            if !followsExclusion, !item.contains(where: "/:[*".contains) { return item.lowercased() }
+            note("\(parameter) \(item)", "not converted: only plain domain names before the first ! are")
             return nil
         }.unique
+    }
+
+    func words(inFile path: String) throws(ImportFailure) -> [String] {
+        try text(ofFile: path).lines.flatMap { $0.words.prefix { !$0.hasPrefix("#") } }
     }
 
     func matchesSubdomains(_ feature: String) -> Bool {

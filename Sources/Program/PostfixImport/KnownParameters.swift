@@ -13,7 +13,7 @@ enum KnownParameters {
     static func needsNoCounterpart(_ name: String) -> Bool { internals.contains { $0.matches(name.utf8) } }
 
     static let advice = [
-        "smtpd_milters": "Baton has no milters, but signs with DKIM itself (the dkim section)",
+        "smtpd_milters": "Baton has no milters, but converts OpenDKIM's keys if opendkim.conf is beside the directory",
         "non_smtpd_milters": "Baton has no milters",
         "content_filter": "mail is no longer filtered, unless the filter becomes an upstream",
         "smtpd_proxy_filter": "mail is no longer filtered, unless the filter becomes an upstream",

@@ -8,6 +8,7 @@ extension Converter {
         var isLoopback: Bool
         var parameters: Parameters
         var access: RelayAccess
+        var clients: NetworkSet
         var settings: [Setting]
         var hasLogins: Bool
     }
@@ -17,9 +18,10 @@ extension Converter {
         for service in services where service.type == "inet" {
             if let listener = try listener(service, balancer: balancer) { candidates.append(listener) }
         }
+        limitToRelayDomains(&candidates)
         let trusted =
             relayFrom.map { NetworkSet.loopback.union(NetworkSet($0)) }
-            ?? candidates.map(\.access.clients).first { !$0.isEmpty } ?? NetworkSet()
+            ?? candidates.map(\.clients).first { !$0.isEmpty } ?? NetworkSet()
         var listeners: [JSON] = []
         for listener in candidates {
             guard let login = authentication(of: listener, trusted: trusted, isChosen: relayFrom != nil) else {
@@ -44,6 +46,7 @@ extension Converter {
             members += [.init("certificateFile", "smtp.pem"), .init("privateKeyFile", "smtp.key")]
         }
         if let senderDomains { members.append(.init("senderDomains", senderDomains)) }
+        if !rejectedSenders.isEmpty { members.append(.init("rejectSenders", Array(rejectedSenders.joined()))) }
         if let size = number("message_size_limit") {
             let bytes = clamped(size == 0 ? 1 << 30 : size, to: 65536...1 << 30, "message_size_limit")
             members.append(.init("maximumMessageSize", bytes % (1 << 20) == 0 ? "\(bytes >> 20)MiB" : "\(bytes)B"))
@@ -55,11 +58,31 @@ extension Converter {
         return members
     }
 
+    /// Admits the clients that may send only to `relay_domains`. `recipients.allow` applies to everyone, so this is
+    /// possible only if no client may send elsewhere.
+    private func limitToRelayDomains(_ listeners: inout [Listener]) {
+        let domains = relayDomains.flatMap { patterns(ofDomain: $0, feature: "relay_domains") }.map(\.domainPart)
+        let isPossible =
+            allowedRecipients == nil && !domains.isEmpty
+            && listeners.allSatisfy { $0.clients.isEmpty && (!$0.hasLogins || $0.access.limitsLogins) }
+        for (index, listener) in listeners.enumerated() where !listener.access.limitedClients.isEmpty {
+            if isPossible {
+                (listeners[index].clients, allowedRecipients) = (listener.access.limitedClients, domains)
+                note("relay_domains", "recipients.allow also applies to alias targets, bounces and local programs")
+            } else {
+                note(
+                    listener.name,
+                    "\(listener.access.limitedClients.summary) may no longer send to relay_domains here, because "
+                        + "recipients.allow needs one list of domains for all clients")
+            }
+        }
+    }
+
     /// A listener's login settings; nil if the listener must be left out. Baton has one `relayFrom` for all listeners,
     /// so a listener that trusts fewer clients must require logins.
     private func authentication(of listener: Listener, trusted: NetworkSet, isChosen: Bool) -> [Setting]? {
         let reach: NetworkSet = listener.isLoopback ? .loopback : .all
-        let own = listener.access.clients.intersection(reach)
+        let own = listener.clients.intersection(reach)
         let (gained, lost) = (trusted.intersection(reach).subtracting(own), own.subtracting(trusted))
         // `--relay-from` overrides restrictions that could not be evaluated, but does not open a login-only service.
         let isForLogins = listener.hasLogins && own.isEmpty && !(isChosen && listener.access.isUncertain)
@@ -121,7 +144,7 @@ extension Converter {
         return Listener(
             name: name, addresses: hosts.map { $0.contains(bytes: ":") ? "[\($0)]:\(port)" : "\($0):\(port)" },
             isLoopback: hosts.allSatisfy { IPAddress($0)?.isLoopback == true }, parameters: parameters, access: access,
-            settings: settings, hasLogins: offersLogins && access.permitsLogins && canLogIn)
+            clients: access.clients, settings: settings, hasLogins: offersLogins && access.permitsLogins && canLogIn)
     }
 
     private func isDisabled(_ service: Service) -> Bool {

@@ -144,11 +144,21 @@ extension Converter {
         guard !bytes.contains(0), !bytes.starts(with: [0xef, 0xbb, 0xbf]) else {
             throw ImportFailure("\(path) is UTF-16 or starts with a byte order mark, which Postfix misreads")
         }
+        guard bytes.contains(0x0a) || !bytes.dropLast().contains(0x0d) else {
+            throw ImportFailure("the lines of \(path) end in CR; convert them to LF")
+        }
         return String(decoding: bytes, as: UTF8.self)
     }
 
     private func read(_ type: String, _ source: String, name: String) throws(ImportFailure) -> LookupTable {
         switch type {
+        case "regexp" where name.contains(bytes: "header_checks "), "pcre" where name.contains(bytes: "header_checks "):
+            // Baton matches a field with single spaces between its words.
+            let spaces = [
+                ("[[:space:]]", "\\s"), ("^\\s*", "^"), (":\\s*", ": "), (": */", ":/"), ("\\s+", " "), ("\\s", " "),
+            ]
+            let text = spaces.reduce(try text(ofFile: source)) { $0.replacing(bytes: $1.0, with: $1.1) }
+            return LookupTable(regularExpressions: text, name: name)
         case "regexp", "pcre": return LookupTable(regularExpressions: try text(ofFile: source), name: name)
         case "cidr": return LookupTable(networks: try text(ofFile: source), name: name)
         case "inline": return LookupTable(inline: source, name: name)

@@ -4,7 +4,7 @@ package import Primitives
 package struct PostfixConversion {
     /// Sections of the configuration file, without `node` and `cluster`.
     package private(set) var lines: [String] = []
-    /// The content of the password, certificate and key files that `lines` refers to, by file name.
+    /// The content of the password, certificate, key and alias files that `lines` refers to, by file name.
     package let files: [String: [UInt8]]
     /// What will behave differently. Each note starts with the setting or table entry that it concerns, and none
     /// contains a password.
@@ -19,13 +19,16 @@ package struct PostfixConversion {
         _ postfix: any PostfixInstallation, relayFrom: [AddressRange]? = nil, balancer: String? = nil
     ) throws(ImportFailure) {
         let converter = try Converter(postfix)
-        let server = try converter.server(relayFrom: relayFrom, balancer: balancer)
+        var server = try converter.server(relayFrom: relayFrom, balancer: balancer)
         let transports = Transports(converter)
         let senders = SenderRewriting(converter)
         let (upstreams, routes) = try transports.convert(renamedSenders: senders.renamedOnDelivery)
+        let headers = HeaderChecks(converter)
+        if headers.hidesClient { server.append(.init("hideClient", .flag(true))) }
         let sections: [Setting] = [
             .init("smtp", .object(server)), .init("upstreams", .list(upstreams)), .init("routes", .list(routes)),
-            .init("rewrite", .list(converter.headerRules() + senders.rules)),
+            .init("rewrite", .list(headers.rules + senders.rules)),
+            .init("dkim", .list(OpenDKIM(converter)?.keys() ?? [])),
             .init("recipients", .object(RecipientRewriting(converter, transports).section())),
             .init("delivery", .object(converter.delivery())),
         ]

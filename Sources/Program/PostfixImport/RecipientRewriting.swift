@@ -73,7 +73,11 @@ struct RecipientRewriting {
         verify(policy, patterns + aliases.flatMap(\.targets).filter { !$0.hasPrefix(bytes: "@") })
 
         var members: [Setting] = []
-        if !aliases.isEmpty {
+        let lines = aliases.flatMap { Setting($0.name, $0.targets).lines(indent: "  ") }
+        if lines.count > 100 {
+            converter.files["aliases.json5"] = Array((["{"] + lines + ["}\n"]).joined(separator: "\n").utf8)
+            members.append(.init("aliasesFile", "aliases.json5"))
+        } else if !aliases.isEmpty {
             members.append(.init("aliases", .object(aliases.map { .init($0.name, $0.targets) })))
         }
         members += delimiter(hasAliases: !aliases.isEmpty) + archive(policy)

@@ -20,22 +20,29 @@ package enum RegularExpression {
         guard expression.utf8.count <= maximumLength else { return nil }
         if expression == "." { return [Alternative(pattern: "*")] }
         var rest = Array(expression.unicodeScalars)[...]
-        let start = rest.first == "^" ? "" : "*"
-        let end = rest.last == "$" ? "" : "*"
-        rest = rest.dropFirst(start.isEmpty ? 1 : 0).dropLast(end.isEmpty ? 1 : 0)
-        guard let found = sequence(&rest, depth: 0), rest.isEmpty else { return nil }
-        return found.map { alternative in
-            var pattern = ""
-            for scalar in (start + alternative.pattern + end).unicodeScalars
-            where scalar != "*" || pattern.unicodeScalars.last != "*" { pattern.unicodeScalars.append(scalar) }
-            return Alternative(pattern: pattern, firstGroup: alternative.firstGroup)
+        var result: [Alternative] = []
+        while true {
+            let start = rest.first == "^" ? "" : "*"
+            if start.isEmpty { rest.removeFirst() }
+            guard let found = sequence(&rest, depth: 0) else { return nil }
+            let end = rest.first == "$" ? "" : "*"
+            if end.isEmpty { rest.removeFirst() }
+            let isFirst = result.isEmpty
+            for alternative in found {
+                var pattern = ""
+                for scalar in (start + alternative.pattern + end).unicodeScalars
+                where scalar != "*" || pattern.unicodeScalars.last != "*" { pattern.unicodeScalars.append(scalar) }
+                result.append(Alternative(pattern: pattern, firstGroup: isFirst ? alternative.firstGroup : nil))
+            }
+            guard let separator = rest.popFirst() else { return result }
+            guard separator == "|" else { return nil }
         }
     }
 
-    /// Reads up to `|`, `)` or the end.
+    /// Reads up to `|`, `)`, a `$` outside groups, or the end.
     private static func sequence(_ rest: inout ArraySlice<Unicode.Scalar>, depth: Int) -> [Alternative]? {
         var result = [Alternative(pattern: "")]
-        while let first = rest.first, first != "|", first != ")" {
+        while let first = rest.first, first != "|", first != ")", first != "$" || depth > 0 {
             guard
                 let choices = first == "("
                     ? group(&rest, depth: depth + 1) : atom(&rest).map({ [Alternative(pattern: $0)] }),
@@ -70,7 +77,7 @@ package enum RegularExpression {
         }
         guard let first = rest.popFirst(), !"^$*+?[]{}".unicodeScalars.contains(first) else { return nil }
         guard first == "\\" else { return String(first).lowercased() }
-        guard let escaped = rest.popFirst(), ".@+-_/=: ".unicodeScalars.contains(escaped) else { return nil }
+        guard let escaped = rest.popFirst(), ".@+-_/=: []()".unicodeScalars.contains(escaped) else { return nil }
         return String(escaped)
     }
 }

@@ -28,7 +28,11 @@ struct RelayAccess {
     private var named: NetworkSet
     private var unconvertedRules: [(subject: String, clients: NetworkSet)] = []
     private(set) var clients = NetworkSet.all
+    /// Further clients, which may send only to `relay_domains`.
+    private(set) var limitedClients = NetworkSet()
     private(set) var permitsLogins = false
+    /// Whether clients with a login may send only to `relay_domains`.
+    private(set) var limitsLogins = false
     /// Whether Postfix might let some clients relay that are missing from `clients`.
     private(set) var isUncertain = false
 
@@ -48,11 +52,15 @@ struct RelayAccess {
             if words.contains(where: { Self.rejections.contains($0.lowercased()) }) { isGuarded = true }
             if words.contains("permit_sasl_authenticated") { permitsLogins = true }
         }
+        possible = possible.subtracting(limitedClients)
         if !isGuarded {
             unconvertedRules.append(
                 ("smtpd_relay_restrictions (without a reject, so that Postfix refuses all mail)", clients))
             clients = NetworkSet()
         }
+        (clients, limitedClients) = (
+            clients.subtracting(limitedClients), named.intersection(clients).intersection(limitedClients)
+        )
         if !clients.subtracting(named).isEmpty {
             converter.note(
                 "smtpd_relay_restrictions", "Postfix may relay for clients outside mynetworks; Baton does not")
@@ -75,12 +83,21 @@ struct RelayAccess {
             let argument = Self.withArgument.contains { $0.matches(word.utf8) } ? rest.popFirst() ?? "" : ""
             let subject = "\(name) \(word) \(argument)".trimmed
             defer { isWarning = word == "warn_if_reject" }
+            let concernsLogins = !words[..<rest.startIndex].contains("permit_sasl_authenticated")
+            let concernsClients = !named.intersection(undecided).isEmpty
             switch word {
             case "warn_if_reject", "permit_sasl_authenticated": break
             case "permit": return permitted.union(undecided)
             case "permit_mynetworks":
                 permitted = permitted.union(ownNetworks.intersection(undecided))
                 undecided = undecided.subtracting(ownNetworks)
+            case "reject_unauth_destination", "defer_unauth_destination", "permit_auth_destination":
+                let permits = word.hasPrefix(bytes: "permit")
+                if isWarning || permits && !Self.rejections.contains(rest.first?.lowercased() ?? "") { fallthrough }
+                guard concernsClients, !parameters.peek("relay_domains").isEmpty else { return permitted }
+                limitedClients = limitedClients.union(undecided)
+                if concernsLogins { limitsLogins = true }
+                if permits { return permitted.union(undecided) }
             case _
             where isWarning || word.hasPrefix(bytes: "permit_") || Self.formalChecks.contains { $0.matches(word.utf8) }:
                 converter.note(subject, "not converted")
@@ -91,12 +108,20 @@ struct RelayAccess {
                 return permitted
             case "check_sender_access", "check_recipient_access", "check_helo_access":
                 let table = converter.table(named: argument, in: name)
-                let isExclusive = named.intersection(permitted).isEmpty && word != "check_helo_access"
+                let isExclusive =
+                    named.intersection(permitted).isEmpty && limitedClients.isEmpty && word != "check_helo_access"
                 if isExclusive, convertAllowList(table, isSender: word == "check_sender_access", next: rest.first) {
                     return permitted.union(undecided)
                 }
                 if table.isComplete, table.entries.allSatisfy({ ["OK", "DUNNO"].contains($0.action) }) {
                     converter.note(subject, "not converted: its entries no longer permit anything")
+                    continue
+                }
+                let isReached = concernsClients || concernsLogins && parameters.isOn("smtpd_sasl_auth_enable")
+                if word == "check_sender_access", isReached, rest.first?.lowercased() != "reject",
+                    converter.rejectSenders(in: table)
+                {
+                    converter.note(subject, "smtp.rejectSenders applies to all clients, but not to the null sender")
                     continue
                 }
                 fallthrough
@@ -189,7 +214,7 @@ struct RelayAccess {
 }
 
 extension LookupTable.Entry {
-    fileprivate var isRejection: Bool {
+    var isRejection: Bool {
         ["REJECT", "DEFER"].contains(action) || (400..<600).contains(Int(action) ?? 0)
     }
 }
@@ -216,7 +241,7 @@ extension Converter {
                     if pattern != "[::ffff:127.0.0.0]/104" { add(clients, isExcluded: isExcluded) }
                 } else if pattern.hasPrefix(bytes: "/") {
                     do throws(ImportFailure) {
-                        let words = try text(ofFile: pattern).lines.flatMap { $0.words.prefix { !$0.hasPrefix("#") } }
+                        let words = try words(inFile: pattern)
                         guard depth < 4, read(words, isExcluded: isExcluded, depth: depth + 1) else { return false }
                     } catch {
                         note("mynetworks \(item)", "not converted: \(error.text)")

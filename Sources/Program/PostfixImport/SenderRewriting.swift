@@ -73,27 +73,4 @@ extension Converter {
         note(
             "recipient_delimiter = \(delimiter)", "rules and routes for the sender NAME@ do not match NAME\(first)TAG@")
     }
-
-    /// Converts header checks that replace From or remove an X- or User-Agent field. `continue` lets later rules apply too.
-    func headerRules() -> [JSON] {
-        ["header_checks", "smtp_header_checks"].flatMap { table($0).entries }.compactMap { entry in
-            let (name, rest) = entry.key.split(atFirst: ":") ?? ("", "")
-            let isWholeField =
-                rest.trimmed == "*" && name.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-") }
-            let (field, value) = String(entry.value.dropFirst(entry.action.count)).split(atFirst: ":") ?? ("", "")
-            let addresses = MailboxList.addresses(in: value.utf8)
-            let change: Setting
-            if isWholeField, entry.action == "IGNORE", name.hasPrefix("x-") || name == "user-agent" {
-                change = .init("remove", name)
-            } else if isWholeField, entry.action == "REPLACE", name == "from", field.trimmed.lowercased() == "from",
-                addresses.count == 1, addresses[0].contains(bytes: "@")
-            {
-                change = .init("from", value.trimmed)
-            } else {
-                note(entry.origin, "not converted: see the rewrite section for what Baton can change in a header")
-                return nil
-            }
-            return .object([change, .init("continue", .flag(true))])
-        }
-    }
 }

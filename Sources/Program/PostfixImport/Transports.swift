@@ -24,7 +24,7 @@ final class Transports {
         self.converter = converter
         upstreams = Upstreams(converter)
         transportMap = converter.transportMap()
-        let domains = converter.domains(in: "relay_domains").filter { !converter.localDomains.contains($0) }
+        let domains = converter.relayDomains
         relayDomains = AddressMap(
             domains.flatMap { converter.patterns(ofDomain: $0, feature: "relay_domains") }
                 .map { .init(pattern: $0, value: "", origin: "relay_domains") })
@@ -237,7 +237,7 @@ extension Converter {
     }
 
     /// `parent_domain_matches_subdomains` decides whether `example.com` or `.example.com` stands for the subdomains.
-    fileprivate func patterns(ofDomain key: String, feature: String) -> [String] {
+    func patterns(ofDomain key: String, feature: String) -> [String] {
         guard isDomainName(key.removing(prefix: ".") ?? key) else { return [] }
         if key.hasPrefix(bytes: ".") { return matchesSubdomains(feature) ? [] : ["*@*" + key] }
         return ["*@" + key] + (matchesSubdomains(feature) ? ["*@*." + key] : [])

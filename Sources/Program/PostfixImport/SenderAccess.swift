@@ -1,0 +1,51 @@
+internal import Configuration
+internal import Primitives
+
+extension Converter {
+    /// Adds an access(5) table to `smtp.rejectSenders`. Returns false if that cannot reject all that the table rejects.
+    func rejectSenders(in table: LookupTable) -> Bool {
+        var ranked: [(rank: Int, item: String)] = []
+        for entry in table.entries {
+            let isException = ["OK", "DUNNO"].contains(entry.action)
+            guard isException || entry.key != "<>" && (entry.isRejection || entry.action == "DISCARD"),
+                let patterns = senderPatterns(entry)
+            else {
+                note(entry.origin, "not converted: smtp.rejectSenders cannot express it")
+                return false
+            }
+            if patterns.isEmpty, !isException { note(entry.origin, "not converted: Postfix never matches this key") }
+            if !isException, entry.action != "REJECT", !entry.action.hasPrefix("5") {
+                note(entry.origin, "\(entry.action) becomes a permanent rejection")
+            }
+            ranked += patterns.map { ($0.rank, (isException ? "!" : "") + $0.pattern) }
+        }
+        let items = ranked.sorted { $0.rank < $1.rank }.map(\.item)
+        guard table.isComplete, !rejectedSenders.contains(items) else { return table.isComplete }
+        // An exception would also override the tables after its own, so only the last one may have any.
+        func hasExceptions(_ items: [String]) -> Bool { items.contains { $0.hasPrefix(bytes: "!") } }
+        if hasExceptions(items), rejectedSenders.contains(where: hasExceptions) { return false }
+        rejectedSenders.insert(items, at: hasExceptions(items) ? rejectedSenders.count : 0)
+        return true
+    }
+
+    /// The ranks follow Postfix's search order: the address, the domain, its parents, and then `user@`.
+    private func senderPatterns(_ entry: LookupTable.Entry) -> [(rank: Int, pattern: String)]? {
+        let key = entry.key
+        var found: [(rank: Int, pattern: String)] = []
+        if entry.isPattern {
+            // Without an `@`, any of the wildcards may match it.
+            let forms = key.indices.filter { key[$0] == "*" }.map { "\(key[...$0])@\(key[$0...])" }
+            found = (key.contains(bytes: "@") ? [key] : forms).filter { !$0.hasPrefix(bytes: "@") }.map { (0, $0) }
+        } else if !key.contains(bytes: "@") {
+            guard key.allSatisfy({ $0.isASCII && $0 != "_" }) else { return nil }
+            found = patterns(ofDomain: key, feature: "smtpd_access_maps").map {
+                ($0.domainPart.isWildcard ? 1000 - $0.count : 2, $0.domainPart)
+            }
+        } else if !key.localPart.isEmpty, !key.contains(where: "*?!".contains) {
+            let (rank, domain) = key.domainPart.isEmpty ? (1000, "*") : (0, key.domainPart)
+            found = [(rank, "\(key.localPart)@\(domain)")]
+            found += main["recipient_delimiter"].map { (rank + 1, "\(key.localPart)\($0)*@\(domain)") }
+        }
+        return found.allSatisfy { AddressPatterns.pattern($0.pattern) != nil } ? found : nil
+    }
+}

@@ -38,8 +38,10 @@ def build_products(products: set[str], tests: list[str], is_optimised: bool) -> 
 def build(names: list[str], is_optimised: bool, is_release: bool) -> Programs:
     given = os.environ.get("BATON_BINARY")
     if is_release and not given:
-        run(["swift", "build", "-c", "release", "--scratch-path", SCRATCH, "--product", "baton"], {})
-        given = f"{SCRATCH}/release/baton"
+        # The same build as that of ops/package.
+        settings = ["-c", "release", "--static-swift-stdlib", "--scratch-path", f"{SCRATCH}-package"]
+        run(["swift", "build", *settings, "--product", "baton"], {})
+        given = f"{SCRATCH}-package/release/baton"
     programs: Programs = {}
     for optimised in (True, False):
         products: dict[str, str] = {}

@@ -23,7 +23,8 @@ TEMPLATE = "<html><body><p>Hello {{name}}</p>\r\n" + "".join(
     f'{PARAGRAPH * 17}<a href="https://example.com/products/{number}?utm_source=mail">Product {number}</a>\r\n'
     for number in range(20)) + "</body></html>\r\n"
 
-Reader, Writer = asyncio.StreamReader, asyncio.StreamWriter
+Reader = asyncio.StreamReader
+Writer = asyncio.StreamWriter
 
 
 async def read_http(reader: Reader) -> tuple[bytes, bytes]:

@@ -106,6 +106,10 @@ def networks():
         )
         for words in ("queue list", "config check", "upgrade --check"):
             run(prefix, *words.split())
+        output = run(prefix, "config", "apply", str(write_file(stage, "new.json5", "{}")), "--yes", code=1)
+        check("change its BATON_ variables" in output, output)
+        output = run(with_only({"UPSTREAM": "smtp://app:hunter2@localhost:587"}), "config", "check", code=1)
+        check("BATON_UPSTREAM_PASSWORD" in output and "hunter2" not in output, output)
 
 
 def logins():

@@ -154,7 +154,12 @@ private final class EnvironmentSettings {
     }
 
     private func list(_ name: String, _ setting: String? = nil) -> [String]? {
-        text(name, setting)?.split { $0 == "," || $0.isWhitespace }.map(String.init)
+        let value = text(name, setting)
+        // The usual error quotes the value, which would put a URL's password in the log.
+        if name == "BATON_UPSTREAM", value?.utf8.contains(UInt8(ascii: "@")) == true {
+            report.error(name, nil, "expected HOST:PORT; put the login in \(name)_USER and \(name)_PASSWORD")
+        }
+        return value?.split { $0 == "," || $0.isWhitespace }.map(String.init)
     }
 
     // MARK: Problems

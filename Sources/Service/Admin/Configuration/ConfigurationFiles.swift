@@ -160,6 +160,9 @@ package actor ConfigurationFiles {
         let undo = undo.flatMap { $0.revision.digest == step.revision.digest ? $0 : nil }
         guard let source = new ?? undo?.former else { return }
         if new != nil, revision.number >= step.revision.number { throw Self.concurrentChange }
+        guard path != Configuration.environmentPath else {
+            throw ServiceError("this node has no configuration file; change its BATON_ variables and restart it")
+        }
         if let problem = unreadable(path) { throw ServiceError(problem) }
         let disk = Self.snapshot(at: path)
         let given = try ConfigurationText(Array(source.text))

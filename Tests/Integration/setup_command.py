@@ -34,6 +34,11 @@ def member():
         equal(files(stage), [expected, secret], "with port 465")
         setup(stage, "--upstream old.example:587")
         equal(files(stage), [text, secret], "with port 587 again")
+        for words in (f"{MEMBER} --data spool", "--upstream new.example:465"):
+            subprocess.run([BATON, "setup", "--directory", "etc", *words.split()], cwd=stage.directory,
+                           stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, check=True)
+        here = Path(stage.directory).resolve()
+        check(f'"{here}/spool"' in (here / "etc/baton.json5").read_text(), "--data starts at the working directory")
 
 
 def refusals():

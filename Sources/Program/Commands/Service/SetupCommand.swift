@@ -51,7 +51,11 @@ let setupCommands: [CommandSpec] = [
 private func setUp(_ arguments: Arguments) async throws -> Int32 {
     let invitation = try arguments.plain(0...1, "the invitation that baton setup printed on the first host").first
         .map(Invitation.init(text:))
-    let directory = arguments.text("directory") ?? "/etc/baton"
+    // In the file, a relative path would start at the file's directory. Only `--directory .` means the same there.
+    func absolute(_ path: String) -> String {
+        path.isEmpty || path.hasPrefix(bytes: "/") ? path : FileAccess.resolved(".") + "/" + path
+    }
+    let directory = arguments.text("directory").map { $0 == "." ? $0 : absolute($0) } ?? "/etc/baton"
     let (path, postfix) = (directory + "/baton.json5", arguments.text("from-postfix"))
     if let topic = arguments.text("print") {
         if let other = arguments.setupOption(besides: ["print", "directory"]) {
@@ -66,7 +70,7 @@ private func setUp(_ arguments: Arguments) async throws -> Int32 {
     }
     let existing = arguments.has("replace") ? nil : try existingConfiguration(at: path, in: directory)
     let (data, hostname) = (
-        arguments.text("data") ?? existing?.data ?? "/var/lib/baton", existing?.hostname ?? ownHostName()
+        arguments.text("data").map(absolute) ?? existing?.data ?? "/var/lib/baton", existing?.hostname ?? ownHostName()
     )
     let sharedOption = arguments.setupOption(besides: [
         "hosts", "node", "directory", "data", "replace", "start", "dry-run",

@@ -95,6 +95,7 @@ def validation():
         a, b, c = nodes = connected(cluster(stage).start().nodes)
         before = files(*nodes)
         apply(a, write_file(stage, "broken", "{\n a: }"), 1, ["line 2"])
+        apply(a, write_file(stage, "password", "s3cret"), 1, ["expected a configuration"])
         apply(a, draft(a, upstreams=[PROVIDER]), 1, ["b: invalid", "new.password cannot be read"])
         Path(stage.directory, "etc-a/new.password").symlink_to(write_file(stage, "outside", "s3cret"))
         apply(a, draft(a, upstreams=[PROVIDER]), 1, ["a: valid", "b: invalid", "no node was changed"])

@@ -56,6 +56,10 @@ def logins():
                               env={**os.environ, "HOME": stage.directory})
         equal(done.returncode, 0, done.stdout + done.stderr)
         upstream.find(b"From mutt")
+        done = subprocess.run(
+            ["gsasl", "--smtp", f"--connect=localhost:{port}", f"--x509-ca-file={pem}", "--no-cb", "-a", "ann",
+             "-p", "$6$pencil"], input="", text=True, capture_output=True, timeout=60, check=False)
+        check("\n235 " in done.stdout, f"gsasl, which sends STARTTLS before EHLO: {done.stdout}{done.stderr}")
         with connect(node, port) as client:
             client.starttls()
             client.ehlo()

@@ -83,10 +83,8 @@ struct ServerLimitTests {
     @Test("STARTTLS forgets what was said before it, and isn't offered again (RFC 3207 §4.2)")
     func startTLS() {
         let dialogue = ServerDialogue(startTLS: true)
-        #expect(
-            dialogue.say(all: "STARTTLS", "EHLO x", "STARTTLS x", "STARTTLS") == [
-                "503 5.5.1", "250", "501 5.5.4", "220 2.0.0",
-            ])
+        #expect(ServerDialogue(startTLS: true).say("STARTTLS") == "220 2.0.0")
+        #expect(dialogue.say(all: "EHLO x", "STARTTLS x", "STARTTLS") == ["250", "501 5.5.4", "220 2.0.0"])
         #expect(dialogue.last == .startTLS(Reply(220, 2, 0, 0, "Ready to start TLS")))
         dialogue.session.tlsStarted(tls)
         #expect(dialogue.session.hello == nil)

@@ -31,7 +31,7 @@ let configurationCommands = [
 
 private func reload(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.plain(0...0, "no arguments")
-    let client = try AdminClient(arguments, invalidConfiguration: 1)
+    let client = try AdminClient(arguments, invalidConfiguration: 1).patient
     if arguments.has("all") {
         return try finish(client.post("/api/v1/config/reload", ConfigurationRequest(by: invoker)), arguments)
     }
@@ -65,7 +65,7 @@ private func change(_ verb: String, _ request: ConfigurationRequest, _ arguments
     guard arguments.text("node") == nil else {
         throw UsageError("config \(verb) works only over the local admin socket; run it on a node, without --node")
     }
-    let (client, path) = (try AdminClient(arguments, invalidConfiguration: 1), "/api/v1/config/\(verb)")
+    let (client, path) = (try AdminClient(arguments, invalidConfiguration: 1).patient, "/api/v1/config/\(verb)")
     let asks = !arguments.has("yes") && !arguments.has("dry-run")
     if asks { try requireTerminal() }
     var request = request
@@ -107,5 +107,14 @@ private func states(_ answer: ConfigurationAnswer) -> [String] {
         let detail = node.error ?? node.changed.joined(separator: ", ")
         let restart = node.restart.isEmpty ? "" : "; needs a restart for: \(node.restart.joined(separator: ", "))"
         return printable("\(node.name): \(node.state)\(detail.isEmpty ? "" : ": ")\(detail)\(restart)")
+    }
+}
+
+extension AdminClient {
+    /// Outlasts both rounds of a change with large files.
+    fileprivate var patient: AdminClient {
+        var client = self
+        client.timeout = .minutes(10)
+        return client
     }
 }

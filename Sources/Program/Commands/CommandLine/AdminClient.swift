@@ -22,7 +22,7 @@ struct AdminClient: Sendable {
         OptionSpec("json", nil, "print JSON with stable keys"),
     ]
 
-    private static let timeout = Duration.seconds(30)
+    var timeout = Duration.seconds(30)
     /// The server limits a request's line, headers and parsed parameters to 32 KiB in total.
     private static let maximumPath = 30_000
 
@@ -90,7 +90,7 @@ struct AdminClient: Sendable {
             throw UsageError(
                 "the arguments make a URL of more than \(AdminClient.maximumPath) bytes; give fewer or shorter ones")
         }
-        var client = HTTPClient(timeout: AdminClient.timeout)
+        var client = HTTPClient(timeout: timeout)
         var base = "http://baton"
         switch target {
         case .unix(let socket):

@@ -77,6 +77,13 @@ package actor ConfigurationFiles {
 
     func withdrawOffer() { offered = [:] }
 
+    /// How long another node may take for a step. Reading a large table of aliases takes seconds.
+    var stepTimeout: Duration {
+        let snapshots = [running, Self.snapshot(at: path), undo?.former ?? .init()] + offered.values
+        let bytes = snapshots.map { $0.files.values.reduce(0) { $0 + $1.count } }.max() ?? 0
+        return .seconds(12 + 4 * (bytes >> 20))
+    }
+
     var revision: ConfigurationRevision { undo?.revision ?? .init() }
 
     /// A damaged file counts as missing, so that it cannot block further changes.

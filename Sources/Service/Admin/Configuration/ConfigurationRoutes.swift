@@ -8,9 +8,6 @@ internal import Relay
 
 /// Changes of the configuration. Nothing is replicated: each node checks, writes and reloads its own file.
 extension AdminAPI {
-    /// Two rounds must end within the client's 30 s.
-    private static let stepTimeout = Duration.seconds(12)
-
     func configurationFiles() throws(ServiceError) -> ConfigurationFiles {
         guard let files = features.configuration else {
             throw ServiceError("this node has no configuration file", .conflict)
@@ -89,7 +86,7 @@ extension AdminAPI {
         var request = HTTPRequest(method: "POST", path: "/api/v1/config/step")
         request.body = HTTPResponse.json(step).body
         async let own = files.perform(step, step.action == .apply ? files.offered[step.revision.digest] : nil)
-        let peers = await services.askPeers(request, members, Self.stepTimeout)
+        let peers = await services.askPeers(request, members, files.stepTimeout)
         let others: [ConfigurationAnswer.Node] = peers.answers.map { peer in
             let reason =
                 peer.response.status == 404
@@ -106,7 +103,7 @@ extension AdminAPI {
         guard step.action == .apply else { return await files.perform(step, nil) }
         let fetch = HTTPRequest(method: "GET", path: "/api/v1/config/offer")
         let offered: [String: ConfigurationSnapshot]? = await services.ask(
-            step.origin, fetch, timeout: Self.stepTimeout)?.decode()
+            step.origin, fetch, timeout: PeerTimeout.command)?.decode()
         guard let new = offered?[step.revision.digest] else {
             return .init(files.node, .missed, error: "it could not fetch the configuration from \(step.origin)")
         }

@@ -105,10 +105,12 @@ class Plan:
     def bounds(self) -> dict[str, list[str]]:
         """Instructions per message: up to 10 % above the measured counts, which are higher with assertions."""
         plain, signed = ("264000", "558000") if self.is_thorough else ("409000", "727000")
+        service = "6850000" if self.is_thorough else "7250000"
         return {
             "for a plain message": ["--at-most", plain],
             "for a signed message":
                 ["--dkim", "--size", "50KiB", "--messages", "300", "--without-libraries", "--at-most", signed],
+            "for the whole service": ["--service", "--messages", "150", "--without-libraries", "--at-most", service],
         }
 
     def drill(self, uncertain: str) -> list[str]:

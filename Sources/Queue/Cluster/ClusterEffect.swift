@@ -2,7 +2,7 @@ package import Primitives
 
 /// An output of `ClusterNode`. The caller must carry out the effects in order.
 package enum ClusterEffect: Sendable {
-    /// I/O for the shell to perform.
+    /// I/O for the host to perform.
     case request(ClusterRequest)
 
     // Notifications for `Node`.
@@ -21,13 +21,13 @@ package enum ClusterEffect: Sendable {
     indirect case lateOutcome(LateOutcome)
     /// The last known process of this peer, and every earlier one, is proved dead.
     case died(ReplicaID)
-    /// This peer remembers a later state of this disk. `Node` must call `dateRevert`.
+    /// This node's disk was reverted: `witness` has seen a later state of it. `Node` must call `dateRevert`.
     case reverted(witness: ReplicaID)
     indirect case asked(ReplicaID, Ask)
     indirect case answered(ReplicaID, Answer)
 }
 
-/// Network and disk I/O that the state machine requests. The shell performs the requests in order.
+/// Network and disk I/O that the state machine requests. The host (`NodeHost` or the simulator) performs the requests in order.
 package enum ClusterRequest: Sendable {
     /// Sends a message to a peer. Without a connection, the message is lost.
     indirect case send(ReplicaID, Message)
@@ -36,7 +36,7 @@ package enum ClusterRequest: Sendable {
 
     /// Makes a test connection to the peer's listener, to see whether its process is dead. Answered by `.knocked`.
     case knock(ReplicaID)
-    /// A peer's disk was seen for the first time. The shell persists its id, so that journals can be opened with it.
+    /// A peer's disk was seen for the first time. The host persists its id, so that journals can be opened with it.
     case met(ReplicaID)
 
     /// Continuing would violate an invariant. The process must exit with this message.
@@ -68,7 +68,7 @@ package struct ClusterTurn: Sendable {
     package let now: Instant
     package let settings: ClusterSettings
     package var effects: [ClusterEffect] = []
-    /// The journals in which this disk has just voted with a copy that no owner has confirmed since the start.
+    /// Journals in which this disk has just voted with a copy that no owner has confirmed since this process started.
     var uncheckedVotes: [JournalID] = []
 
     mutating func send(_ message: Message, to peer: ReplicaID) { ask(.send(peer, message)) }

@@ -13,7 +13,7 @@ package struct ClusterNode: Sendable {
     package internal(set) var tombstones: [JournalID: Tombstone] = [:]
     package internal(set) var gossip: Gossip
     package internal(set) var lateOutcomes = LateOutcomes()
-    /// Every (node, disk id) that this node has met. The shell persists the set.
+    /// Every (node, disk id) that this node has met. The host persists the set.
     package internal(set) var acquainted: Set<ReplicaID> = []
     /// The most recently seen disk of each other node, by node name. New journals use only these disks.
     private(set) var presentDisks: [String: ReplicaID] = [:]
@@ -126,7 +126,7 @@ package struct ClusterNode: Sendable {
         journals[journal]?.nominee = (epoch, successor)
     }
 
-    /// Like the event `release`, but `untold` get no `Release`, so they refuse other claims until their promises expire.
+    /// Like the event `release`, but the `untold` replicas get no `Release`, so they refuse claims until their promises expire.
     package mutating func release(
         _ journal: JournalID, withoutTelling untold: [ReplicaID], at now: Instant
     ) -> [ClusterEffect] {

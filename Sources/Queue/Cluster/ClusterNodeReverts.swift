@@ -1,26 +1,26 @@
 package import Primitives
 
-/// The state of a node's watch for disks that went back to an earlier state, its own included.
+/// The state for detecting reverted disks, this node's or a peer's. A disk is reverted when it returns to an earlier state.
 struct RevertWatch: Sendable {
     static let storeInterval = Duration.seconds(1)
 
     var progress: DiskProgress
-    /// The runs that are synced to this disk. Only these are announced.
+    /// The entries of `progress.runs` that are synced to this disk. Only these are announced to peers.
     var announced: [ProgressMark]
-    /// The latest state that was given to the disk, and when, if the disk has not confirmed it yet.
+    /// The progress most recently submitted for writing. While that write is in flight, `storingSince` is its start time.
     var stored: DiskProgress
     var storingSince: Instant?
     var nextStore: Instant
     var hasWritten = false
 
-    /// The nodes that have recorded a mark of this process, and thus found the disk's earlier runs complete or repaired.
+    /// Peers that have recorded a progress mark of this process, which shows that they found no unrepaired revert of this disk.
     var confirmed: Set<String> = []
-    /// For each reverted peer, the lost mark for which this node has already rescued its copies.
+    /// For each reverted peer, the progress mark that it lost. This node has already called `rescueCopy` for that revert.
     var rescued: [ReplicaID: ProgressMark] = [:]
-    /// For each node, the journals of this disk that its last report did not know.
+    /// For each peer, the local journals that its last progress report listed as unknown.
     var unknownTo: [String: Set<JournalID>] = [:]
 
-    /// After a start or an isolation, the node waits for these nodes' reports, but only until the end of `wait`.
+    /// The peers whose progress reports this node awaits after starting or being isolated. It gives up at the end of `wait`.
     var unheard: Set<String> = []
     var wait: Range<Instant>
     var lastContact: Instant
@@ -28,10 +28,10 @@ struct RevertWatch: Sendable {
 
 /// Detection and repair of reverted disks (`protocol.md`, 'Reverted disk').
 ///
-/// Each node announces how far its disk has got, and stores what its peers announce. A peer that remembers more than the disk
-/// itself is a *witness* of a revert.
+/// Each node announces its disk's latest `ProgressMark`, and stores the marks that its peers announce. A peer that has stored a
+/// mark which the disk itself no longer has is a *witness* of a revert.
 extension ClusterNode {
-    /// Restores the stored progress, and starts the watch. Call it after `recover(acquainted:)`.
+    /// Restores the stored progress, and starts revert detection. Call it after `recover(acquainted:)`.
     package mutating func recover(_ stored: DiskProgress, previousIncarnation: UInt64, at now: Instant) {
         var progress = stored
         progress.beginRun(settings.incarnation, after: previousIncarnation)
@@ -41,7 +41,7 @@ extension ClusterNode {
         beginWait(at: now)
     }
 
-    /// Records the wall time of the effect `reverted`, which the core cannot read.
+    /// Records when a revert was detected (the effect `reverted`). `ClusterNode` cannot read the wall clock itself.
     package mutating func dateRevert(_ time: WallTime) { reverts?.progress.revertedAt = time }
 
     /// Whether the journal is older than this disk's last revert, which may therefore have deleted the local copy.
@@ -66,7 +66,7 @@ extension ClusterNode {
         nextPulse = now
     }
 
-    /// Call it before anything from a peer is handled. After a silence, any disk may have been reverted meanwhile.
+    /// Call this before handling any peer event. After a whole lease without contact, any disk may have been reverted.
     mutating func noteContact(at now: Instant) {
         guard let last = reverts?.lastContact else { return }
         reverts?.lastContact = now
@@ -97,7 +97,7 @@ extension ClusterNode {
             unknown: pulse.renewals.filter { $0.epoch == 0 && journals[$0.journal]?.isBlank ?? true }.map(\.journal))
     }
 
-    /// Older releases send no report.
+    /// Checks both nodes' disks for reverts. `report` is nil if the peer runs an older release.
     mutating func handle(
         _ report: ProgressReport?, from peer: ReplicaID, incarnation: UInt64, _ turn: inout ClusterTurn
     ) {
@@ -131,7 +131,7 @@ extension ClusterNode {
                 .stop("node \(witness.node) has seen a later state of this process: a snapshot was resumed"))
         }
         reverts?.progress.lost = seen
-        // The copies' damage marks must reach the disk first, because the witness stops objecting once `lost` is announced.
+        // Store `lost` only after the copies are marked as damaged: once it is announced, the witness stops reporting the revert.
         reverts?.nextStore = turn.now + RevertWatch.storeInterval
         turn.effects.append(.reverted(witness: witness))
         guard !settings.has(.revertedVotes) else { return }
@@ -155,7 +155,7 @@ extension ClusterNode {
         reverts?.progress.peers[peer] = max(seen, latest)
     }
 
-    /// Ends the journals that a revert has brought back and that no claim can end, for example because this disk was still joining.
+    /// Buries journals that a revert restored and no peer knows. A claim cannot always do so, as when this disk was joining.
     private mutating func buryForgotten(_ unknown: [JournalID], reportedBy peer: ReplicaID, _ turn: inout ClusterTurn) {
         let candidates = unknown.filter(mayHaveLost)
         reverts?.unknownTo[peer.node] = Set(candidates)
@@ -183,7 +183,7 @@ extension ClusterNode {
     mutating func progressStored(at now: Instant) {
         guard var watch = reverts, let since = watch.storingSince.take() else { return }
         watch.announced = watch.stored.runs
-        // Leave a slow disk most of its time for mail. A longer interval would leave more reverts without a witness.
+        // Store less often on a slow disk, to leave it time for mail. Longer intervals let more reverts go undetected.
         watch.nextStore = max(watch.nextStore, since + max(RevertWatch.storeInterval, (now - since) * 4))
         reverts = watch
     }
@@ -191,16 +191,16 @@ extension ClusterNode {
 
 extension Replica {
     fileprivate var isBlank: Bool { copy.isEmpty && opening == nil }
-    /// Whether the copy may have lost frames, and no owner has confirmed it since the start.
+    /// Whether the copy may have lost frames, and no owner has confirmed it since this process started.
     fileprivate var isOutdated: Bool { !copy.isWhole && caughtUpAt == nil }
 
-    /// - Parameter rescuing: It is not certain that the journal was retired, so its unfinished messages must be checked.
+    /// - Parameter rescuing: True if the journal may not have been retired, so that its unfinished messages must be checked.
     mutating func markObsolete(rescuing: Bool, _ turn: inout ClusterTurn) {
         if rescuing, !copy.isEmpty { turn.ask(disk: .rescue(journal)) }
         isObsolete = true
     }
 
-    /// Marks the copy of a reverted disk as not whole, unless an owner has confirmed it since the start.
+    /// Marks a copy on a reverted disk as damaged, unless an owner has confirmed it since this process started.
     mutating func distrustCopy(_ turn: inout ClusterTurn) {
         guard caughtUpAt == nil, copy.isWhole else { return }
         if isClaiming { giveUp(&turn) }

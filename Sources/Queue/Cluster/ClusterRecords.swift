@@ -8,8 +8,8 @@ package import Primitives
 /// earlier version from that disk. A version vector with one time per disk therefore says which writes a node has.
 /// Peers send the missing ones in bounded parts; repeated, late or reordered parts are harmless.
 ///
-/// A node announces and forwards only what is synced on its disk. The shell writes what `fileToStore` returns and calls
-/// `stored` when it is durable. A command completes when a majority has its version on disk (`isHeld`).
+/// A node announces and forwards only what is synced on its disk. The host writes what `fileToStore` returns and calls `stored`
+/// when it is durable. A command completes when a majority has its version on disk (`isHeld`).
 ///
 /// A removed record is a marker without a value. An expired record is hidden at once and deleted after `retention`,
 /// unless it is of one of the `permanentKinds`.
@@ -307,7 +307,7 @@ package struct ClusterRecords: Sendable {
         ownFloor = max(ownFloor, digest.through(me))
     }
 
-    /// Whether some peer has announced no write that this node lacks.
+    /// Whether this node has all the writes announced by at least one of its peers.
     package var isCaughtUp: Bool { seen.values.contains(where: covers) }
 
     /// Whether this node has every write of other nodes that the digest announces.

@@ -178,7 +178,7 @@ struct RecordsTable: Sendable {
     private func nearest(
         _ lacking: inout [(place: UInt32, key: String)], after: UInt32?, filling room: Int
     ) -> UInt32? {
-        // Twice as many as the smallest records that fit in one part. Hashes are uniform, so a hash range selects about that many.
+        // Twice the most records that a part can hold. Hashes are uniform, so the range below selects about that many.
         let enough = 4096
         guard lacking.count > 2 * enough else { return nil }
         let start = after.map { UInt64($0) + 1 } ?? 0

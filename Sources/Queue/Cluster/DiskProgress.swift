@@ -1,6 +1,6 @@
 package import Primitives
 
-/// A point in the life of a disk. The step rises about once a second while the process writes to its journals.
+/// A position in a disk's write history. `step` increases about once a second while the process writes to its journals.
 package struct ProgressMark: Hashable, Comparable, Sendable {
     package var incarnation: UInt64
     package var step: UInt64
@@ -12,7 +12,7 @@ package struct ProgressMark: Hashable, Comparable, Sendable {
     }
 }
 
-/// A vote with a copy from before the start, cast while some peer had not checked the disk's progress yet.
+/// A vote cast with a copy that an earlier process left, before all peers had checked this disk for a revert.
 struct UncheckedVote: Hashable, Comparable, Sendable {
     var journal: JournalID
     var incarnation: UInt64
@@ -41,7 +41,7 @@ package struct DiskProgress: Hashable, Sendable {
 
     package init() {}
 
-    /// - Parameter previous: The last process on this disk. If it stored no mark, as older releases do, it may have got anywhere.
+    /// - Parameter previous: The previous incarnation. If it stored no mark (older releases do not), it gets the highest step.
     mutating func beginRun(_ incarnation: UInt64, after previous: UInt64) {
         if previous > runs.last?.incarnation ?? 0 { runs.append(ProgressMark(incarnation: previous, step: .max)) }
         runs = runs.suffix(DiskProgress.maximumRuns - 1) + [ProgressMark(incarnation: incarnation, step: 0)]
@@ -73,13 +73,13 @@ package struct DiskProgress: Hashable, Sendable {
 
 /// The part of `DiskProgress` that a node sends with each `PulseReply`.
 package struct ProgressReport: Hashable, Sendable {
-    /// Only marks that are synced to the sender's disk.
+    /// The sender's `DiskProgress.runs`, as far as they are synced to its disk.
     var runs: [ProgressMark]
     var lost: ProgressMark
     var uncheckedVotes: [UncheckedVote]
     /// The last mark that the sender has seen of the receiver's disk.
     var seen: ProgressMark
-    /// Of the journals that the receiver asked about, those of which the sender has nothing.
+    /// The journals that the receiver asked about and that the sender has no frames of.
     var unknown: [JournalID] = []
 
     /// The journals in which the sender voted after it had lost this mark, and before it knew of that revert.
@@ -101,7 +101,7 @@ package struct ProgressReport: Hashable, Sendable {
 }
 
 extension [ProgressMark] {
-    /// Whether a disk with these runs has got as far as the mark. A mark from before the oldest run cannot be judged.
+    /// Whether this write history includes `mark`. Also true for a mark older than the first run, which cannot be checked.
     func reach(_ mark: ProgressMark) -> Bool {
         mark.incarnation < first?.incarnation ?? .max || contains { $0.incarnation == mark.incarnation && $0 >= mark }
     }

@@ -22,7 +22,7 @@ package enum Message: Hashable, Sendable {
     case lateOutcome(LateOutcome)
     /// Fingerprints of the last mail that the disconnected node `by` may have accepted. Its clients may resubmit it to any node.
     case maybeTaken([Fingerprint], by: ReplicaID)
-    /// Mail messages whose `accept` frames in this journal are committed.
+    /// Reports mail whose `accept` frames in this journal are committed, so that the receiver recognises resubmissions.
     case taken(JournalID, [TakenMessage])
     /// Looks up an idempotency key at one of its home nodes, which store it. The answer is `taken` or `unknownKey`.
     case findKey(Fingerprint)

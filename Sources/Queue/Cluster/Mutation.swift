@@ -38,9 +38,9 @@ package enum Mutation: String, Hashable, Sendable, CaseIterable {
     case ownShareKept = "own-share-kept"
     case noCut = "no-cut"
     case resumeEpoch = "resume-epoch"
-    /// The shell does not sync the files that it finds at start-up.
+    /// The host does not sync the files that it finds at start-up.
     case restartUnsynced = "restart-unsynced"
-    /// The shell does not mark a copy as damaged when its last frame is bad.
+    /// The host does not mark a copy as damaged when its last frame is bad.
     case flipTakenForTorn = "flip-taken-for-torn"
     /// A closed connection alone counts as proof of process death.
     case endWithoutKnock = "eof-without-knock"
@@ -62,14 +62,14 @@ package enum Mutation: String, Hashable, Sendable, CaseIterable {
     // Reverted disks.
     /// A starting node votes at once, before its peers can tell it that its disk was reverted.
     case noWitnessWait = "no-witness-wait"
-    /// A reverted disk's copies stay whole.
+    /// A reverted disk does not mark its copies as damaged.
     case revertedVotes = "reverted-votes"
     /// A reverted disk votes with a whole, empty copy in a journal that it has forgotten.
     case revertedJournalUnknown = "reverted-journal-unknown"
     /// A reverted disk takes over a journal that the other replicas have buried and forgotten.
     case revertedJournalRevived = "reverted-journal-revived"
 
-    // Checks in `Node` and its shell, which protect invariants 4, 5, 6, 7 and 9.
+    // Checks in `Node` and its host, which protect invariants 4, 5, 6, 7 and 9.
     /// An empty disk reuses the id of the lost disk that it replaces.
     case lostDiskVotes = "lost-disk-votes"
     case dotWithoutAttempt = "dot-without-attempt"
@@ -104,7 +104,7 @@ package enum Mutation: String, Hashable, Sendable, CaseIterable {
     case eventsUncollected = "events-uncollected"
 
     // Producers.
-    /// A checkpoint does not repeat the cursor.
+    /// A checkpoint omits the producer's cursor.
     case cursorForgotten = "cursor-forgotten"
     /// A producer's batch is appended although its cursor has moved since the batch was read.
     case cursorUnchecked = "cursor-unchecked"

@@ -53,8 +53,8 @@ extension Replica {
         return frames.storedLength == bytes.count
     }
 
-    /// Promises the append's epoch to its sender. The promise does not block other claims yet, because the sender counts this
-    /// replica towards its lease only after a renewal. For a lease after `upSince` it does, since a revert may have lost a renewal.
+    /// Promises the append's epoch to its sender. The promise blocks other claims only once renewed, as only then does it count
+    /// towards the sender's lease. It also blocks them for one lease after `upSince`, because a revert may have lost a renewal.
     private mutating func follow(_ append: Append, _ sender: ReplicaID, _ turn: inout ClusterTurn) {
         stepDown(.fenced(by: append.epoch), &turn)
         let followed = Promise(epoch: append.epoch, owner: sender, lease: append.lease)

@@ -125,7 +125,7 @@ extension Replica {
         guard case .claiming(var claim) = role, case .asking = claim.stage else { return }
         guard isGranted(claim, by: claim.replicas, turn) else { return askWitnesses(&turn) }
         if !copy.isWhole, !turn.settings.has(.revertedJournalRevived) {
-            // Every committed frame is in any majority of whole copies, until the journal is buried.
+            // Until a journal is buried, any majority of undamaged copies has its committed frames, so cannot be all empty.
             let (empty, half) = (replicas.compactMap { claim.grants[$0] }.filter { $0.end == 0 }, replicas.count / 2)
             if empty.count(where: \.isWhole) > half { return markObsolete(rescuing: false, &turn) }
             // Half of an even set overlaps every majority too, unless the journal has moved on to other replicas.

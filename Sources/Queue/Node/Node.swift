@@ -6,8 +6,8 @@ internal import SMTP
 
 /// A node's complete state machine, as one value without I/O (`architecture.md`, 'A node is a value').
 ///
-/// The shell (the code that does the I/O) passes events and the time to `handle`, and carries out the resulting effects
-/// in order.
+/// The *host* (`NodeHost` or the simulator) does the I/O. It passes events and the time to `handle`, and carries out the
+/// resulting effects in order.
 ///
 /// A submitted message is appended to a journal as an `accept` frame. When that is committed, the client gets its 250
 /// and the first *try* begins. A try groups the recipients by route into *jobs*. A job waits in an upstream's *lane*
@@ -103,7 +103,7 @@ package struct Node: ~Copyable, Sendable {
             // The peer's previous process may have died without closing its connection.
             if cluster.isRestart(peer, incarnation) { inbound.repeats.accepts.doubt(peer) }
             inbound.repeats.lostPeers[peer] = nil
-            // From now on the limits are shared with this peer.
+            // Redivide the sending limits at the next tick, so that this peer gets its share.
             shared.routing.next = now.instant
             run(.greeted(peer, incarnation: incarnation), now, &effects)
         case .cluster(let event):
@@ -252,7 +252,7 @@ package struct Node: ~Copyable, Sendable {
 
     mutating func ticket() -> Ticket {
         nextTicket += 1
-        // The highest bit distinguishes the node's own tickets from the shell's, which count from 1.
+        // The highest bit distinguishes the node's own tickets from the host's, which count from 1.
         return Ticket(nextTicket | 1 << 63)
     }
 }

@@ -3,7 +3,7 @@ package import Journal
 package import Primitives
 package import SMTP
 
-/// An action that the node asks the shell to perform. Effects must be carried out in order.
+/// An action that the node asks the host to perform. Effects must be carried out in order.
 package enum NodeEffect: Sendable {
     // Peers and the disk.
     case cluster(ClusterRequest)
@@ -46,8 +46,8 @@ package enum NodeEffect: Sendable {
     indirect case asked(ReplicaID, Ask)
     indirect case answered(ReplicaID, Answer)
     case note(Note)
-    /// An operator requested a drain with a cluster record that has this value. The shell sends `.drain` once the
-    /// clients have left.
+    /// An operator requested a drain with a cluster record that has this value. The host sends `.drain` once the clients have
+    /// left.
     case drainRequested([UInt8])
     /// End client sessions with 421: idle ones at once, others after their message. Answered by `.sessionsEnded`.
     case drainSessions
@@ -81,8 +81,8 @@ package final class Transaction: Sendable {
         self.recipients = recipients
     }
 
-    /// A copy of the transaction with a tagged reverse-path. Failures are then reported to Baton, which needs them even if the
-    /// sender does not, and applies `NOTIFY=NEVER` itself.
+    /// A copy of the transaction with a tagged reverse-path, so that failures are reported to Baton. `NOTIFY=NEVER` becomes
+    /// `NOTIFY=FAILURE`, because Baton needs the reports; it honours the sender's `NEVER` itself.
     package func sent(by sender: Address) -> Transaction {
         var request = request
         request.reversePath = sender
@@ -108,7 +108,7 @@ package struct ContentReference: Sendable {
     package var count: UInt64 { runs.reduce(0) { $0 + UInt64($1.count) } }
 }
 
-/// An occurrence that the shell logs (`logs.md`, 'Log lines').
+/// An occurrence that the host logs (`logs.md`, 'Log lines').
 package enum Note: Sendable {
     case accepted(Accepted, took: Duration)
     /// A client resubmitted an accepted message, and got the original id in the reply.

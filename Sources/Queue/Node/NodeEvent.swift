@@ -8,7 +8,7 @@ package struct Ticket: Hashable, Sendable {
     package var number: UInt64
     package init(_ number: UInt64) { self.number = number }
 
-    /// Whether the node issued the request itself, in which case the shell has nobody to respond to.
+    /// Whether the node issued the request itself, in which case the host has nobody to respond to.
     package var isNodesOwn: Bool { number >> 63 == 1 }
 }
 
@@ -17,15 +17,15 @@ package struct ConnectionID: Hashable, Sendable {
     package init(_ number: UInt64) { self.number = number }
 }
 
-/// What the shell observed while opening a connection to an upstream.
+/// What `NodeHost` observed while opening a connection to an upstream.
 package struct ConnectionFacts: Hashable, Sendable {
     /// The time taken to establish TCP, including the handshake of implicit TLS.
     package var connect: Duration?
-    /// The time from then until the session was ready for MAIL.
+    /// The time from the established connection until the session was ready for MAIL.
     package var greeting: Duration?
     /// When the upstream's certificate expires; nil if it presented none.
     package var certificateExpiry: WallTime?
-    /// How long before that to warn.
+    /// How long before the certificate expires to start warning about it.
     package var certificateNotice: Duration
     /// Whether the connection uses TLS with a verified certificate (RFC 8689 §4.2.1).
     package var isVerified: Bool
@@ -62,7 +62,7 @@ package enum NodeEvent: Sendable {
     case recordsStored(version: UInt64)
     /// Answers `.markDisk`.
     case diskMarked(version: UInt32)
-    /// The disk is full. No appended frame is lost: the shell writes it as soon as there is space.
+    /// The disk is full. No appended frame is lost: the host writes it as soon as there is space.
     case diskFull
     case diskSpace(free: ByteCount, total: ByteCount)
     /// Answers `.readContent`; nil when the file could not be read.

@@ -15,7 +15,7 @@ struct Arrivals: Sendable {
         var pieces: [ContentPiece] = []
         /// The message's header, kept only if a bounce may have to quote it before the message is committed.
         var header: [UInt8] = []
-        /// Only for a message whose subject was seen recently.
+        /// A similarity sketch of the content. It is computed only if the message's subject was seen recently.
         var sketch: ContentSketch?
     }
 

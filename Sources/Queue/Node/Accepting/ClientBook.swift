@@ -28,8 +28,8 @@ package struct ClientBook: Sendable {
         case messages, recipients, errors
         /// Delivery reports sent to one address (`Client.reported`).
         case reports
-        /// The rejected messages that were retried at a second upstream (`opinions`), those that the second one rejected too
-        /// (`confirmations`), and those that it rejected as spam (`spam`).
+        /// Counts of rejected messages. `opinions`: retried at a second upstream. `confirmations`: rejected there too. `spam`:
+        /// rejected there as spam.
         case opinions, confirmations, spam
     }
 

@@ -5,7 +5,7 @@ package struct Inbound: Sendable {
     var arrivals = Arrivals()
     var repeats: Repeats
     var keys = KeyLookups()
-    /// Usage counters for client limits. The shell updates and queries them.
+    /// Usage counters for client limits. The host updates and queries them.
     package var clients = ClientBook()
 
     mutating func forgetLostPeers(_ now: Now) {

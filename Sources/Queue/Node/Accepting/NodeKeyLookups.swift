@@ -79,7 +79,7 @@ extension Node {
         effects.append(.cluster(.send(peer, .taken(entry.journal, [TakenMessage(entry, at: now.instant)]))))
     }
 
-    /// The home node does not know the key, or can no longer answer.
+    /// Stops waiting for a home node that does not know the key, or can no longer answer.
     mutating func keyNotFound(_ key: Fingerprint, at home: ReplicaID, _ now: Now, _ effects: inout [NodeEffect]) {
         inbound.keys.pending[key]?.awaited.removeAll { $0 == home }
         if inbound.keys.pending[key]?.awaited.isEmpty == true { endKeyLookup(key, now, &effects) }

@@ -146,8 +146,8 @@ extension Node {
         }
     }
 
-    /// After an outage of the whole cluster, the last accepts of a node that starts late are only on its own disk. A takeover
-    /// either copies them here or discards them.
+    /// Whether a journal in `unsettled` still awaits a takeover. After a full cluster outage, the last accepts of a node that
+    /// starts late are only on its own disk. A takeover either copies them here or discards them.
     private mutating func hasUnsettledJournals(_ now: Now) -> Bool {
         let isOverdue = now.instant - began > configuration.lease * 2
         inbound.repeats.unsettled = inbound.repeats.unsettled.filter { id in

@@ -3,7 +3,7 @@ package import Journal
 package import Primitives
 internal import SMTP
 
-/// A request of a producer. The node answers with `.recorded`, after the commit or with the reason why nothing is written.
+/// A producer's request. The node responds with `.recorded`: after the commit, or at once if it refuses the request.
 package enum ProducerRequest: Sendable {
     /// Opens the producer's journal. The id must be new.
     case open(JournalID, CursorRecord)
@@ -57,7 +57,7 @@ extension Node {
             let window = producer.window.filter { isInFlight($0, now) }
             journals[id]?.producer.window = window
             let unfinished = journals.unfinishedCount(in: id)
-            // Half of the queue stays free for other mail, and half of a checkpoint for bounces.
+            // Leave half of the queue's capacity for other mail, and half of a checkpoint's capacity for bounces.
             let room = min(
                 (configuration.maximumQueuedMessages + 1) / 2 - queuedCount,
                 configuration.compaction.capacity / 2 - journals.retainedCount(in: id))

@@ -13,7 +13,7 @@ struct RepeatedSubmission: Sendable {
 
 struct Repeats: Sendable {
     var accepts = RecentAccepts()
-    /// The submissions that wait for the fate of their originals, and the time of their next review.
+    /// The submissions that wait to learn whether their originals were committed. They are next checked at `nextReview`.
     var waiting: [RepeatedSubmission] = []
     var nextReview: Instant
     /// Peers that have just disconnected.

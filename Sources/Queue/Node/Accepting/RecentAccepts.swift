@@ -22,7 +22,7 @@ struct RecentAccepts: Sendable {
     /// A client receives its 250 within this time of the accept, or never.
     static let lastSeconds = Duration.seconds(10)
     static let memory = Duration.minutes(15)
-    /// The limit on undoubted entries per accepting node, and on all entries that count. Beyond it the oldest are dropped.
+    /// Bounds each accepting node's list of undoubted entries and, separately, `counting`. The oldest entries are dropped first.
     static let limit = 100_000
 
     private struct Accepter: Sendable {

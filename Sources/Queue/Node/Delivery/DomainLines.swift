@@ -26,7 +26,7 @@ struct DomainLines: Sendable {
     private var wanted = Deque<DirectDomain>()
     private var isWantedNext = false
     private static let maximumProbeDomains = 8
-    /// The domains that have not responded since any domain last did.
+    /// The domains that have failed to respond since the last response from any domain.
     private var silent: Set<String> = []
     /// This many silent domains in a row indicate a local network failure, or a firewall that blocks port 25.
     static let silentDomainsOfOutage = 5

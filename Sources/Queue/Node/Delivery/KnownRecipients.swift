@@ -24,7 +24,7 @@ struct KnownRecipients: Sendable {
     }
 
     static let capacity = 1 << 19
-    /// Long enough for a monthly newsletter.
+    /// How long a delivery is remembered: long enough to span two issues of a monthly newsletter.
     static let memory = Duration.days(35)
     private static let ways = 4
     private static let pageSize = 256
@@ -46,7 +46,7 @@ struct KnownRecipients: Sendable {
 
     /// Records a rejection. Returns the previous state, or nil if the address is not known to have worked.
     ///
-    /// - Parameter submitted: For a bounce that follows a relay's 250, when the message was submitted. Only earlier mail counts.
+    /// - Parameter submitted: For an asynchronous bounce, its message's submission time. Only deliveries before it count.
     mutating func rejected(_ address: Address, submitted: WallTime?, at now: WallTime) -> State? {
         let place = Place(address.bytes)
         guard let slot = find(place) else { return nil }

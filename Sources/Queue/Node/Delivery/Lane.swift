@@ -38,8 +38,8 @@ struct Lane: ~Copyable, Sendable {
     var replacesNullSender: Bool
     /// The recipient count of the last transaction that the upstream rejected for having too many.
     var refusedCount = Int.max
-    /// The jobs since the last tick that were dequeued but could not be sent. As that may apply to every job, the lane
-    /// pauses until the next tick when this reaches the budget.
+    /// The number of jobs dequeued since the last tick that could not be sent. At `QueueReview.perTurn` the lane pauses until the
+    /// next tick, because the whole queue may be affected.
     var takenBack = 0
     /// The last time that mail was postponed because a daily limit here was reached, and its provider.
     var lackedQuota: (provider: ProviderID, at: Instant)?
@@ -61,8 +61,8 @@ struct Lane: ~Copyable, Sendable {
     /// The non-empty queues of jobs that wait for limits, at most one per provider. The most recently served is last.
     private(set) var paced: [Paced] = []
     private var pacedTurn = 0
-    /// The number of queued jobs per provider, by which limits are shared among nodes. A linear search of so few beats
-    /// hashing.
+    /// The number of queued jobs per provider, used to divide sending limits among the nodes. There are so few providers that a
+    /// linear search beats hashing.
     private(set) var demand: [(provider: ProviderID, count: Int)] = []
     /// The connections that can take a transaction, most recently used last.
     var idle: [ConnectionID] = []
@@ -88,9 +88,9 @@ struct Lane: ~Copyable, Sendable {
     var congestedUntil = Instant(nanoseconds: 0)
     /// The longest wait for a reply, if at least half of the connections had stalled at the last review.
     var stalledFor: Duration?
-    /// For each other upstream, the number of jobs that went there because of this one's trouble.
+    /// For each other upstream, the number of jobs that were moved to it because this one failed or was congested.
     private(set) var moves: [Int: UInt64] = [:]
-    /// The upstreams that such jobs went to since the trouble began, and when the last one did.
+    /// The upstreams that recently received moved jobs, and the time of the last move. A ten-minute gap starts a new set.
     var lastMove: (upstreams: Router.Mask, at: Instant)?
     /// Counts dequeues, so that retries get at most 7 of 10 even with a single connection.
     private var turn = 0
@@ -259,8 +259,8 @@ struct Lane: ~Copyable, Sendable {
 
     func pacedUntil(_ provider: ProviderID?) -> Instant? { paced.first { $0.provider == provider }?.until }
 
-    /// The next job whose limits may be checked again. The queues compete for the upstream's own limits, so they take turns,
-    /// by priority in nine of ten.
+    /// Removes the next job that is due for another check of its limits. The queues share the upstream's own limits, so they are
+    /// served round-robin; nine times out of ten, a queue with a higher priority goes first.
     mutating func popPaced(at now: Instant) -> (job: JobKey, queue: ProviderID?)? {
         let due = paced.indices.filter { paced[$0].until <= now }
         let chosen = pacedTurn == 9 ? due.first : due.max { paced[$0].queue.highest < paced[$1].queue.highest }
@@ -270,7 +270,7 @@ struct Lane: ~Copyable, Sendable {
         return (job, provider)
     }
 
-    /// The limits granted a job of this queue, which moves to the end of the round.
+    /// Moves a queue to the end of the round-robin order, after one of its jobs has passed the limits.
     mutating func servedPaced(_ provider: ProviderID?) {
         pacedTurn = (pacedTurn + 1) % 10
         if let index = paced.firstIndex(where: { $0.provider == provider }) { paced.append(paced.remove(at: index)) }

@@ -17,7 +17,7 @@ struct LaneConnection: Sendable {
         var isDotSent = false
         /// The transaction waits behind one whose final dot is unsent, so the upstream has seen none of it.
         var isAhead = false
-        /// Set when the transaction has stalled (`NodeStalls.swift`). It stands for the missing reply.
+        /// Set when the transaction has stalled (`NodeStalls.swift`): a synthetic reply to record in place of the missing one.
         @Rare var stall: Reply? = nil
 
         /// Marks the transaction as started. If it had to wait, its duration is measured from now.
@@ -107,7 +107,7 @@ extension Message {
         job.lacking != 0 && needsSMTPUTF8(for: job.recipients) && hasASCIIEnvelope(for: job.recipients)
     }
 
-    /// Domains have an ASCII form, but local parts do not.
+    /// Whether the sender and these recipients can be written in ASCII. Domains can be converted, but local parts cannot.
     fileprivate func hasASCIIEnvelope(for chosen: [UInt32]) -> Bool {
         reversePath?.withASCIIDomain.isInternationalized != true
             && !chosen.contains { recipients[Int($0)].address.withASCIIDomain.isInternationalized }

@@ -4,8 +4,8 @@ internal import SMTP
 
 /// Upstreams that limit simultaneous connections, as Exchange Online does with `432 4.3.2`.
 ///
-/// Each rejection costs one connection, and the message is retried at once on the others; `UpstreamHealth` adds connections
-/// back slowly. If a node's only connection is rejected, other nodes or programs hold all slots, and its retries back off.
+/// Each rejection lowers the connection limit by one, and the message is retried at once on another connection; `UpstreamHealth`
+/// raises the limit slowly. If a node's only connection is rejected, other nodes or programs hold all slots, so retries back off.
 extension Node {
     /// Bounds the repeats of one job and the consecutive pauses of one lane (about a minute). Then `delivery.retry` applies.
     private static let maximumConcurrencyRetries: UInt8 = 20

@@ -86,8 +86,8 @@ extension Node {
         }
     }
 
-    /// If every permitted connection hangs in a black hole, no new connection can fail and reveal the outage. The upstream is
-    /// marked down, unless it responds on other connections or the silent host is only one recipient domain's.
+    /// Marks the upstream as down when packets go unacknowledged: if all permitted connections hang, no new one can fail and
+    /// reveal the outage. Does nothing if the upstream responds on other connections, or with direct delivery.
     mutating func connectionSilent(_ id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]) {
         guard let connection = outbound.connection(id), connection.domain == nil else { return }
         let lane = connection.lane

@@ -24,8 +24,8 @@ extension Node {
         guard health.isUsable, !outbound.lanes[lane].isPaused else { return }
         releasePaced(lane, now)
         let lent = router.limits.connections(upstream: lane, at: now.instant)
-        // Close connections beyond this node's share of the cluster's limit. An unused one first gets a message: a slow
-        // greeting can outlast the node's turn, and then no node would ever deliver.
+        // Close connections beyond this node's share of the cluster's limit. Let a new one send a message first: with a slow
+        // greeting, the share may pass to another node before the connection is ready, and no node would ever deliver.
         while outbound.lanes[lane].open > lent, let spare = outbound.lanes[lane].idle.first {
             if outbound.connection(spare)?.used == 0 {
                 outbound.lanes[lane].idle.removeFirst()
@@ -331,7 +331,7 @@ extension Node {
         outbound.lanes[lane].backlog.finished += 1
         settle(present, source, results: result.recipients, isStale: result.staleConnection, now, &effects)
         if var next {
-            // A connection that was closed over a concurrency limit does not count against the message behind.
+            // If a concurrency limit closed the connection, do not count that as a failure of the pipelined message.
             if router.health[lane].isConcurrencyLimited { next.isAhead = true }
             endStale(next, source, "the connection ended before this transaction started", now, &effects)
         }

@@ -28,15 +28,15 @@ extension Node {
         }
     }
 
-    /// Counts a failure against its upstream, and ejects that if another upstream of the route does much better.
+    /// Counts a failure against its upstream. Ejects the upstream if it fails much more often than another one on the route.
     mutating func blame(_ failure: Failure, _ job: JobKey, _ now: Now, _ effects: inout [NodeEffect]) {
         let lane = failure.lane
         outbound.lanes[lane].results.failed(failure.reply, at: now.instant)
         // `Reputation` handles a known provider's block, and probes it more carefully.
         guard failure.cause != .block || queue.jobs[job].provider == .other else { return }
         let mail = scope(of: job)
-        // MAIL precedes the recipients. With direct delivery, one destination says nothing about others, and neither does what
-        // may be a known provider's verdict on the content.
+        // A failure at MAIL cannot depend on the destination, as no recipient was sent yet. A failure counts only for its own
+        // destination with direct delivery, or if it may be a known provider's rejection of the content.
         let isVerdict = failure.cause == .spam || failure.cause == .unknown && failure.reply.isPermanent
         let isLocal =
             outbound.lanes[lane].domains != nil
@@ -54,7 +54,7 @@ extension Node {
         let period = outbound.lanes[lane].outliers.eject(scope, label: label, at: now.instant)
         let name = outbound.lanes[lane].upstream.name
         effects.append(.note(.upstreamEjected(name, mail: label, period: period, reply: failure.reply.description)))
-        // Some mail may have been deferred there without a failover.
+        // Retry the mail that was deferred at the ejected upstream without a failover.
         waits.upstreams.endWaits(for: lane, now)
     }
 
@@ -68,8 +68,8 @@ extension Node {
 
     // MARK: Choosing
 
-    /// The upstreams that should get this job only if no other has capacity. An upstream that is returning from an ejection
-    /// is among them at random, and less and less often.
+    /// The upstreams that should get this job only if no other has capacity. An upstream that is recovering from an ejection is
+    /// included at random, with a probability that decreases over time.
     mutating func avoidedUpstreams(for job: JobKey, _ now: Now) -> Router.Mask {
         var avoided = queue.jobs[job].stalledAt
         if outbound.silent != 0 { avoided |= silentUpstreams(now) }

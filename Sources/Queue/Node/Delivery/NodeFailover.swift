@@ -22,7 +22,7 @@ struct Failure: Sendable {
     var cause = Cause.unknown
 }
 
-/// A recipient of such a transaction.
+/// A recipient of a failed transaction, for which another upstream may be tried.
 struct FailedRecipient {
     let recipient: UInt32
     let failure: Failure
@@ -48,7 +48,7 @@ extension Node {
         let (key, lane) = (settlement.message, failure.lane)
         let isChecked = queue.jobs[job].tried != 0
         if failure.cause != .stall { queue.jobs[job].tried |= Router.Mask(upstream: lane) }
-        // A message with a pending command stops here, and keeps its try.
+        // With a pending command, `.failOver` only ends the job without counting the try (`continueOrEndJob`).
         let decision = queue[key].pendingCommand == nil ? decide(after: failure, job, now, &effects) : .failOver
         queue.jobs[job].failures = (queue.jobs[job].failures ?? []) + [failure]
         if failure.cause != .stall, !failed.allSatisfy(\.isPermanent) { queue.jobs[job].isRefusedPermanently = false }
@@ -91,7 +91,7 @@ extension Node {
             return failure.cause == .spam ? secondOpinion(for: job, after: failure.lane, now) : .failOver
         }
         var untried = router.mask(route: queue.jobs[job].route, isNullSender: isNullSender) & ~excluded
-        // Mail that may be at fault itself does not wait for an upstream that an operator has disabled.
+        // If the message itself may have caused the failure, do not wait for upstreams that an operator has disabled.
         for lane in outbound.lanes.indices where mayBeAtFault && router.health[lane].isOff {
             untried &= ~Router.Mask(upstream: lane)
         }
@@ -112,7 +112,7 @@ extension Node {
         }
     }
 
-    /// Whether over a minute's mail waits for the upstream's rate limits. It would stay there after the failing one recovers.
+    /// Whether the upstream's rate-limited backlog exceeds a minute. Mail moved there would still wait after the failure ends.
     private func hasLongBacklog(_ lane: Int, for provider: ProviderID) -> Bool {
         guard !outbound.lanes[lane].paced.isEmpty else { return false }
         let rate = outbound.lanes[lane].upstream.rates.map(\.perSecond).min() ?? .infinity
@@ -121,8 +121,8 @@ extension Node {
             > 60
     }
 
-    /// Keeps a general outage from multiplying the traffic: an upstream that is refusing, and has refused this sender, gets
-    /// one failover a second. Returns false if that is used up.
+    /// Allows one failover per second to an upstream that is refusing mail and has refused this sender, so that a general outage
+    /// does not multiply the traffic. Returns false if that limit is reached.
     private mutating func takeFailover(to lane: Int, for key: MessageKey, _ now: Now) -> Bool {
         guard outbound.lanes[lane].results.isRefusing,
             outbound.refusedSenders.contains(queue[key].senderKey, at: .upstream(lane), now.instant)

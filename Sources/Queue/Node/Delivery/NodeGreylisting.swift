@@ -16,7 +16,7 @@ struct Greylisting: Hashable, Sendable {
     /// An index into the upstream's `sourceAddresses`; nil if any will do.
     var source: Int? { sourceIndex < 0 ? nil : Int(sourceIndex) }
 
-    /// One failure may be an outage of the upstream. After two, the address itself may be unusable and is given up.
+    /// One failed connection may mean an upstream outage. After two, stop requiring the source address: it may be unusable.
     mutating func failedToConnect() {
         if hasFailedToConnect { sourceIndex = -1 }
         hasFailedToConnect = true
@@ -64,8 +64,8 @@ extension Node {
         return true
     }
 
-    /// Replaces a connection by one from the job's source address, which keeps all connection limits. If the connection is
-    /// still busy, the job waits at the head of the queue.
+    /// Replaces a connection with one from the job's source address, so that no connection limit is exceeded. If the connection
+    /// is still busy, the job waits at the head of the queue.
     mutating func reconnect(_ id: ConnectionID, for key: JobKey, _ now: Now, _ effects: inout [NodeEffect]) {
         let lane = outbound.connections[id.key].lane
         guard outbound.connections[id.key].present == nil else { return enterLane(key, lane, atHead: true) }

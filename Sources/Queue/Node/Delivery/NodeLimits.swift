@@ -64,7 +64,7 @@ extension Node {
     /// Moves jobs whose limits have capacity again to the ready queues, but only as many as connections can take soon.
     mutating func releasePaced(_ lane: Int, _ now: Now) {
         guard let next = outbound.lanes[lane].nextPaced(), next <= now.instant else { return }
-        // Otherwise the queue whose wait happens to end first would get every token.
+        // Make all queues due together. Otherwise the one whose wait happens to end first would get every token.
         outbound.lanes[lane].askLimits(at: now.instant)
         let enough = max(4, Node.grantedAhead * router.health[lane].allowedConnections)
         while outbound.lanes[lane].readyCount < enough, !outbound.lanes[lane].isPaused,
@@ -85,8 +85,8 @@ extension Node {
                 queue.jobs[key].standing = outbound.lanes[lane].paceFirst(
                     key, of: source, priority: queue.jobs[key].priority, until: until)
             case .wait(let until):
-                // The job's provider has gained or lost a limit. That may move a whole backlog, so it counts against
-                // the budget.
+                // The job's provider has gained or lost a limit, so the job changes queues. A whole backlog may follow, so count
+                // it against the lane's work limit per tick.
                 pace(key, lane, until: until)
                 outbound.lanes[lane].takenBack += 1
             }

@@ -225,7 +225,7 @@ extension Node {
             queue.scheduleAfterJob(key, at: now.instant)
             return
         }
-        // After a reload, the job's route may no longer exist. A job that is failing over continues, or it would forget why.
+        // End jobs from before a reload, as their route may be gone. One that is failing over continues, to keep its failures.
         let isOutdated =
             queue.jobs[job].generation < waits.review.routesChanged
             && queue.jobs[job].tried | queue.jobs[job].stalledAt == 0
@@ -295,7 +295,7 @@ extension Node {
         if result.status == .unanswered { statistics.counters.uncertain += 1 }
         statistics.recent.add(kind, at: now.instant)
         if let lane {
-            // A 5xx reply counts as one for its upstream, even if the mail fails over or is held.
+            // The upstream's statistics count a 5xx reply as a bounce, even if the mail fails over or is held.
             outbound.lanes[lane].recent.add(result.code >= 500 ? .bounced : kind, at: now.instant)
             outbound.lanes[lane].totals.add(status)
         }

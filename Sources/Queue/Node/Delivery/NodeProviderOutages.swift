@@ -19,9 +19,9 @@ struct ProviderOutages: Sendable {
 extension Node {
     /// How long an address counts as working after a delivery.
     package static let deliveryMemory = KnownRecipients.memory
-    /// During an outage, an address that is not known to have worked may still be valid.
+    /// The longest suppression during an outage. It is short because even an address with no known delivery may be valid.
     private static let suppressionDuringOutage = Duration.days(1)
-    /// The suppressions that one review withdraws at most, and the rejections that it expires per provider.
+    /// The work limit of one `reviewOutages`. It bounds both the withdrawn suppressions and each provider's expired rejections.
     private static let reviewedAtOnce = 1000
 
     /// Restores a delivery from the message history, after a restart.
@@ -38,7 +38,7 @@ extension Node {
     /// suppressed, and should be deferred.
     ///
     /// - Parameter submitted: For a bounce that is reported after the upstream's 250, when the message was submitted.
-    /// - Parameter isConfirmed: The upstream has judged the bounce hard, so one suffices.
+    /// - Parameter isConfirmed: The upstream reported a hard bounce, so a single one suffices to suppress the address.
     @discardableResult
     mutating func confirmUnknownUser(
         _ address: Address, _ reply: Reply, _ provider: ProviderID, upstream: String, user: String,

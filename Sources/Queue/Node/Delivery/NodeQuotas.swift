@@ -3,7 +3,7 @@ internal import Routing
 
 /// Mail does not wait at an upstream whose daily quota is exhausted: it takes another upstream, or is postponed.
 extension Node {
-    /// Postponed mail is retried this often, because other nodes may return what they have reserved.
+    /// Postponed mail is retried this often, because other nodes may give back quota that they have reserved.
     static let quotaRetry = Duration.minutes(1)
 
     /// The upstreams of the job's route that it cannot use only because their daily quota is exhausted.
@@ -27,7 +27,7 @@ extension Node {
         return true
     }
 
-    /// Low-priority mail is meant to wait for the reserve, so only other mail is reported.
+    /// Records the wait for `quotaProblem`, except for low-priority mail, which is denied the reserved quota on purpose.
     mutating func noteWaitingForQuota(_ key: JobKey, at upstreams: Router.Mask, _ now: Now) {
         guard queue.jobs[key].priority >= 0 else { return }
         for lane in outbound.lanes.indices where upstreams.has(upstream: lane) {

@@ -88,7 +88,7 @@ extension Node {
         report.retriedUntil = queue[key].start + waits.lifetimes.lifetime(of: queue[key], route: route)
         report.envelopeID = queue[key].options.envelopeID
         report.hold = queue[key].options.hold
-        // One settlement can cause 500 reports.
+        // Keep the reports small, because one settlement can cause 500 of them.
         if settlement.verdicts.count > Settlement.recipientsPerOutcome { report.shortenReplies() }
         repeat {
             let record = notice(of: report, on: key, now)

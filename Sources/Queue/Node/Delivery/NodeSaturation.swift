@@ -11,7 +11,7 @@ struct BacklogWatch: Sendable {
     /// Arrivals divided by departures, in the last two periods.
     private var loads = (0.0, 0.0)
 
-    /// The lower of two periods, so that one burst does not count as growth.
+    /// The lower load of the last two periods, so that a single burst does not count as a growing backlog.
     var load: Double { min(loads.0, loads.1) }
 
     mutating func sample(ready: Int, at now: Instant) {
@@ -25,7 +25,7 @@ struct BacklogWatch: Sendable {
 }
 
 extension Node {
-    /// With faster transactions, the node's processor is the more likely limit.
+    /// Saturation is reported only if the median transaction takes this long. Below it, the CPU is the more likely bottleneck.
     private static let slowTransaction = Duration.milliseconds(20)
     private static let connectionHeadroom = 1.25
 

@@ -18,16 +18,16 @@ struct StallReview: Sendable {
 /// A connection has *stalled* if it has waited far longer for a reply than is usual at its upstream. A lane is *congested* if
 /// jobs wait in it because its upstream has lost capacity. A backlog at a healthy upstream is no congestion.
 extension Node {
-    /// How long jobs wait at an impaired upstream before they move, and how long new jobs then avoid it.
+    /// Jobs leave an impaired upstream after waiting for `congestionDelay`. New jobs then avoid it for `congestionPeriod`.
     private static let congestionDelay = Duration.seconds(3)
     private static let congestionPeriod = Duration.seconds(5)
     /// How long a throttling reply is assumed to be the reason why jobs wait for limits.
     private static let throttlingMemory = Duration.minutes(10)
-    /// The time allowed for each recipient, and after the final dot for each byte that may still be in a socket's buffer.
+    /// Extensions of the stall limit. `timePerByte` applies after the final dot, when content may still be in a socket buffer.
     private static let timePerRecipient = Duration.milliseconds(20)
     private static let timePerByte = Duration.microseconds(10)
 
-    /// Nil while there is no job, and in a cluster, whose heartbeats cause enough ticks.
+    /// When to wake up for `reviewStalls`. Nil if there are no jobs, or in a cluster, where heartbeats cause enough ticks.
     var stallDeadline: Instant? { queue.jobs.count > 0 && cluster.otherNodes.isEmpty ? outbound.stalls.next : nil }
 
     mutating func reviewStalls(_ now: Now, _ effects: inout [NodeEffect]) {
@@ -89,7 +89,7 @@ extension Node {
         return since.flatMap { now.instant - $0 >= limit ? now.instant - $0 : nil }
     }
 
-    /// Takes from a stalled connection the transactions whose final dot is unsent, if another upstream can have them.
+    /// Aborts a stalled connection's transactions that have not sent the final dot, if another upstream can take their jobs.
     private mutating func abandon(_ id: ConnectionID, after wait: Duration, _ now: Now, _ effects: inout [NodeEffect]) {
         guard let connection = outbound.connection(id), let present = connection.present else { return }
         let lane = connection.lane
@@ -102,14 +102,14 @@ extension Node {
             451, 4, 4, 2, "Baton got no reply \(present.isDotSent ? "to the final dot " : "")within \(wait.short)")
         outbound.connections[id.key].present?.stall = reply
         if present.isDotSent {
-            // The message may have been accepted, so it must wait. Later mail need not.
+            // The upstream may have accepted this message, so keep waiting. Count a failure, so later mail can go elsewhere.
             blame(Failure(lane: lane, reply: reply, stage: .finalDot), present.job, now, &effects)
         } else {
             effects.append(.interrupt(id, transaction: present.id))
         }
     }
 
-    /// Makes the job avoid this upstream, if it has an alternative. A job that has come back gets the full timeouts.
+    /// Makes the job avoid this upstream, if it has an alternative. A job that stalled here before stays until its timeouts.
     private mutating func leavesStalled(_ lane: Int, _ job: JobKey, _ now: Now) -> Bool {
         guard queue.jobs.contains(job), !queue.jobs[job].stalledAt.has(upstream: lane),
             alternatives(for: job, to: avoidedUpstreams(for: job, now) | Router.Mask(upstream: lane), now) != 0

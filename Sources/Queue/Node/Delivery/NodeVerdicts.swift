@@ -58,8 +58,8 @@ extension Node {
         let key = queue.jobs[handed.job].message
         let mark = Activity.begin("delivery", of: queue[key].id)
         defer { mark.end() }
-        // Only the first dead connection is retried freely; a second counts as a rejection. A transaction that only
-        // waited behind another does not use up that retry.
+        // A job gets one free retry after a dead connection; a second one counts as a rejection. A transaction that only waited
+        // behind another does not use up that retry.
         let isStale = isStale && (handed.isAhead || !queue.jobs[handed.job].hadStaleConnection)
         if isStale, !handed.isAhead {
             queue.jobs[handed.job].hadStaleConnection = true
@@ -161,7 +161,7 @@ extension Node {
         }
     }
 
-    /// Whether the reply blames a domain that has failed before. Only failures at different domains suggest the upstream.
+    /// Whether the reply blames a domain that has failed before. Only failures at different domains implicate the upstream.
     private func isKnownDestinationFault(_ evidence: TransactionEvidence, _ job: JobKey) -> Bool {
         let address = queue[queue.jobs[job].message].recipients[Int(queue.jobs[job].recipients[0])].address
         return evidence.isOfDestination && waits.destinations.known(address) != nil
@@ -190,8 +190,8 @@ extension Node {
         // With direct delivery, one domain's denial of access says nothing about other domains.
         let isAccess =
             !isDirect && (meaning.against.deniesAccess || reply.speaksOfUpstream(at: stage) || reply.deniesClientHost)
-        // Denied access causes no bounce, so it does not count towards a bounce storm. Neither does mail that another upstream
-        // has failed: a fallback may see nothing else.
+        // Denied access causes no bounce, so it does not count towards a bounce storm. Neither does mail that has already failed
+        // at another upstream, because that may be the only mail that a fallback upstream gets.
         if !isAccess, queue.jobs[job].tried == 0 {
             outbound.lanes[lane].results.add(isUnexplained: reply.isPermanent && !concernsRecipient, at: now.instant)
         }
@@ -249,8 +249,8 @@ extension Node {
             && outbound.lanes[lane].results.hasDelivered(since: first)
     }
 
-    /// A block for poor reputation may concern only this node's address. The reply cannot tell, since NAT may hide that address.
-    /// So if the mail can move, the first rejections only defer it, and the peers get a turn.
+    /// Whether to defer a blocked recipient instead of bouncing it, so that a peer can take the mail over. The block may apply
+    /// only to this node's IP address, and the reply cannot show that, since NAT may hide the address.
     private mutating func leavesBlockToPeers(_ key: MessageKey, _ recipient: Int) -> Bool {
         guard cluster.journals[queue[key].journal]?.replicas.count ?? 1 > 1 else { return false }
         let first = queue[key].recipients[recipient].accessRefused ?? present.instant

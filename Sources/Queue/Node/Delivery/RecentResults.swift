@@ -2,8 +2,8 @@ internal import Primitives
 internal import Routing
 internal import SMTP
 
-/// An upstream's latest results on this node, whatever caused its failures. They limit its traffic and its bounces while it
-/// accepts nothing, and describe its failures for `status`.
+/// An upstream's latest results on this node, including failures that were not its fault. They are used to limit failovers and
+/// bounces while the upstream accepts nothing, and to describe its failures for `status`.
 struct RecentResults: Sendable {
     /// The failures since the upstream last accepted a message.
     struct Run: Sendable {
@@ -12,20 +12,20 @@ struct RecentResults: Sendable {
         /// The permanent rejections that no other upstream could check, and up to `unrelatedDomains` of their domains.
         fileprivate var rejections = 0
         fileprivate var domains: Set<UInt64> = []
-        /// The addresses that those rejections called unknown.
+        /// The addresses that the unchecked rejections reported as unknown users.
         var unknownUsers: [Address] = []
     }
 
     /// After this many failures in a row, an upstream is refusing.
     static let refusalsInRow = 20
-    /// This many unchecked rejections in a row, for this many domains, are a bounce storm.
+    /// A bounce storm begins after `rejectionsInRow` consecutive unchecked rejections that span `unrelatedDomains` domains.
     private static let rejectionsInRow = 5
     private static let unrelatedDomains = 3
-    /// So are unexplained rejections in more than half of this many results.
+    /// The number of results remembered. A bounce storm also begins if more than half of them are unexplained rejections.
     private static let window = 100
     /// Results are forgotten after this long without any.
     private static let memory = Duration.hours(1)
-    /// `status` reports failures from this number and this share on. Without any success, it does so for `reportedFor`.
+    /// Thresholds for reporting failures in `status` (`isFailing`). The report ends at most `reportedFor` after the last failure.
     private static let failuresToReport = 3
     private static let shareToReport = 0.1
     private static let reportedFor = Duration.minutes(5)
@@ -38,7 +38,7 @@ struct RecentResults: Sendable {
     private var lastDelivery: Instant?
     /// When a bounce storm last held mail.
     var lastHold: Instant?
-    /// The share of transactions whose mail had to move or wait.
+    /// The fraction of transactions that failed, so that their mail failed over or was deferred.
     private(set) var rate = FailureRate(halfLife: .seconds(20))
     private(set) var lastFailure: (reply: String, at: Instant)?
 
@@ -58,12 +58,12 @@ struct RecentResults: Sendable {
         if run.domains.count < RecentResults.unrelatedDomains { run.domains.insert(domain) }
     }
 
-    /// Remembers an address that such a rejection called unknown, in case a storm follows.
+    /// Remembers an address that was rejected as unknown, so that its suppression can be withdrawn if a bounce storm follows.
     mutating func calledUnknown(_ address: Address) {
         if run.unknownUsers.count < RecentResults.window { run.unknownUsers.append(address) }
     }
 
-    /// Whether the upstream's permanent rejections are too many to believe. Such mail is then held, not bounced.
+    /// Whether the upstream rejects an implausible amount of mail permanently. Rejected mail is then held, not bounced.
     func isBounceStorm(at now: Instant) -> Bool {
         now - last <= RecentResults.memory
             && (unexplained.nonzeroBitCount > RecentResults.window / 2

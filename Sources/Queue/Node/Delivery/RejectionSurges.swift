@@ -11,7 +11,7 @@ struct RejectionSurges: Sendable {
     typealias Place = RecentRefusals.Place
 
     struct Provider: Sendable {
-        /// The provider's name, or the domain if it has none.
+        /// The provider's name, or the recipient domain if its provider is unknown.
         let name: String
         /// The rejected addresses of the last hour, oldest first.
         fileprivate(set) var rejected = Deque<(address: Address, at: WallTime, deliveries: UInt32)>()
@@ -73,7 +73,7 @@ struct RejectionSurges: Sendable {
         return between <= RejectionSurges.threshold * RejectionSurges.deliveriesPerRejection
     }
 
-    /// Removes and returns up to `limit` of the oldest addresses that were rejected until then.
+    /// Removes and returns up to `limit` addresses that were rejected at or before `time`, oldest first.
     mutating func take(_ limit: Int, at place: Place, until time: WallTime) -> [Address] {
         var taken: [Address] = []
         while taken.count < limit, let oldest = providers[place]?.rejected.first, oldest.at <= time {

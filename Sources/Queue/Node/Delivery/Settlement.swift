@@ -51,7 +51,7 @@ struct Settlement: Sendable {
     /// The most bytes of a reply that an outcome stores. With more than ten recipients, `shortReplyLimit` applies.
     static let replyLimit = 2048
     static let shortReplyLimit = 512
-    /// The part of an outcome frame that its report may take. The results need less than half of the rest.
+    /// The most bytes that a report may take in an outcome frame. The results need less than half of the remaining 128 KiB.
     static let noticeLimit = FrameHeader.maximumBody - (128 << 10)
 }
 

@@ -43,7 +43,7 @@ extension Node {
 
     // MARK: This node's faults
 
-    /// The upstream refused to relay for this node, blocked it or dropped its session. With direct delivery, a domain did.
+    /// Records that the upstream (with direct delivery, `domain`) denied this node relaying, blocked it or dropped its session.
     mutating func noteDenial(by lane: Int, _ reply: Reply, domain: String = "") {
         if deniedSince(lane) == nil {
             egress.paths[lane, default: Egress.Path()].deniedSince = present.instant
@@ -104,7 +104,7 @@ extension Node {
         }
     }
 
-    /// A deferral strands mail only if upstreams refused it or the one it used is faulty. A full mailbox is full for every node.
+    /// Counts deferred mail as stranded only if upstreams refused it or its upstream is faulty. No peer can fix a full mailbox.
     mutating func noteDeferred(_ job: JobKey, at upstream: String) {
         let isFaulty = outbound.lanes.index(of: upstream).map { egress.faulty.has(upstream: $0) } ?? false
         guard isFaulty || queue.jobs[job].tried != 0 else { return }

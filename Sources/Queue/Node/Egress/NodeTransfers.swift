@@ -11,7 +11,7 @@ internal import SMTP
 extension Node {
     /// Limits the size of the gossip record.
     private static let maximumTransfers = 16
-    /// An owner keeps a journal at least this long, so that mail moves in batches.
+    /// The minimum *tenure*, the time for which an owner keeps a journal before transferring it. It makes mail move in batches.
     private static let minimumTenure = Duration.seconds(3)
     /// Each transfer of the current journal opens another, which one deferred message can keep alive for days. The current
     /// journal's tenure therefore grows by this much for each journal held, which makes transfers rarer.

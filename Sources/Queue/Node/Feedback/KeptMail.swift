@@ -122,7 +122,7 @@ extension Node {
 
     // MARK: Discarding, on the owner
 
-    /// Appends a frame about kept recipients, and applies it at once.
+    /// Appends a frame that changes the state of kept recipients, and applies it to the index without waiting for the commit.
     mutating func appendToKept(
         _ frame: (CommandRecord) -> Record, _ positions: [Int], of key: MessageKey, by: String = Node.ownName,
         reason: String, _ asker: Asker? = nil, _ now: Now, _ effects: inout [NodeEffect]
@@ -190,7 +190,7 @@ extension Node {
         return silence.end.map { !isKeptLongEnough(since: $0, now) } ?? true
     }
 
-    /// Kept mail goes shortly before this disk would make the node refuse new mail, and when another replica's does.
+    /// Whether to discard kept mail for space: this disk is nearly too full for new mail, or another replica's disk already is.
     private func isShortOfSpace(for journal: JournalID) -> Bool {
         let disk = storage.disk
         return disk.isLow

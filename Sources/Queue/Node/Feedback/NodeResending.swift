@@ -25,7 +25,7 @@ package enum KeptVerdict: Hashable, Sendable, Codable {
     case notKept
     /// The journal's owner keeps no such recipient, but may have resent it earlier.
     case finished
-    /// The report is the recipient's result.
+    /// The report is to be recorded as the recipient's delivery result.
     case stands
     /// The recipient was queued again for another upstream, now or earlier, so the report is not its result.
     case resent
@@ -58,7 +58,7 @@ extension Node {
     private func journal(deciding claim: DeliveryClaim) -> JournalID? {
         guard mayWrite(3) else { return nil }
         if let key = queue.key(of: claim.message) { return queue[key].journal }
-        // This replica may only be lagging, and a bounce that is recorded by mistake loses the mail.
+        // Defer to the owner: this replica may only be lagging, and recording a bounce by mistake would lose the mail.
         guard claim.event.kind == .bounced, configuration.keep.duration != nil, outbound.lanes.count > 1 else {
             return nil
         }
@@ -78,7 +78,7 @@ extension Node {
         }
         let recipient = queue[key].recipients[position]
         guard recipient.keptSince != nil, recipient.upstream == event.upstream else {
-            // The report may have overtaken its outcome, or repeat one whose frame is not committed yet.
+            // The report may have arrived before the delivery's outcome, or duplicate a report that is not committed yet.
             var isUndecided = queue[key].uncommitted > 0
             if recipient.openAttempt != 0, recipient.upstream == event.upstream { isUndecided = true }
             let isSuperseded = recipient.failedUpstreams.contains(event.upstream) && event.kind != .complained

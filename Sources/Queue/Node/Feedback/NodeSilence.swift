@@ -4,7 +4,7 @@ internal import Routing
 
 /// Shares each upstream's `ConfirmationWatch` in the cluster, and steers mail away from silent upstreams.
 extension Node {
-    /// The key of the gossip with this node's counts, and of the cluster record with the state.
+    /// The key of both the gossip record with this node's confirmation counts and the cluster record with the shared state.
     private func confirmationKey(_ lane: Int) -> String { "confirmations/" + outbound.lanes[lane].upstream.name }
 
     mutating func watchConfirmations(_ now: Now, _ effects: inout [NodeEffect]) {
@@ -26,11 +26,11 @@ extension Node {
             if watch.state.isSilent { silent |= Router.Mask(upstream: lane) }
             if watch.isSuspected(at: now.instant) { suspected |= Router.Mask(upstream: lane) }
         }
-        // If Baton's own listener fails, all upstreams fall silent, though not in the same second.
+        // Include suspected upstreams: if Baton's feedback listener fails, all fall silent, but at slightly different times.
         outbound.silent = silent == 0 ? 0 : silent | suspected
     }
 
-    /// `baton upstreams reset`: ends a silence. The usual time stays, or an account that is still frozen would go unnoticed.
+    /// Ends a silence (`baton upstreams reset`). Keeps the usual confirmation delay, to detect an account that is still frozen.
     mutating func resetConfirmations(of lane: Int, _ now: Now, _ effects: inout [NodeEffect]) {
         var state = outbound.lanes[lane].confirmations.state
         guard state.silence != nil else { return }
@@ -67,7 +67,7 @@ extension Node {
         return names
     }
 
-    /// Lasts while the upstream is silent, and then while mail from that time is kept.
+    /// The problem is reported while the upstream is silent, and afterwards while unconfirmed mail from that period is kept.
     func silenceProblem(_ lane: Int, _ queue: QueueStatus, at now: Now) -> Problem? {
         let (name, state) = (outbound.lanes[lane].upstream.name, outbound.lanes[lane].confirmations.state)
         let overdue = queue.overdue?[name] ?? 0

@@ -13,7 +13,7 @@ struct DiskWatch: Sendable {
 
     /// The disk confirmed a write since the last sample.
     var hasProgressed = false
-    /// Since the last sample, the disk thread has shown any other sign of life, as it does between the syncs of a slow operation.
+    /// The disk thread reported other activity since the last sample, as it does between the syncs of a slow operation.
     var hasResponded = false
     /// When the disk was last reported full. Writes that wait for space do not make it slow or stalled.
     var lastFull: Instant?

@@ -86,7 +86,7 @@ struct HeldJournal: Sendable {
     var ends = Deque<UInt64>()
     var pending = Deque<Pending>()
     var unfinished = 0
-    /// The messages that are finished, but kept.
+    /// The number of finished messages that are kept until their upstream confirms delivery (`KeptMail`).
     var kept = 0
     var usage = JournalUsage()
     var events = EventCollection()

@@ -11,7 +11,7 @@ struct SeenPeers: Sendable {
 
 /// Connects the queue to the replication core (`ClusterNode`): ownership changes, retirement and peers.
 extension Node {
-    /// Passes an event to the core and handles its effects. Requests for I/O are forwarded to the shell.
+    /// Passes an event to the core and handles its effects. Requests for I/O are forwarded to the host.
     mutating func run(_ event: ClusterEvent, _ now: Now, _ effects: inout [NodeEffect]) {
         if !journals.unwritten.isEmpty { writeAppended(now, &effects) }
         carryOut(cluster.handle(event, at: now.instant), now, &effects)

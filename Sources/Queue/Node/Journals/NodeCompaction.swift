@@ -68,7 +68,7 @@ struct JournalUsage: Sendable {
 
     /// - Parameter listsFinished: The checkpoint retains finished messages, so another one must follow.
     mutating func noteCheckpoint(_ frame: Range<UInt64>, listsFinished: Bool) {
-        // The offset before which all finished messages are dropped. None that finished before the previous checkpoint is retained.
+        // Messages that finished before this offset are dropped. No checkpoint retains one that finished before the previous one.
         let droppedBefore = listsFinished ? checkpoint?.lowerBound : frame.lowerBound
         (checkpoint, isCompacted, hasFailed) = (frame, false, false)
         finished = listsFinished ? 1 : 0
@@ -89,8 +89,8 @@ extension Node {
     private static let compactionReview = Duration.milliseconds(500)
     /// Limits the work of one turn.
     private static let checkpointsPerReview = 32
-    /// The delay after a failed compaction. Also, a request that has waited this long for a full disk no longer blocks
-    /// others.
+    /// The retry delay after a failed compaction. A compaction that has been pending this long, as on a full disk, also stops
+    /// blocking other compactions.
     private static let compactionRetry = Duration.seconds(20)
 
     mutating func reviewCompaction(_ now: Now, _ effects: inout [NodeEffect]) {
@@ -137,7 +137,7 @@ extension Node {
         usage.due = isDue ? usage.due ?? (now.instant, cluster.journals[id]?.copy.end ?? 0) : nil
         journals[id]?.usage = usage
         if usage.isUrgent || (isMostlyFinished && storage.disk.isLow) { return true }
-        // A newer checkpoint retains fewer messages, so its compacted copy may fit on a low disk where the last one did not.
+        // A newer checkpoint retains fewer messages, so its compacted copy may fit on a nearly full disk where the last did not.
         if usage.hasFailed, !usage.isCompacted, storage.disk.isLow, now.instant >= usage.nextAttempt { return true }
         guard let due = usage.due, let owner = cluster.journals[id]?.owner else { return false }
         return now.instant - due.since >= settings.patience

@@ -146,7 +146,7 @@ extension Node {
         _ command: CommandRecord, _ verb: Command.Verb, in id: JournalID, upstream: String = ""
     ) {
         guard let key = queue.key(of: command.message), queue[key].journal == id else { return }
-        // A step of the wall clock must not extend the grace period.
+        // A wall clock jump must not extend the grace period before a cancelled message is removed.
         let removal = command.removal.map {
             Now(instant: present.instant + min(max(.zero, $0 - present.wall), $0 - command.time), wall: $0)
         }

@@ -31,7 +31,7 @@ extension Node {
 
     // MARK: Rebuilding the index
 
-    /// Removes the journal's messages from the index, and asks the shell to read its file again.
+    /// Removes the journal's messages from the index, and asks the host to read its file again.
     ///
     /// - Parameter end: The copy's end at this point in the effects. Frames that arrive later are applied after the
     ///   scan.

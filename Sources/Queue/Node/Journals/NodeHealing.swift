@@ -57,7 +57,7 @@ extension Node {
         }
     }
 
-    /// The rate limit applies to each copy separately, so concurrent copies may total only a quarter of a second at that rate.
+    /// Whether another copy may start. Each has its own rate limit, so their total size is capped at 0.25 seconds at `healRate`.
     private func mayCopy(_ id: JournalID, beside copying: [JournalID], owned: Int) -> Bool {
         if copying.isEmpty { return true }
         guard copying.count < min(owned / Node.healingRounds, Node.mostConcurrentCopies) else { return false }

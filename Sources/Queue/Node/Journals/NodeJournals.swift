@@ -159,7 +159,7 @@ extension Node {
         moveOn(now, &effects)
         if let current = journals.current, current != id { rollIfFull(now, &effects) }
         appendFirstCursor(to: id, now, &effects)
-        // A journal that is not for clients' mail: a producer's, or one that was opened too late or found empty at start-up.
+        // Seal it if it is not for clients' mail: it is a producer's, was opened too late, or was found empty at start-up.
         sealIfUnused(id, now, &effects)
     }
 

@@ -33,7 +33,7 @@ extension Node {
     /// Restores the disks that this node has been in contact with.
     package mutating func recover(acquainted: [ReplicaID]) { cluster.recover(acquainted: acquainted) }
 
-    /// Call it after `recover(acquainted:)`.
+    /// Restores the stored progress, and starts revert detection. Call it after `recover(acquainted:)`.
     package mutating func recover(progress: DiskProgress, previousIncarnation: UInt64, at now: Now) {
         cluster.recover(progress, previousIncarnation: previousIncarnation, at: now.instant)
     }

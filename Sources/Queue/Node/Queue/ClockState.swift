@@ -1,12 +1,12 @@
 internal import Primitives
 
-/// How far the node trusts its wall time for what cannot be undone: expiry, deletion and scheduled sends (`protocol.md`, 'Time').
+/// Decides whether the wall clock is safe for irreversible actions: expiry, deletion and scheduled sends (`protocol.md`, 'Time').
 struct ClockState: Sendable {
     private static let recheckInterval = Duration.seconds(5)
 
     /// False from the start until a majority of the nodes' clocks have agreed.
     var isAgreed = true
-    /// The time stepped before it was agreed, so the due times that were computed at the start are wrong.
+    /// The wall clock jumped before the nodes had agreed on the time, so the due times computed at start-up are wrong.
     private(set) var wasCorrected = false
     private let began: Instant
     private var steppedAt: Instant?
@@ -24,13 +24,13 @@ struct ClockState: Sendable {
         return origin - before
     }
 
-    /// Whether a message's age may be held against this limit. After a start or a step it first gets real retries.
+    /// Whether an age limit may be enforced. A grace period follows each start or clock jump, so that mail is retried first.
     func mayEnforce(_ limit: Duration, _ now: Now) -> Bool {
         isAgreed && now.instant - began >= min(limit, WallTime.gracePeriod)
             && steppedAt.map { now.instant - $0 >= WallTime.gracePeriod } ?? true
     }
 
-    /// For an action that is planned for `time` and due by the monotonic clock: until when it must wait, or nil to proceed.
+    /// Rechecks an action planned for wall time `time` when its monotonic timer fires. Returns a new due time, or nil to proceed.
     func postponement(of time: WallTime, _ now: Now) -> Instant? {
         guard isAgreed else { return now.instant + ClockState.recheckInterval }
         return wasCorrected && time > now.wall ? now.instant + (time - now.wall) : nil

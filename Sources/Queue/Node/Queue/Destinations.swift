@@ -16,7 +16,7 @@ typealias ParkedKey = SlabKey
 struct Destinations: Sendable {
     /// The number of consecutive deferred transactions that closes a domain.
     static let threshold = 5
-    /// The first wait before a probe, and the longest, whatever the retry schedule.
+    /// The bounds of the wait before a probe. `longestWait` applies even if the retry schedule has longer intervals.
     static let firstWait = Duration.seconds(5)
     static let longestWait = Duration.minutes(15)
     /// The largest window. A domain that reaches it is no longer restricted.

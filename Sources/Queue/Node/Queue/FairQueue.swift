@@ -67,7 +67,7 @@ struct FairQueue<Element: Sendable>: Sendable {
     private(set) var lastNumber: UInt32
     private(set) var count = 0
 
-    /// - Parameter lastNumber: That of the queue which this one replaces, so that old handles never match new elements.
+    /// - Parameter lastNumber: The last handle number of the queue being replaced, so that old handles never match new elements.
     init(after lastNumber: UInt32 = 0) { self.lastNumber = lastNumber }
 
     var isEmpty: Bool { count == 0 }

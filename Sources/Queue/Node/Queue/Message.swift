@@ -134,7 +134,7 @@ struct Message: ~Copyable, Sendable {
         }
     }
 
-    /// `start`, unless a clock that was ahead accepted the message. A delay is then measured by the monotonic clock alone.
+    /// The requested send time, corrected if the accepting clock was ahead. A relative delay then uses only the monotonic clock.
     func requestedStart(_ now: Now) -> WallTime {
         guard accepted > now.wall else { return start }
         guard case .until(let time) = options.hold else { return now.wall }
@@ -391,7 +391,7 @@ struct Job: Sendable {
     let provider: ProviderID
     /// The upstreams that rejected the job in this try.
     var tried: Router.Mask = 0
-    /// Upstreams that lack what the message needs.
+    /// The upstreams that lack a capability which the message needs, such as SMTPUTF8.
     var lacking: Router.Mask = 0
     /// Whether the job queues with the retries: it is not a first try, or it has had to wait.
     var isRetry: Bool
@@ -433,7 +433,7 @@ struct Job: Sendable {
 
 struct Removal: Sendable {
     var at: Instant
-    /// The same moment as the `hold` frame names it.
+    /// `at` as a wall time, as stored in the `hold` frame.
     var time: WallTime
     /// The recipient was held before, and is held again when restored.
     var wasHeld: Bool

@@ -5,7 +5,7 @@ internal import SMTP
 
 /// Backs off from domains that defer, and parks their mail so that it does not delay other mail (`Destinations`).
 extension Node {
-    /// The budget of one turn for parked messages. The rest waits for the next turn.
+    /// The most parked messages that one turn processes. The rest wait for the next turn.
     private static let parkedPerTurn = 1000
 
     // MARK: Parking

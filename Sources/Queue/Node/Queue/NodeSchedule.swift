@@ -21,7 +21,7 @@ extension Node {
 
     /// Makes jobs of the due recipients; those in `forced` ignore delivery windows and the back-off of destinations.
     ///
-    /// - Parameter stored: The result of the lookup for which this try has waited.
+    /// - Parameter stored: The result of the suppression lookup for which this try has waited.
     mutating func beginTry(
         _ key: MessageKey, forcing forced: [Int] = [], stored: StoredSuppressions? = nil, _ now: Now,
         _ effects: inout [NodeEffect]
@@ -54,7 +54,7 @@ extension Node {
         if queue.contains(key) { queue.schedule(key) }
     }
 
-    /// Removes a batch of cancelled messages early, to free space on a low disk.
+    /// Removes a batch of cancelled messages before their grace period ends, because disk space is low.
     mutating func removeCancelled(_ now: Now, _ effects: inout [NodeEffect]) {
         for _ in 0..<Node.triesPerTurn {
             guard let key = queue.cancelled.popFirst() else { return }
@@ -117,7 +117,7 @@ extension Node {
         /// The address has no ASCII form.
         let needsSMTPUTF8: Bool
         let greylisting: Greylisting?
-        /// The upstreams from which the recipient was resent.
+        /// The upstreams that accepted this recipient but did not deliver it. A resend must not use them.
         let failed: Router.Mask
     }
 
@@ -327,7 +327,7 @@ extension Node {
 
     /// The retry interval after this many tries on a route, with ±10 % jitter.
     ///
-    /// - Parameter age: Limits the step, so that early tries, as after a reload, do not advance the schedule.
+    /// - Parameter age: The message's age. It caps the interval, so that early tries, as after a reload, do not lengthen it.
     mutating func retryWait(tries: UInt32, age: Duration, route: Int?) -> Duration {
         let steps = route.flatMap { router.retry(route: $0) } ?? configuration.retry
         var (step, earliest) = (steps.first ?? .minutes(5), Duration.zero)

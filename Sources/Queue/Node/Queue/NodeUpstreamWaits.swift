@@ -76,7 +76,7 @@ extension Node {
             waits.upstreams.tryRefused(by: lane, now)
         {
             waits.upstreams.missed &= ~Router.Mask(upstream: lane)
-            // Without this upstream to contradict them, the others' failures were attributed to the recipients' domains.
+            // While this upstream was unusable, other upstreams' failures were blamed on the recipient domains. Probe those now.
             waits.destinations.probeAll()
         }
         waits.stalled.look(returned: Router.Mask(upstream: lane))

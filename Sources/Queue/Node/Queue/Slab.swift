@@ -5,7 +5,7 @@ struct SlabKey: Hashable, Sendable {
 }
 
 extension SlabKey {
-    /// The key as a single number, for ids that are passed to the shell.
+    /// The key packed into one number, for the connection and transaction ids that are passed to `NodeHost`.
     var number: UInt64 { UInt64(generation) << 32 | UInt64(slot) }
 
     init(number: UInt64) {

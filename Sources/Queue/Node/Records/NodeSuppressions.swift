@@ -33,7 +33,7 @@ extension Node {
         !stored.isEmpty || shared.records.has(kind: Suppression.kind)
     }
 
-    /// While the list moves to the store, an entry can be in both places, and the later one counts.
+    /// While the list is migrating from the cluster records to the store, an entry can be in both. The newer one wins.
     private mutating func suppression(key: String, _ stored: StoredSuppressions, at now: Now) -> Suppression? {
         var record = shared.records.record(key)
         if let found = stored.records[key], record.map({ $0.version.wall <= found.version.wall }) ?? true {
@@ -143,7 +143,7 @@ extension Node {
         shared.rules.suspensionReply(to: address, at: now.wall)
     }
 
-    /// Nil also if `suppressions.check` says that the list is not checked at submission.
+    /// The entry that suppresses this address at submission; nil if there is none, or `suppressions.check` skips that check.
     package mutating func suppression(
         atSubmissionTo address: Address, stored: StoredSuppressions, at now: Now
     ) -> Suppression? {

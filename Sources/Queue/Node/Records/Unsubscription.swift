@@ -21,7 +21,7 @@ package struct Unsubscription: Hashable, Sendable {
     /// The key in the store. None of its parts can contain a tab.
     package var key: String { listKey + address }
 
-    /// The prefix of all keys of this list. The Bloom filter has it in place of the key of an unsubscribed address that was erased.
+    /// The prefix of all keys of this list. For an erased address, the Bloom filter holds this prefix instead of the full key.
     package var listKey: String { "\(user)\t\(list)\t" }
 
     package init?(key: String) {

@@ -4,7 +4,7 @@
 /// rate, and earlier good mail cannot hide a bad list.
 struct Cohorts: Sendable {
     struct Counts: Sendable {
-        /// `first` is the part of `tried` that is new mail.
+        /// Numbers of recipients. `first` counts those in `tried` that were first tries of recent mail.
         var tried = 0, first = 0, bounced = 0, complained = 0
 
         mutating func add(_ other: Counts) {
@@ -41,7 +41,7 @@ struct Cohorts: Sendable {
         return index
     }
 
-    /// Merges the two neighbours that are smallest for their age, which keeps recent mail in fine detail.
+    /// Merges the two adjacent cohorts with the fewest recipients relative to their age, so recent mail keeps a fine resolution.
     private mutating func merge(at time: Int) {
         let costs = all.indices.dropFirst().map {
             (index: $0, cost: Double(all[$0 - 1].counts.tried + all[$0].counts.tried) / Double(time - all[$0].start))

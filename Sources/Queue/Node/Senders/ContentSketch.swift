@@ -41,7 +41,7 @@ package struct ContentSketch: Sendable {
         (unreadHeader, partialLine) = (0, Array(text.dropFirst(end).prefix(1000)))
     }
 
-    /// For a whole message whose links have a token that differs in each copy: uses its size and its text without links.
+    /// Hashes a complete message with tracking links. Their tokens differ per copy, so only its size and other text are used.
     package mutating func add(tracked message: [UInt8]) {
         body = CRC32C(UInt32(truncatingIfNeeded: (message.count - unreadHeader) / 64))
         for part in MessageText.all(in: message) {

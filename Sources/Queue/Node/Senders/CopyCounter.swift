@@ -11,7 +11,7 @@ struct CopyCounter: Sendable {
         /// The last copy that this node accepted: when, and the time of day in its `Date` field.
         var arrival = 0.0
         var date: Int32?
-        /// This node's copies of about the last two seconds, which its peers may not know yet.
+        /// The copies that this node accepted in about the last two seconds, which its peers may not have counted yet.
         var burst = 0.0
     }
 
@@ -22,7 +22,7 @@ struct CopyCounter: Sendable {
     private var seen: [UInt32] = []
     private var buckets: [Bucket] = []
 
-    /// Whether the hash was passed recently. It keeps the great majority of messages away from further work.
+    /// Records the hash, and returns whether it was seen recently. This cheap filter spares most messages any further work.
     mutating func recurs(_ key: UInt64) -> Bool {
         if seen.isEmpty { seen = Array(repeating: 0, count: 1 << 17) }
         let (slot, tag) = (Int(key >> 47), UInt32(truncatingIfNeeded: key))
@@ -35,7 +35,7 @@ struct CopyCounter: Sendable {
         guard let slot = slot(of: key, at: time) else { return nil }
         let (elapsed, previous) = (time - buckets[slot].arrival, buckets[slot].date)
         (buckets[slot].arrival, buckets[slot].date) = (time, date)
-        // Copies that were written much further apart than they arrive are a client's backlog.
+        // Copies whose `Date` fields are much further apart than their arrivals come from a client's backlog, not from a loop.
         if let date, let previous, Double(abs(date - previous)) - elapsed >= 30 { return nil }
         buckets[slot].level = min(buckets[slot].level + 1, CopyCounter.limit)
         buckets[slot].burst = buckets[slot].burst * max(0, 1 - elapsed / 2) + 1
@@ -52,7 +52,7 @@ struct CopyCounter: Sendable {
         if !buckets.isEmpty, buckets[slot].key == key, buckets[slot].start < time { buckets[slot] = Bucket() }
     }
 
-    /// A message that competes for an occupied bucket drains it, so the more frequent one keeps it.
+    /// The key's bucket; nil if another key has it. Each collision drains the bucket a little, so the more frequent key wins.
     private mutating func slot(of key: UInt64, at time: Double) -> Int? {
         if buckets.isEmpty { buckets = Array(repeating: Bucket(), count: 1 << 13) }
         let slot = Int(key >> 51)

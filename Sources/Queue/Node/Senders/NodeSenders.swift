@@ -13,7 +13,7 @@ extension Node {
 
     // MARK: Loops
 
-    /// Each test is cheaper than the next, and few messages pass it: a recent recipient, subject, and then body.
+    /// Detects mail loops. Tests for a recently seen recipient, then subject, then body: the cheaper tests rule out most mail.
     mutating func countCopy(
         _ submission: Submission, streamed: ContentSketch?, _ now: Now, _ effects: inout [NodeEffect]
     ) {
@@ -41,7 +41,7 @@ extension Node {
         holdSenders(now, &effects)
     }
 
-    /// Call this before the piece is appended to the stream. Its recipients are not known yet.
+    /// Adds a piece to the stream's `ContentSketch`, before the recipients are known. Call this before appending the piece.
     mutating func sketch(_ piece: [UInt8], of stream: StreamID) {
         var sketch = inbound.arrivals.streams[stream]?.sketch
         if inbound.arrivals.streams[stream]?.pieces.isEmpty == true {
@@ -68,7 +68,7 @@ extension Node {
                 configuration.recipients.isArchive(queue[key].recipients[Int($0)].address)
             }
         }
-        // A backlog is not new volume.
+        // Retries and mail over an hour old do not count towards the sender's hourly volume.
         let isNew = !handed.isRetry && now.wall.milliseconds - queue[key].start.milliseconds < 3_600_000
         let (first, time) = (isNew ? tried : 0, now.wall.unixSeconds)
         let hash = (queue[key].originKey ^ queue[key].journal.ulid.low) &* 0x1_0000_0001 &+ UInt64(clamping: time)
@@ -124,7 +124,7 @@ extension Node {
 
     // MARK: Sharing, and volume
 
-    /// Once per heartbeat.
+    /// Once per heartbeat: publishes this node's counts and applies holds. Every ten seconds it also checks for unusual volume.
     mutating func reviewSenders(_ now: Now, _ effects: inout [NodeEffect]) {
         shared.senders.flush(at: now)
         let nodes = cluster.otherNodes.count + 1
@@ -166,7 +166,7 @@ extension Node {
 
     private mutating func holdSenders(_ now: Now, _ effects: inout [NodeEffect]) {
         while var (scope, reason) = shared.senders.urgent.popLast() {
-            // Older nodes would ignore the rule. The finding then remains a warning, as it does without room for a rule.
+            // The finding stays a warning if older nodes would ignore a hold rule, or if there are too many rules already.
             guard configuration.senderReputation.policy == .hold, mayWrite(3), !shared.rules.holds(scope),
                 shared.rules.all.count < MailRule.maximumCount / 2
             else { continue }

@@ -14,7 +14,7 @@ package struct SenderGossip: Sendable {
 
     static let record = "senders"
     private static let maximumBatches = 16
-    /// For all nodes together. More could crowd heartbeats out of a gossip message.
+    /// The size limit for all nodes' records together. Larger records could crowd heartbeats out of a gossip message.
     private static let maximumBytes = 24 << 10
 
     private var entries: [SenderWatch.Entry] = []

@@ -1,7 +1,7 @@
 internal import Primitives
 internal import SMTP
 
-/// A sender's mail, or a part of it. The keys are stable.
+/// All of a sender's mail, or a part of it. The property names are JSON keys and must not change.
 package struct SenderScope: Codable, Hashable, Sendable {
     /// A sender is either an API key or user, or the IP address of a client that did not log in.
     package var user, client: String?
@@ -42,13 +42,13 @@ package struct SenderScope: Codable, Hashable, Sendable {
 
     package var options: String { fields.map { "--\($0.name) \($0.value.shellQuoted)" }.joined(separator: " ") }
 
-    /// A phrase that follows "mail".
+    /// The scope as a phrase to follow the word "mail", such as `of user shop to ann@example.net`.
     package var words: String {
         (user.map { "of user \($0)" } ?? "from client \(client ?? "")") + (to.map { " to \($0)" } ?? "")
             + (broadcast.map { " in broadcast \($0)" } ?? "")
     }
 
-    /// Has only a hash of the recipient, because the key of a removed rule is kept permanently.
+    /// The scope's part of a cluster record key. The recipient is hashed, because the key of a removed rule is kept permanently.
     package var key: String {
         fields.map {
             "\($0)/\($0 == "to" ? String(nameKey($1.utf8), radix: 16) : $1.replacing(bytes: "/", with: "//"))"

@@ -9,7 +9,7 @@ struct SenderWatch: Sendable {
         var reason: String
         /// Whether the policy `hold` applies.
         var isSevere = false
-        /// When the warning ends, unless it is found again.
+        /// When the warning expires, unless the problem is detected again.
         var until: Instant
     }
 
@@ -22,7 +22,7 @@ struct SenderWatch: Sendable {
 
     static let maximumSenders = 2048
     static let maximumFindings = 100
-    /// For how many seconds after a delivery a report on it counts.
+    /// The seconds after a delivery during which a bounce or complaint about it is counted.
     private static let memory = 7 * 86400
 
     private(set) var cohorts: [SenderScope: Cohorts] = [:]
@@ -35,7 +35,7 @@ struct SenderWatch: Sendable {
     var gossip = SenderGossip()
     var nextReview: Instant
     private var releases: [SenderScope: WallTime] = [:]
-    /// Counts of earlier mail may be incomplete, and would give too high a rate.
+    /// Mail tried before this time is ignored: its counts may be incomplete, which would inflate bounce and complaint rates.
     private var completeSince: Instant
     private var hour = 0
     /// Tries that are not added to `cohorts` yet, by a hash of sender, journal and time.
@@ -63,7 +63,7 @@ struct SenderWatch: Sendable {
         gossip.add(entry)
     }
 
-    /// The broadcast to which a reported message belongs, or else its sender. Without a journal, the time decides.
+    /// The broadcast to which a reported message belongs, or else its sender. If `journal` is nil, it is inferred from `sentAt`.
     func scope(of sender: SenderScope, journal: JournalID?, sentAt: WallTime) -> SenderScope {
         guard journal == nil else {
             return cohorts[sender.part(broadcast: journal)] == nil ? sender : sender.part(broadcast: journal)
@@ -120,7 +120,7 @@ struct SenderWatch: Sendable {
         }
     }
 
-    /// The times of the mail that is counted. Later ones come from a wrong clock.
+    /// The range of try times, in Unix seconds, for which mail is counted. A later time can only come from a wrong clock.
     private func times(at now: Now) -> ClosedRange<Int> {
         let known = Int(max(0, (now.instant - completeSince).inSeconds.rounded(.up)))
         return now.wall.unixSeconds - min(known, SenderWatch.memory)...now.wall.unixSeconds + 60
@@ -130,7 +130,7 @@ struct SenderWatch: Sendable {
 
     mutating func find(_ scope: SenderScope, _ reason: String, isSevere: Bool, at now: Now) {
         if isSevere { urgent.append((scope, reason)) }
-        // Many loops must leave room for the findings on whole senders.
+        // Mail loops get only a tenth of the limit, so that they cannot crowd out findings about whole senders.
         let limit = SenderWatch.maximumFindings / (scope.to == nil ? 1 : 10)
         guard findings[scope].map({ isSevere || !$0.isSevere }) ?? (findings.count < limit) else { return }
         findings[scope] = Finding(reason: reason, isSevere: isSevere, until: now.instant + .hours(1))

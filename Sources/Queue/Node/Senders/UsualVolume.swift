@@ -23,7 +23,7 @@ struct UsualVolume: Equatable {
 
     var value: [UInt8] { Array("\(since) \(time) \(peak)".utf8) }
 
-    /// A new sender has no past to compare with.
+    /// Whether an hour's recipient count is unusually high. False on a sender's first day, when it has no history.
     func isExceeded(by recipients: Int, at now: WallTime) -> Bool {
         now.unixSeconds - since >= 86400 && recipients >= max(UsualVolume.leastUnusual, 5 * peak)
     }

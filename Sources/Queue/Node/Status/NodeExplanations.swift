@@ -27,7 +27,7 @@ package struct RouteExplanation: Sendable {
     package var upstreams: [Upstream]
     /// The upstream that would get the message; nil if none can take it now.
     package var next: String?
-    /// With direct delivery, a line for each of the domain's mail hosts. The shell fills this in.
+    /// With direct delivery, a line for each of the domain's mail hosts. The caller fills this in.
     package var mailHosts: [String] = []
     /// When the route's delivery window opens; nil if it is open now.
     package var opening: WallTime?
@@ -146,7 +146,7 @@ extension Node {
         for index in router.upstreams.indices where upstream == nil || router.upstreams[index].name == upstream {
             router.reputation.reset(upstream: index, provider: id, at: now.instant)
             waits.upstreams.endWaits(for: index, now)
-            // One provider's rejections may explain the upstream's failures, but no bounce storm and no refusal of all mail.
+            // A reset for one provider clears the upstream's failures too, unless it had a bounce storm or refuses all mail.
             let isGeneral = outbound.lanes[index].results.lastHold != nil || router.health[index].isRefusing
             if id == nil || !isGeneral { forgetFailures(of: index) }
             guard id == nil else { continue }

@@ -4,7 +4,7 @@ internal import SMTP
 
 /// The problems of an upstream that accepts connections, but fails or delays mail.
 extension Node {
-    /// A stall is reported from this length on, even if no mail has moved because of it.
+    /// A stall that lasts this long is reported, even if no mail has moved to another upstream because of it.
     private static let reportedStall = Duration.seconds(15)
     /// Congestion is reported for this long after mail last moved because of it.
     private static let reportedCongestion = Duration.seconds(30)
@@ -85,7 +85,7 @@ extension Node {
             you: "check the account, its relay permission and its allowed senders; then: baton upstreams reset \(name)")
     }
 
-    /// Begins when mail is held. Lasts while the storm does, and for up to a day while mail that it held may still be waiting for the operator.
+    /// Reported once a bounce storm has held mail. After the storm, it lasts while mail is held, up to a day after the last hold.
     func stormProblem(_ lane: Int, hasHeldMail: Bool, at now: Now) -> Problem? {
         let results = outbound.lanes[lane].results
         let isStorm = results.isBounceStorm(at: now.instant)

@@ -34,7 +34,7 @@ package struct UpstreamStatus: Codable, Hashable, Sendable {
         /// How long the upstream takes to reply, if that is far longer than `usualSeconds`.
         package var delaySeconds: Double?
         package var usualSeconds: Double?
-        /// The mail for which the upstream is ejected, such as `all mail`. The time is 0 while its share is being restored.
+        /// The mail for which the upstream is ejected, such as `all mail`. `ejectedSeconds` is 0 while its share recovers.
         package var ejectedFor: [String]
         package var ejectedSeconds: Double?
         /// The upstreams that took the mail instead.

@@ -27,11 +27,11 @@ package struct ConfirmationWatch: Sendable {
         var limit: Duration { usual.map { min(max($0 * 4, .seconds(15)), .hours(1)) } ?? .hours(1) }
     }
 
-    /// The upstream is silent once this many transactions in a row are overdue.
+    /// The upstream counts as silent once the reports for this many consecutive transactions are overdue.
     private static let run = 5
     private static let sampleCounts = 10...64
     private static let leastReportedShare = 0.75
-    /// The news of a transaction can arrive this much later than that of its report.
+    /// Gossip about an accepted transaction can arrive this much later than the upstream's report on it.
     private static let gossipDelay = Duration.seconds(2)
     private static let probeInterval = Duration.minutes(5)
 
@@ -41,9 +41,9 @@ package struct ConfirmationWatch: Sendable {
     /// The transactions and reports that each node has counted since its start.
     private var own = (accepted: UInt64(0), reported: UInt64(0))
     private var peers: [String: (accepted: UInt64, reported: UInt64)] = [:]
-    /// The same for the whole cluster, with old counts fading.
+    /// The cluster's counts of accepted transactions and of reports. Both are halved when the reports exceed 1,000.
     private var recent = (accepted: 0.0, reported: 0.0)
-    /// The first transactions since the last report.
+    /// The times of the first `run` transactions that the upstream accepted after its last report.
     private var unanswered: [Now] = []
     private var lastReport: Instant?
     private var lastAccepted: Instant?
@@ -67,7 +67,7 @@ package struct ConfirmationWatch: Sendable {
             delays.append(min(delay, state.limit))
             if delays.count > ConfirmationWatch.sampleCounts.upperBound { _ = delays.popFirst() }
         }
-        // A frozen account still reports on older mail, which proves nothing.
+        // Reports on older mail do not show that new mail is delivered: even a suspended account still sends them.
         guard delay <= state.limit || state.silence?.contains(sent) == true else { return }
         own.reported += 1
         countReported(1, at: now.instant)
@@ -95,7 +95,7 @@ package struct ConfirmationWatch: Sendable {
         if state.isSilent {
             if hasResumed { new.silence?.end = now.wall }
         } else if state.usual != nil, isUnanswered(for: state.limit, at: now.instant) {
-            // Reports on earlier mail kept arriving for a while after the first message was lost.
+            // Backdate the start: reports on earlier mail may have kept arriving after the first message was lost.
             new.silence = Silence(start: unanswered[0].wall + (.zero - state.limit))
         } else if let measured {
             if let usual = state.usual {
@@ -109,7 +109,7 @@ package struct ConfirmationWatch: Sendable {
         return new == state ? nil : new
     }
 
-    /// Whether the upstream is halfway to being silent.
+    /// Whether reports have been missing for half of the time after which the upstream counts as silent.
     package func isSuspected(at now: Instant) -> Bool {
         state.usual != nil && isUnanswered(for: state.limit / 2, at: now)
     }
@@ -140,7 +140,7 @@ package struct ConfirmationWatch: Sendable {
         (state, changedAt) = (new, now)
     }
 
-    /// Applies the cluster record, if it has changed. A state that could not be stored thus stays in force on this node.
+    /// Applies the cluster record only if it has changed, so that a local state which could not be stored is not overwritten.
     package mutating func adopt(_ record: [UInt8]?, at now: Instant) {
         guard record != adopted, let record, let new = State(decoding: record) else { return }
         adopted = record
@@ -160,7 +160,7 @@ package struct ConfirmationWatch: Sendable {
 }
 
 extension ConfirmationWatch.State {
-    /// Three numbers of milliseconds, with 0 for nil.
+    /// `usual`, `silence.start` and `silence.end`, each in milliseconds, with 0 for nil.
     package var encoded: [UInt8] {
         let times = [usual.map { $0.nanoseconds / 1_000_000 }, silence?.start.milliseconds, silence?.end?.milliseconds]
         return encode(times.map { UInt64(clamping: $0 ?? 0) })

@@ -22,7 +22,7 @@ package struct SuppressionSettings: Hashable, Sendable {
         /// The recipient bounces when its mail is routed.
         case routing
         case off
-        /// An operator's entries are rejected at RCPT. Baton's own are accepted and bounced at once.
+        /// Addresses that an operator suppressed are rejected at RCPT. Automatically suppressed ones are accepted, then bounced.
         case auto
     }
 
@@ -30,7 +30,7 @@ package struct SuppressionSettings: Hashable, Sendable {
     /// Whether a hard bounce adds the recipient to the suppression list.
     package var hardBounces = true
     package var expiry = Duration.days(90)
-    /// How long mail to addresses that recently accepted mail is deferred instead of bounced, once a provider's outage is detected.
+    /// After a provider's outage is detected, how long its rejections of recently working addresses are deferred, not bounced.
     package var outageDeferral = Duration.hours(12)
     package init() {}
 }

@@ -62,13 +62,13 @@ package struct OutlierDetector: Sendable {
         var lastFailure: Instant
     }
 
-    /// A scope is ejected after this many failures in a row, or this many in its window.
+    /// A scope is ejected after `failuresInRow` consecutive failures, or after `failuresInWindow` failures in its window.
     private static let failuresInRow = 5
     private static let failuresInWindow = 12
     private static let leastFailureShare = 0.12
     private static let firstPeriod = Duration.seconds(30)
     private static let longestPeriod = Duration.minutes(5)
-    /// After an ejection, the upstream's share grows from a tenth to all of it in this time.
+    /// After an ejection ends, the upstream's traffic grows from 10 % to 100 % of its usual share within this time.
     private static let returnTime = Duration.seconds(30)
     /// If the upstream works for this long after an ejection, the next one is short again.
     private static let probation = Duration.minutes(10)

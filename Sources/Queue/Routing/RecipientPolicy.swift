@@ -1,7 +1,7 @@
 internal import Primitives
 package import SMTP
 
-/// The `recipients` section of the configuration: who receives a message in place of, or besides, its recipients.
+/// The `recipients` section of the configuration, which replaces or adds to a message's recipients, in this order:
 ///
 ///     aliases → allow → redirect, and then the archive copy
 package struct RecipientPolicy: Hashable, Sendable {

@@ -29,7 +29,7 @@ package struct ResponseTimes: Hashable, Sendable {
 
     /// The wait for a reply after which a connection counts as stalled.
     ///
-    /// - Parameter others: The other upstreams' usual times. An upstream that was always slow is held to the fastest of them.
+    /// - Parameter others: The other upstreams' usual times. If this one is usually slow, the shortest of them sets its limit.
     package func stallLimit(among others: [Duration]) -> Duration {
         let own = usual ?? .zero
         return max(Self.shortestStall, (own > Self.slowRange.upperBound ? others.reduce(own, min) : own) * Self.factor)

@@ -107,7 +107,7 @@ package struct Router: Sendable {
             let name = upstreams[index].name
             let successor = new.first { $0.name == name }
             health[index].isRemoved = successor == nil
-            // A removed upstream keeps its account, because its open connections still count against that.
+            // A removed upstream keeps its account, because its open connections still count against the account's limit.
             var gone = Upstream(name: name, addresses: [])
             gone.kind = upstreams[index].kind
             gone.account = upstreams[index].account

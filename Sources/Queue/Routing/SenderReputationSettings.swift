@@ -5,7 +5,7 @@ package struct SenderReputationSettings: Hashable, Sendable {
     package enum Policy: String, Sendable, CaseIterable { case warn, hold, off }
 
     package var policy: Policy
-    /// API keys and users.
+    /// The names of the API keys and users whose mail is not checked.
     package var exemptUsers: Set<String> = []
     package var exemptClients: [AddressRange] = []
     /// Patterns, in lower case, of the addresses that may get any number of copies of a message.

@@ -4,7 +4,7 @@ package struct UpstreamFeedback: Hashable, Sendable {
     package enum Form: String, Hashable, Sendable, CaseIterable { case ses, sendgrid, mailgun, postmark, plain }
 
     package var form: Form
-    /// Mailgun's signing key, Postmark's `user:password` or header value, the bearer secret of the plain form.
+    /// Holds Mailgun's signing key, Postmark's `user:password` or header value, or the bearer token for the `plain` form.
     package var secretFile: String?
     /// SendGrid's verification key: base64 of DER, or PEM.
     package var publicKeyFile: String?

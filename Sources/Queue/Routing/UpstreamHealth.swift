@@ -30,7 +30,7 @@ package struct UpstreamHealth: Hashable, Sendable {
     /// The longest backoff for an upstream that accepts connections and then fails.
     private static let longestWait = Duration.seconds(30)
 
-    /// After the upstream reports a concurrency limit: the wait before allowing one more connection, and between later increases.
+    /// After a concurrency limit is reported, one more connection is allowed after `firstGrowth`, then one per `growthInterval`.
     private static let firstGrowth = Duration.seconds(5)
     private static let growthInterval = Duration.seconds(1)
 
@@ -66,7 +66,7 @@ package struct UpstreamHealth: Hashable, Sendable {
     package private(set) var averages = UpstreamAverages()
     /// When the last certificate that the upstream presented expires; nil if it presented none.
     package var certificateExpiry: WallTime?
-    /// How long before that the warning starts.
+    /// How long before the certificate expires to start warning about it.
     package var certificateNotice = Duration.zero
     /// A description of the last connection's TLS. Empty for a plaintext connection, and before the first connection.
     package var tls = ""
@@ -181,14 +181,14 @@ package struct UpstreamHealth: Hashable, Sendable {
         return max(.zero, probe - now)
     }
 
-    /// A new connection was refused while `open` others work. Limits the upstream to those for a while.
+    /// Handles a refused connection while `open` others work: lowers the limit to `open`, and opens none for five seconds.
     package mutating func refusedMore(than open: Int, at now: Instant) {
         averages.connectionFailed(at: now)
         allowedConnections = max(1, open)
         holdOpeningUntil = now + .seconds(5)
     }
 
-    /// The upstream reported its concurrency limit while `others` further connections were open.
+    /// Lowers the connection limit to `others`, the number of other connections open when the upstream reported its limit.
     package mutating func reachedConcurrencyLimit(others: Int, at now: Instant) {
         allowedConnections = max(1, min(allowedConnections, others))
         nextGrowth = now + UpstreamHealth.firstGrowth

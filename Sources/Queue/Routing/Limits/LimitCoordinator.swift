@@ -331,10 +331,10 @@ struct LimitCoordinator: Sendable {
         return targets
     }
 
-    /// Divides a connection limit. If there are too few, they rotate: a node whose turn is over yields to the longest
-    /// waiter.
+    /// Divides a connection limit. If it is too low to give each node one, the nodes take turns: when a turn ends, the connection
+    /// goes to the node that has waited longest.
     private func connections(_ total: Int, _ wants: [LimitWant?], _ holdings: [Holding], at now: Instant) -> [Int] {
-        // If there are plenty, an idle node keeps one, so that its next message need not wait for a round.
+        // If connections are plentiful, an idle node keeps one, so that its next message need not wait for a new grant.
         let least = total >= 4 * wants.count ? 1 : 0
         let sizes = wants.map { min(total, max(least, $0?.use ?? 0, $0?.due ?? 0)) }
         let wanting = sizes.indices.filter { sizes[$0] > 0 }

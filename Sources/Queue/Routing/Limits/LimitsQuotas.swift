@@ -2,8 +2,8 @@ package import Primitives
 
 /// Daily quotas: daily rates, warm-up plans and budgets.
 ///
-/// A budget is enforced as a daily limit on what the money buys, so that it is divided among the nodes in advance and
-/// survives a crash like any other quota. `Cost` records what was actually spent.
+/// A budget is converted to a daily limit on the messages or recipients that it pays for, so that it is divided among the nodes
+/// in advance and survives a crash like any other quota. `Cost` records what was actually spent.
 extension Limits {
     mutating func addBudget(of upstream: Upstream) {
         guard let price = upstream.price, price.each > 0,

@@ -5,7 +5,7 @@ package import Primitives
 /// `count/LIMIT/DAY/NODE` is an upper bound on that node's use, and only that node writes it. `warmup/SCOPE` is the
 /// plan's first day; if two nodes write it at once, either value is acceptable.
 ///
-/// A rolling limit is counted per UTC day too. The part of yesterday's count that falls within the last 24 hours reduces it.
+/// A rolling limit is counted per UTC day too. Yesterday's use within the last 24 hours is subtracted from today's allowance.
 extension Limits {
     /// The most limits, and the most nodes per limit, whose recorded counts are kept. Beyond these bounds, only the nodes' shares
     /// enforce a limit.

@@ -87,8 +87,8 @@ package struct Classification: Hashable, Sendable {
     /// Whether more than general wording supports the class: a status code, a standard phrase, or a provider's or user's rule.
     package var isCertain = false
 
-    /// Whether the reply is consistent with an address that does not exist. A block of the upstream, the sender or the message is
-    /// not, and neither is a full mailbox or a recipient's own block, even if a provider calls that bounce hard.
+    /// Whether the reply is consistent with a nonexistent address. False if the upstream, sender or message was blocked, the
+    /// mailbox is full, or the recipient blocks the mail, even if a provider reports that as a hard bounce.
     package var allowsHardBounce: Bool {
         replyClass == .badRecipient || replyClass == .badDomain || against == .nothing
     }

@@ -147,8 +147,8 @@ extension Reputation {
             || pair.refusalRate > Reputation.refusalRateToBlock || hasImprobableRun(pair, at: now)
     }
 
-    /// Whether the reported refusals in a row would have a chance below one in a million at the long-term rate. Reports come
-    /// late and the upstream keeps the mail that it defers, so waiting for the averages would delay much more mail.
+    /// Whether this many consecutive reported refusals have a probability below one in a million at the long-term refusal rate.
+    /// Reports arrive late, and deferred mail stays at the upstream, so waiting for the averages would delay much more mail.
     private func hasImprobableRun(_ pair: Pair, at now: Instant) -> Bool {
         guard pair.provider != .other, confirms(pair.upstream, at: now),
             Double(pair.reportedInRow) >= Reputation.refusalsToBlock

@@ -3,8 +3,8 @@ package import Primitives
 /// The exchange of reputation records between nodes.
 extension Reputation {
     private static let prefix = "reputation/"
-    /// The shortest interval between an upstream's records after a change. Otherwise a record is repeated every
-    /// `refresh`, to keep its ages current.
+    /// `urgent` is the shortest interval between an upstream's records after a change. Without a change, a record is republished
+    /// every `refresh`, because its times are encoded as ages.
     private static let urgent = Duration.seconds(1)
     private static let refresh = Duration.seconds(15)
     private static let sweepInterval = Duration.minutes(1)

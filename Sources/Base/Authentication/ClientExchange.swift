@@ -17,8 +17,8 @@ package final class ClientExchange: @unchecked Sendable {
     private let session: SASLSession?
     /// XOAUTH2's only response, until it has been sent.
     private var token: String?
-    /// Whether the mechanism has finished. A success reply before that proves nothing: a server that has not completed
-    /// SCRAM has not shown that it knows the password, and may be an impostor.
+    /// Whether the mechanism has finished. Do not trust an earlier success reply: a server that has not completed SCRAM has not
+    /// proved that it knows the password, and may be an impostor.
     package private(set) var isComplete = false
 
     package init?(_ mechanism: Mechanism, user: String, secret: String) {

@@ -11,7 +11,7 @@ package struct FailedLogins: Sendable {
     package static let window = Duration.minutes(10)
     private static let firstDelay = Duration.milliseconds(250)
     private static let longestDelay = Duration.seconds(8)
-    /// The limit on tracked addresses. If more than this have recent failures, delaying by address is futile, so all are dropped.
+    /// The limit on tracked addresses. Beyond it, per-address delays are useless, so all records are cleared.
     static let maximumAddresses = 10_000
 
     private struct Record: Sendable {

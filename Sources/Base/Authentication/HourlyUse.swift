@@ -84,7 +84,7 @@ package struct HourlyUse: Sendable {
         return taken
     }
 
-    /// Like `reserve`, but only checks the limits against this node's knowledge, without counting.
+    /// Like `reserve`, but only checks the limits against this node's counts, and adds nothing to them.
     package func ask(
         _ user: String, messages: Int = 1, recipients: Int, _ limits: Limits, at now: WallTime
     ) -> Taken {

@@ -28,7 +28,7 @@ package struct ProvenPasswords: Sendable {
     package mutating func removeAll() { proofs = [:] }
 
     private func digest(_ password: String, _ user: String) -> [UInt8] {
-        // The zero byte separates the two unambiguously, because user names cannot contain one.
+        // The zero byte is an unambiguous separator, because user names cannot contain one.
         hmacSHA256(key: key, Array(user.utf8) + [0] + Array(password.utf8))
     }
 }

@@ -30,7 +30,7 @@ package final class ServerExchange {
     private let session: SASLSession
     private var steps = 0
     private let alternatives: (String) -> [StoredPassword]
-    /// SCRAM's first two messages, as the client's proof covers them (RFC 5802 §3).
+    /// SCRAM's first two messages, in the form from which the client's proof is computed (RFC 5802 §3).
     private var transcript: [UInt8] = []
     /// The password that the client used, if it is one of the alternatives.
     package private(set) var alternative: StoredPassword?
@@ -74,7 +74,7 @@ package final class ServerExchange {
         return ask(answer)
     }
 
-    /// GNU SASL verifies a proof against only one password, so this selects the one to give it.
+    /// Finds which of the user's passwords matches the client's proof, because GNU SASL can verify against only one.
     private func selectPassword(for final: [UInt8]) {
         guard let user = session[GSASL_AUTHID], let comma = final.lastIndex(of: 0x2c),
             let proof = Data(base64Encoded: Data(final[comma...].dropFirst(",p=".count)))

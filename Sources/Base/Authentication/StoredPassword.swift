@@ -63,7 +63,7 @@ package struct StoredPassword: Hashable, Sendable {
     /// Verifies a password. The time taken does not reveal whether it is correct.
     package func matches(_ password: String) -> Bool { match(password, among: [self]) != nil }
 
-    /// Verifies a password against several hashes that have this one's salt, in the time that one takes.
+    /// Returns the candidate that matches the password. It is hashed only once, so all candidates must have this hash's salt.
     package func match(_ password: String, among candidates: [StoredPassword]) -> StoredPassword? {
         guard let keys = Keys(password, salt: salt, iterations: iterations) else { return nil }
         return candidates.first { constantTimeEqual(keys.stored, $0.storedKey) }

@@ -7,7 +7,7 @@ package struct TokenSchedule: Sendable {
         package var expiry: Instant
     }
 
-    /// The least time between token requests caused by rejections. An account problem makes an upstream reject every token.
+    /// The minimum time between token requests after rejected logins. With an account problem, an upstream rejects every token.
     private static let rejectionInterval = Duration.seconds(10)
     private static let longestRetry = Duration.seconds(30)
 
@@ -37,7 +37,7 @@ package struct TokenSchedule: Sendable {
         failures += 1
     }
 
-    /// Requests a new token early, because the upstream rejected a login with this one. It stays in use until it is replaced.
+    /// Schedules an immediate token request after the upstream rejected this token. The token stays in use until it is replaced.
     package mutating func rejected(_ text: String, at now: Instant) {
         guard text == token?.text, lastRejection.map({ now - $0 >= TokenSchedule.rejectionInterval }) ?? true else {
             return

@@ -7,7 +7,7 @@ internal import Synchronization
 ///
 /// Synchronous code marks its thread with `begin`, and asynchronous code runs in an `ActivityScope`. A thread's mark takes
 /// precedence. Only the signal handler reads either, so protocol cores stay deterministic.
-// Sendable: the pointers in `raw` are to literals, or to the client's name in a scope that outlives the work.
+// Sendable: `raw` points only to string literals and to the client name of an `ActivityScope`, which outlives the work.
 package struct Activity: @unchecked Sendable {
     package enum Kind: String, Sendable {
         case message, broadcast

@@ -13,7 +13,7 @@ package struct SenderPolicy {
 
     package struct Verdict: Hashable, Sendable {
         package var result: Result
-        /// The term that decided, or what went wrong.
+        /// The SPF term that determined the result, or a description of the error.
         package var reason: String
         /// The number of terms that needed a DNS lookup. Receivers allow at most ten (§4.6.4).
         package var lookups: Int

@@ -8,7 +8,7 @@ internal import Synchronization
 package enum Clock {
     /// The `Now.origin` of the time that a majority last agreed on, in milliseconds.
     private static let agreedOrigin = Atomic(none)
-    /// When the agreed time was first known or last stepped, in nanoseconds.
+    /// The monotonic time, in nanoseconds, at which a majority first agreed on the wall time, or that time last jumped.
     private static let agreedSince = Atomic(none)
     private static let none = Int64.min
 
@@ -25,22 +25,22 @@ package enum Clock {
 
     package static func wall() -> WallTime { now().wall }
 
-    /// The system's own reading, which nodes compare.
+    /// The system's clocks, without the majority's correction. Nodes compare these readings with each other.
     package static func systemNow() -> Now {
         Now(instant: instant(), wall: WallTime(milliseconds: read(CLOCK_REALTIME) / 1_000_000))
     }
 
-    /// The time by which stored data may be deleted. Nil until a majority has agreed on the time, and for `grace` after that
-    /// or after a step.
+    /// The wall time to use for deleting expired data. Nil until a majority has agreed on the time, and for `grace` after the
+    /// first agreement or a jump in the agreed time.
     package static func agreedWall(grace: Duration = .zero) -> WallTime? {
-        // Read in the opposite order of `adopt`, so that a new time never appears with the old start.
+        // Load in the reverse order of the stores in `adopt`, so that a new origin is never seen with the old `agreedSince`.
         let isAgreed = agreedOrigin.load(ordering: .acquiring) != none
         let now = now()
         return isAgreed && instant() >= Instant(nanoseconds: agreedSince.load(ordering: .acquiring)) + grace
             ? now.wall : nil
     }
 
-    /// Follows the time that a majority agrees on. It runs on with the monotonic clock until the next call.
+    /// Adopts the wall time that a majority agrees on. That time advances with the monotonic clock until the next call.
     package static func adopt(origin: WallTime) {
         if !origin.agrees(with: WallTime(milliseconds: agreedOrigin.load(ordering: .acquiring))) {
             agreedSince.store(instant().nanoseconds, ordering: .releasing)

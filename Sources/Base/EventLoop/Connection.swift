@@ -57,7 +57,7 @@ package final class Connection {
     /// Checked with the current time before each write to the socket, until the queued output has been sent. If it returns false,
     /// the output is discarded and the connection ends.
     package var sendCondition: ((Instant) -> Bool)?
-    /// Called when `sendCondition` returns false. If it is set, the output stays queued and the connection stays open.
+    /// Called when `sendCondition` returns false. With this callback set, the output stays queued and the connection stays open.
     var whenConditionFails: (() -> Void)?
     var readsLarge = false
     private var isReadLimited = false
@@ -90,7 +90,7 @@ package final class Connection {
         self.descriptor = consume descriptor
     }
 
-    /// The caller keeps the descriptor open until the connection is closed.
+    /// Uses a socket without owning it. The caller must keep the descriptor open until the connection is closed.
     init(borrowing raw: Int32, peer: SocketAddress, on loop: Loop) throws(ConnectionError) {
         self.loop = loop
         self.peer = peer

@@ -14,8 +14,7 @@ package enum ConnectionError: Error, Hashable, Sendable, CustomStringConvertible
     case tls(String)
     /// More input is waiting than may be buffered (`Connection.inputLimit`).
     case inputLimit
-    /// A local system call failed, for example for lack of descriptors or permission, or because of a wrong local
-    /// address.
+    /// A local system call failed, for example for lack of descriptors or permission, or because the source address is invalid.
     case system(SystemError)
 
     package var description: String {

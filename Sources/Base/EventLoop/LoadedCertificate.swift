@@ -3,7 +3,7 @@ internal import Glibc
 /// A certificate in use, and the files that it came from.
 package struct LoadedCertificate: Hashable, Sendable {
     package let files: CertificateFiles
-    /// `files.version` before they were read, so that a change during the reading is noticed.
+    /// The value of `files.version` before the files were read, so that a change during the read is detected.
     package let version: [Int]
     package let certificate: TLSCertificate
 }

@@ -8,7 +8,7 @@ internal import Primitives
 final class PooledSocket: @unchecked Sendable {
     let loop: Loop
     private let home: Loop
-    /// Identifies the connection on its home loop.
+    /// Identifies the connection on `home`, the loop that the socket was moved from.
     private let token: UInt64
     /// Stays open until `close`, even after an error, because the home loop still sets socket options on this descriptor.
     private var descriptor: Descriptor?

@@ -83,7 +83,7 @@ extension PresharedTLSError {
             SSL_R_SSLV3_ALERT_HANDSHAKE_FAILURE, SSL_R_TLSV1_ALERT_UNKNOWN_PSK_IDENTITY,
             SSL_R_CERTIFICATE_VERIFY_FAILED:
             self = .noSharedKey
-        // The key's name was known but the key was wrong. The server sees the first of these errors, and the client the others.
+        // The key's name was known but the key was wrong. The server gets the binder error, and the client one of the alerts.
         case SSL_R_BINDER_DOES_NOT_VERIFY, SSL_R_SSLV3_ALERT_ILLEGAL_PARAMETER, SSL_R_TLSV1_ALERT_DECRYPT_ERROR:
             self = .otherContext
         default: self = .otherProtocol(text)

@@ -4,7 +4,7 @@ internal import Primitives
 ///
 /// Requests to the pool and its reports back stay in order, and are sent in one batch per turn and loop (`Loop.send`).
 final class SocketProxy {
-    /// How long the pool may send output that has a `sendCondition` before the home loop must check that condition again.
+    /// How long the pool may send output that has a `sendCondition` before the connection's loop must recheck that condition.
     static let permitTime = Duration.milliseconds(50)
 
     private let home: Loop

@@ -210,8 +210,7 @@ package final class TLSStream {
         }
     }
 
-    /// `SSL_get_error` needs an empty error queue. It nearly always is empty, and checking costs a tenth of clearing
-    /// it.
+    /// `SSL_get_error` needs an empty error queue. It nearly always is empty, and checking is ten times cheaper than clearing.
     private func clearErrors() { if ERR_peek_error() != 0 { ERR_clear_error() } }
 
     /// Sends the `close_notify` alert, which tells the peer that no more data follows.

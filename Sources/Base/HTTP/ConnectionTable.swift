@@ -24,7 +24,8 @@ struct ConnectionTable {
         self.limitPerAddress = limitPerAddress
     }
 
-    /// Adds a connection, and returns a socket to close, if any: the new one if its address is at its limit and all are protected.
+    /// Adds a connection, and returns a socket to evict, if any. That is the new socket itself if its address is over the limit
+    /// and all other connections from that address are protected.
     mutating func add(_ key: Key, socket: Int32, address: String) -> Int32? {
         clock += 1
         entries[key] = Entry(socket: socket, address: address, lastUse: clock)

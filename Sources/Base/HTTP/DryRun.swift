@@ -48,7 +48,7 @@ private struct DryRunField: Decodable {
         } else if var array = try? decoder.unkeyedContainer() {
             while !array.isAtEnd { _ = try array.decode(DryRunField.self) }
         } else if depth == 0, try !decoder.singleValueContainer().decodeNil() {
-            // The body is not a JSON object. It may be a string that holds one, if the client encoded it twice.
+            // Reject a scalar body. It may be a string that contains a JSON object, if the client encoded it twice.
             throw BadRequest("expected a JSON object in the request body; nothing was done")
         }
     }

@@ -43,7 +43,7 @@ package struct HTTPClient: Sendable {
             throw Failure(text: "expected an http:// or https:// URL")
         }
         guard let curl = curl_easy_init() else { throw Failure(text: "libcurl cannot be initialized") }
-        // libcurl keeps pointers to the lists and to `transfer`, so they are released after its cleanup.
+        // libcurl keeps pointers to `transfer`, `headers` and `addresses`, so release them only after `curl_easy_cleanup`.
         let transfer = Transfer(limit: maximumResponseSize)
         let headers = list(headerLines(hasBody: body != nil))
         let addresses = list(address.map { ["::\($0)"] } ?? [])

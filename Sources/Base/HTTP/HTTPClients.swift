@@ -3,7 +3,7 @@ internal import Glibc
 package import Primitives
 internal import Synchronization
 
-/// Tracks a listener's clients and load balancers, so that a drain can wait for them. It survives replacing the server.
+/// Tracks a listener's clients and load balancers, so that a drain can wait for them. It outlives a replaced `HTTPServer`.
 package final class HTTPClients: Sendable {
     /// Identifies a connection until it is closed.
     typealias Key = Int
@@ -61,7 +61,7 @@ package final class HTTPClients: Sendable {
         }
     }
 
-    // MARK: On the daemon's thread
+    // MARK: On libmicrohttpd's thread
 
     func opened(_ key: Key, socket: Int32, address: String) {
         let now = Clock.instant()

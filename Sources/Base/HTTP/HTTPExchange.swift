@@ -2,7 +2,7 @@ internal import CMicroHTTPD
 internal import Primitives
 internal import Synchronization
 
-/// One request while it arrives, and its response once it is made.
+/// The state of one HTTP request: the data received so far, and later its response.
 final class HTTPExchange: Sendable {
     private struct Contents {
         var request: HTTPRequest
@@ -19,14 +19,14 @@ final class HTTPExchange: Sendable {
     /// Collects the body instead of `request.body`, on servers that store large bodies on disk.
     private let spool: BodySpool?
 
-    /// Called on the daemon's thread once the request's header has arrived.
+    /// Called on libmicrohttpd's thread once the request's header has arrived.
     init(method: String, path: String, _ connection: OpaquePointer, _ options: HTTPServer.Options) {
         let limit = options.maximumBody * (options.bodyFactors[path.split(bytes: "/").first ?? ""] ?? 1)
         maximumBody = limit
         declaredLength =
             MHD_lookup_connection_value(connection, .HEADER_KIND, "Content-Length")
             .flatMap { UInt64(String(cString: $0)) } ?? 0
-        // Handle HEAD as GET. The daemon omits the response body.
+        // Handle HEAD as GET. libmicrohttpd omits the response body.
         var request = HTTPRequest(method: method == "HEAD" ? "GET" : method, path: path)
         request.isHead = method == "HEAD"
         request.isTLS = options.tls != nil

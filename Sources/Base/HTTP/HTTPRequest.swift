@@ -16,7 +16,7 @@ package struct HTTPRequest: Sendable {
     /// The token of `Authorization: Bearer`.
     package var bearer: [UInt8]?
 
-    // Only on servers with `wantsHeaders`.
+    // The header fields. Empty unless the server's `wantsHeaders` option is set.
     package var headers: [(name: String, value: String)] = []
     package var client = ""
     /// The client's socket, which stays open until the response is sent.
@@ -25,7 +25,7 @@ package struct HTTPRequest: Sendable {
     /// The name of the authenticated user; nil on listeners without authentication.
     package var user: String?
 
-    // Set by `RouteTable`.
+    // `RouteTable` sets the following two properties.
     /// The path segment that matched the route's `{placeholder}`.
     package internal(set) var parameter = ""
     /// The route's action in the audit log.

@@ -7,8 +7,8 @@ internal import Synchronization
 
 /// One listening socket, served by libmicrohttpd.
 ///
-/// The daemon's thread only moves bytes. When a request is complete it suspends the connection, a task runs the service, and
-/// resuming the connection lets the daemon send the response. Slow or numerous clients therefore cannot delay mail.
+/// The library's server (the "daemon") does only I/O on its thread. Once a request is complete, its connection is suspended while
+/// a task runs the service, then resumed to send the response. Slow or numerous clients therefore cannot delay mail.
 package final class HTTPServer: Sendable {
     /// A certificate chain and its private key, in PEM format.
     package struct Certificate: Hashable, Sendable {
@@ -26,7 +26,7 @@ package final class HTTPServer: Sendable {
         package var connectionsOfAddress: UInt32 = 0
         /// Whether the service needs header fields and the client's address.
         package var wantsHeaders = false
-        /// The peers whose `X-Forwarded-For` names the client.
+        /// Proxies that are trusted to report the client's address in `X-Forwarded-For`.
         package var trustedProxies: [AddressRange] = []
         package var connections: UInt32 = 256
         /// Where large bodies are stored while they arrive; nil keeps all in memory.
@@ -91,13 +91,13 @@ package final class HTTPServer: Sendable {
         return PreparedChange(commit: { [self] in current.withLock { $0 = (new, credentials) } }, cancel: {})
     }
 
-    /// Rereads the certificate if it comes from these files. A concurrent reload wins.
+    /// Rereads the certificate if it comes from these files. A concurrent configuration reload takes precedence.
     func renew(_ files: CertificateFiles) throws(HTTPServerError) {
         var new = options
         guard let old = new.tls, old.loaded?.files == files else { return }
         try new.readCertificate(files.certificate, files.key, String(clients.listener.prefix { $0 != "." }))
         let credentials = try new.tls.map(TLSCredentials.init)
-        // Without `loaded`, the files were being rewritten, and would no longer be watched.
+        // `loaded` is nil if the files were being rewritten. Keep the old certificate then, so that its files are still watched.
         guard new.tls?.loaded != nil else { return }
         current.withLock { if $0.options.tls == old { ($0.options.tls, $0.credentials) = (new.tls, credentials) } }
     }
@@ -189,8 +189,7 @@ package final class HTTPServer: Sendable {
         evict(connections.withLock { $0.use(Int(bitPattern: connection), isProtected: isProtected) })
     }
 
-    /// Shuts a connection down. Only the daemon closes the socket, later, so the descriptor cannot have been reused
-    /// yet.
+    /// Shuts a connection down. The descriptor cannot have been reused yet, because only libmicrohttpd closes it, later.
     private func evict(_ socket: Int32?) {
         if let socket { shutdown(socket, Int32(SHUT_RDWR)) }
     }
@@ -252,7 +251,8 @@ private func handle(
         exchange.isAuthenticated = refusal == nil && service.isAuthenticated(head)
         server.use(connection, isProtected: exchange.isAuthenticated)
         guard let refusal else { return .YES }
-        // Responding before the body closes the connection. The sending API, which has a spool, avoids that where it can.
+        // Responding before the body is read closes the connection. To keep it open, a server with a spool directory (the sending
+        // API) reads and discards the body first, unless the client sent `Expect` or the body is too large.
         if server.options.spoolDirectory == nil || head.header("Expect") != nil || exchange.lengthError != nil {
             exchange.isBodyUnread = true
             return send(refusal, on: connection)

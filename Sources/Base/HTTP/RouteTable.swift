@@ -1,6 +1,6 @@
 internal import Primitives
 
-/// One endpoint and its policy. `Context` is what its handler works with.
+/// One endpoint, with its access, audit and dry-run policy. `Context` is the state that is passed to its handler.
 package struct HTTPRoute<Context: Sendable>: Sendable {
     package enum Access: Hashable, Sendable {
         case role(Role)
@@ -70,7 +70,6 @@ package struct HTTPRoute<Context: Sendable>: Sendable {
 
 /// Finds a request's route, enforces the route's policy, and runs its handler.
 package struct RouteTable<Context: Sendable>: Sendable {
-    /// Who sent a request.
     package enum Caller: Sendable {
         case user(name: String, role: Role)
         /// Another node, which has already authorized its own user.

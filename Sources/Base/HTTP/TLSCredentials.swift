@@ -1,7 +1,7 @@
 internal import CMicroHTTPD
 
-/// A certificate and its key, parsed by GnuTLS. Each connection keeps the one that it started with, so a reload can replace
-/// the server's without closing any.
+/// A certificate and its key, parsed by GnuTLS. Each connection retains the credentials that it started with, so a reload can
+/// replace the server's certificate without closing connections.
 // Sendable: GnuTLS only reads the credentials after they are loaded.
 final class TLSCredentials: @unchecked Sendable {
     private let pointer: UnsafeMutableRawPointer

@@ -4,7 +4,7 @@ internal import Synchronization
 package final class Batcher<Item: Sendable, Outcome: Sendable>: Sendable {
     private typealias Call = (items: [Item], caller: CheckedContinuation<Outcome, Never>)
 
-    /// Nil while no batch is running.
+    /// The calls that wait for the next batch; nil while no batch is running.
     private let waiting = Mutex<[Call]?>(nil)
 
     package init() {}

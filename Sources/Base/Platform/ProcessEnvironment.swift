@@ -1,7 +1,6 @@
 internal import Glibc
 internal import Primitives
 
-/// The process's environment variables.
 package enum ProcessEnvironment {
     /// Nil if the variable is unset or empty, because Compose passes an undefined variable as an empty one.
     package static func value(_ name: String) -> String? {

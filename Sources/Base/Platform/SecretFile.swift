@@ -11,7 +11,7 @@ package enum SecretFile {
         package init(text: String) { self.text = text }
     }
 
-    /// Followed by a name, this takes the place of a path for a secret that is in an environment variable.
+    /// A path that consists of this prefix and a variable name refers to a secret in that environment variable.
     package static let variablePrefix = "(environment) "
 
     private static func variable(_ path: String) -> [UInt8]? {
@@ -53,9 +53,9 @@ package enum SecretFile {
         return nil
     }
 
-    /// Runtimes provide secrets with mode 444 or 644, on a read-only mount or as copies in /run/secrets.
+    /// Container runtimes provide secrets with mode 444 or 644, on a read-only mount or as copies in /run/secrets.
     private static func isFromContainerRuntime(_ path: String, mode: mode_t) -> Bool {
-        // systemd's ProtectSystem makes the host's own files read-only too, and the host has other users.
+        // Make no exception under systemd: ProtectSystem also mounts ordinary files read-only, and other users can read those.
         guard ProcessEnvironment.value("SYSTEMD_EXEC_PID") != "\(getpid())", FileAccess.hidden.isEmpty else {
             return false
         }

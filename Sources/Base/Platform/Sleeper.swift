@@ -1,5 +1,5 @@
-/// Lets one task sleep until a time is up or it is woken. It waits on a thread of its own, because `Task.sleep` goes through
-/// libdispatch, which frequent background work has to avoid (see `TaskPool`).
+/// Lets one task sleep until a timeout or a call to `wake`. It waits on its own thread, because `Task.sleep` uses libdispatch,
+/// which frequent background work must avoid (see `TaskPool`).
 package final class Sleeper: Sendable {
     private let thread: WorkThread
     private let calls = Mailbox<Void>(limit: 1)

@@ -1,6 +1,6 @@
 internal import Glibc
 
-/// Finds the system's certificate authorities. The OpenSSL and libcurl in the `.tar.gz` know only Debian's paths.
+/// Finds the system's CA bundle. The OpenSSL and libcurl bundled in Baton's `.tar.gz` release know only Debian's paths.
 package enum SystemAuthorities {
     private static let bundles = [
         "/usr/lib/ssl/cert.pem", "/etc/ssl/certs/ca-certificates.crt",  // Debian, Ubuntu, Arch
@@ -13,7 +13,7 @@ package enum SystemAuthorities {
         access($0, R_OK) == 0
     }
 
-    /// Makes the file OpenSSL's default. Call it before any thread starts, because `setenv` is not thread-safe.
+    /// Makes `file` OpenSSL's default CA bundle. Call this before any thread starts, because `setenv` is not thread-safe.
     package static func export() {
         if let file, ProcessEnvironment.value("SSL_CERT_FILE") == nil { setenv("SSL_CERT_FILE", file, 1) }
     }

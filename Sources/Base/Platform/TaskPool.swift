@@ -24,7 +24,7 @@ package final class TaskPool: TaskExecutor {
         sem_post(pending)
     }
 
-    /// Starts `work` and returns when it ends or the time is up. In the second case the work continues.
+    /// Starts `work` and returns when it finishes or after `limit`. A timeout does not cancel the work.
     package static func wait(atMost limit: Duration, for work: @escaping @Sendable () async -> Void) async {
         let (stream, end) = AsyncStream<Never>.makeStream()
         Task(executorPreference: shared) {

@@ -1,7 +1,7 @@
 /// Finds a pattern in linear time, also in text that nearly matches everywhere (Knuth, Morris and Pratt, 1977).
 package struct BytePattern: Sendable {
     private let bytes: [UInt8]
-    /// For each prefix, the length of the longest shorter prefix that it ends with.
+    /// The KMP failure function: for each prefix of the pattern, the length of its longest proper prefix that is also its suffix.
     private var borders: [Int] = [0]
 
     package init(_ text: String) {
@@ -9,7 +9,7 @@ package struct BytePattern: Sendable {
         for byte in bytes.dropFirst() { borders.append(extend(borders[borders.count - 1], by: byte)) }
     }
 
-    /// Nil if there is no occurrence from this position on, or the pattern is empty.
+    /// The first occurrence at or after `start`; nil if there is none or the pattern is empty.
     package func firstRange(in text: [UInt8], from start: Int = 0) -> Range<Int>? {
         guard let first = bytes.first else { return nil }
         var (position, matched) = (start, 0)

@@ -27,7 +27,7 @@ extension String {
         return isPlain ? self : "'" + replacing(bytes: "'", with: #"'\''"#) + "'"
     }
 
-    /// One line of element content. XML forbids most control characters even when escaped (XML 1.0 §2.2).
+    /// The text escaped as one line of XML content. Control characters become U+FFFD, because XML 1.0 §2.2 forbids most of them.
     package var xmlEscaped: String {
         escapingScalars { scalar in
             switch scalar {

@@ -1,5 +1,5 @@
-/// Stores an optional value on the heap, so that it takes only one word when absent. Use it for a property that is nil in most
-/// instances of a numerous type. It is public and inlinable, for the reason given at `Deque`.
+/// Stores an optional value on the heap, so that it takes only one word when absent. Use it for a property that is usually nil in
+/// a type with many instances. It is public and inlinable, for the reason given at `Deque`.
 @propertyWrapper
 public struct Rare<Value> {
     @usableFromInline indirect enum Storage { case absent, present(Value) }

@@ -42,9 +42,9 @@ public struct WallTime: Hashable, Comparable, Sendable {
     @inlinable public init(milliseconds: Int64) { self.milliseconds = milliseconds }
 
     package static var epoch: WallTime { WallTime(milliseconds: 0) }
-    /// Wall clocks that differ by no more than this agree. A larger jump of one clock is a *step*.
+    /// The largest difference at which two wall clocks are considered to agree. A larger jump of one clock is a *step*.
     private static let toleratedMilliseconds: UInt64 = 60_000
-    /// After a start or a step, mail and events are retried for this long before they may expire.
+    /// After a node starts or its clock steps, mail and events are retried for this long before they may expire.
     package static var gracePeriod: Duration { .seconds(600) }
 
     /// Whether `a` is earlier than `b`.
@@ -93,8 +93,7 @@ extension Duration {
     /// Whole milliseconds, saturating.
     @inlinable public var milliseconds: Int64 { divided(by: 1_000_000_000_000_000) }
 
-    /// Converts to a unit given in attoseconds. This costs a tenth of `components`, and every event needs several
-    /// conversions.
+    /// Converts to a unit given in attoseconds. It is ten times faster than `components`, and is called several times per event.
     @inlinable @inline(__always)
     func divided(by unit: Int64) -> Int64 {
         let all = attoseconds

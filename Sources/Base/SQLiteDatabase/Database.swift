@@ -130,7 +130,7 @@ package final class Database {
         }
     }
 
-    /// Applies all of the work or none. Without `writing`, it reads one snapshot and locks the file only once.
+    /// Runs `work` in a transaction, and rolls it back on an error. A read transaction sees one snapshot and locks the file once.
     package func transaction<Result>(
         writing: Bool = true, _ work: () throws(DatabaseError) -> Result
     ) throws(DatabaseError) -> Result {

@@ -25,7 +25,7 @@ package struct Contact: Hashable, Sendable {
 
     package let address: String
     package let added: WallTime
-    /// No two names are equal without regard to case, and no value is empty.
+    /// Names are unique, ignoring case, and no value is empty.
     package private(set) var attributes: [Attribute] = []
 
     package init(address: String, added: WallTime) throws(ContactError) {

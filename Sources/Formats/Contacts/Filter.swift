@@ -42,7 +42,7 @@ package struct Filter: Sendable {
     enum Test: Equatable, Sendable {
         case exists
         case text(Order, [UInt8])
-        /// Compares the date with which a value begins.
+        /// Compares only the date (`YYYY-MM-DD`) at the start of the value.
         case day(Order, [UInt8])
         case number(Order, Double)
         case time(Order, WallTime)

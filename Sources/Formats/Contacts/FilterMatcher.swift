@@ -1,6 +1,6 @@
 package import Primitives
 
-/// Applies a filter to stored contacts. It reads their bytes in place, because a list can have millions.
+/// Applies a filter to stored contacts. It reads their encoded bytes in place, because a list can have millions of contacts.
 package struct FilterMatcher {
     private let filter: Filter
     private let names: [[UInt8]]

@@ -19,12 +19,12 @@ package struct FeedbackRecord: Hashable, Sendable {
     package var eventID: String
     /// How the report arrived: `event` for HTTP, `report` for mail.
     package var source: String
-    /// As in `ReportedEvent`.
+    /// The upstream classified the bounce as hard, and has stopped sending to the address.
     package var isHardBounce = false
-    /// The recipient was resent through another upstream, so the report counts only against this one.
+    /// The message was resent to this recipient through another upstream, so the report counts only against `upstream`.
     package var isSuperseded = false
 
-    /// Recorded as the recipient of an unattributed failure.
+    /// The placeholder recipient for a bounce that does not say which of several recipients failed.
     package static let unknownRecipient = Array("unknown-recipient".utf8)
 
     package init(
@@ -45,7 +45,7 @@ package struct FeedbackRecord: Hashable, Sendable {
         isHardBounce = event.isHardBounce
     }
 
-    // MARK: The feedback files of released versions
+    // MARK: Decoding the feedback files that earlier releases wrote
 
     private enum Tag: UInt64 {
         case message = 1, kind, recipient, upstream, at, heard, code, enhanced, text, remoteHost, eventID, source

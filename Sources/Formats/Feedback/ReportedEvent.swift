@@ -29,7 +29,7 @@ package struct ReportedEvent: Hashable, Sendable {
     package var remoteHost = "" { didSet { remoteHost = remoteHost.truncated(toBytes: ReportedEvent.nameLimit) } }
     /// The event is recorded but not acted on (no suppression), because its recipient or its meaning is uncertain.
     package var isOnlyRecorded = false
-    /// The upstream itself calls the bounce hard, and stops sending to the address.
+    /// The upstream classified the bounce as hard, and has stopped sending to the address.
     package var isHardBounce = false
 
     /// Whether this is a bounce for a transaction with several recipients that does not say which of them failed.

@@ -22,7 +22,7 @@ package enum SESEvents {
             for one in bounce?["bouncedRecipients"].elements ?? [] {
                 var report = ReportedEvent(.bounced, recipient: one["emailAddress"].string)
                 report.set(reply: one["diagnosticCode"].string, status: one["status"].string)
-                // The other permanent subtypes mean that SES did not try, because of its own suppression lists.
+                // The other permanent subtypes mean that SES attempted no delivery, because of its own suppression lists.
                 report.isHardBounce = kind == "Permanent" && ["General", "NoEmail"].contains(subtype)
                 if report.text.isEmpty {
                     report.text = "\(kind) bounce: \(subtype)"

@@ -102,7 +102,7 @@ package struct SentIndex: Sendable {
         return sent
     }
 
-    /// Clients are in `users` too, marked by a NUL, and may fill half of it.
+    /// The index of a client's IP address in `users`, stored with a NUL prefix. None is added once `users` is half full.
     private mutating func index(ofClient client: String) -> UInt16 {
         guard let name = IPAddress(client: client).map({ "\0\($0)" }) else { return 0 }
         return users.count < 1 << 15 ? index(ofUser: name) : userIndices[name] ?? 0
@@ -140,7 +140,7 @@ package struct SentIndex: Sendable {
     }
 }
 
-/// The events that this process has recorded, which the history may not have yet. Beyond the limit, the oldest are dropped.
+/// Recently recorded events, for detecting duplicates that the history may not show yet. Beyond `limit`, the oldest are dropped.
 package struct HeardEvents: Sendable {
     /// Events are remembered for as long as an envelope tag is valid, because a duplicate report can arrive until then.
     package static let lifetime = EnvelopeTags.lifetime

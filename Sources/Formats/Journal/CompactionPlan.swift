@@ -7,10 +7,10 @@ package struct CompactionError: Error, Hashable, Sendable, CustomStringConvertib
 
 /// Determines which frames a journal replica may drop, given a committed checkpoint (`queue.md`, 'Compaction').
 ///
-/// The frames of the messages that the checkpoint lists, of their bounces, and about the journal itself are kept unchanged.
+/// Frames are kept unchanged if they concern a message that the checkpoint lists, its bounces, or the journal itself.
 /// Replaying them therefore gives the same queue as before, even if the checkpoint is damaged later.
 package struct CompactionPlan: Sendable {
-    /// The ranges to drop, in file order, including the gaps that the copy already has.
+    /// The ranges to drop, in file order, including the gaps that the replica already has.
     package private(set) var gaps: [Gap] = []
 
     private struct Place {
@@ -19,7 +19,7 @@ package struct CompactionPlan: Sendable {
         var isKept: Bool
     }
 
-    /// Reads and verifies the copy up to the end of the checkpoint frame.
+    /// Reads and verifies the replica up to the end of the checkpoint frame.
     ///
     /// - Parameter visit: Called with each frame, and whether all messages that it concerns are retained.
     package init(

@@ -25,7 +25,7 @@ package struct FrameHeader: Hashable, Sendable {
 
     package var frameLength: Int { FrameHeader.size + bodyLength }
     package var isGap: Bool { kind == FrameKind.gap.rawValue }
-    /// The bytes that the frame occupies on disk. Of a gap, only the header is stored.
+    /// The bytes that the frame occupies on disk. For a `gap` frame, only the header is stored.
     package var storedLength: Int { isGap ? FrameHeader.size : frameLength }
 
     static func maximumBody(ofKind kind: UInt8) -> Int {

@@ -51,7 +51,7 @@ package struct JournalLayout: Hashable, Sendable {
         self.init(ranges: ranges + [start..<tail], tail: tail)
     }
 
-    /// The layout for a copy that is truncated below the tail.
+    /// The layout after the journal is truncated to `end`, an offset in its compacted part.
     package func truncated(to end: UInt64) -> JournalLayout {
         let ranges = extents.filter { $0.range.lowerBound < end }.map { $0.range.clamped(to: 0..<end) }
         return JournalLayout(ranges: ranges, tail: end)
@@ -101,8 +101,8 @@ package struct JournalLayout: Hashable, Sendable {
         return writer.bytes
     }
 
-    /// Covers the journal's id and the position, as a frame's checksum does, so that mail content cannot imitate a
-    /// table.
+    /// The table's checksum. Like a frame's, it includes the journal's id and the position, so that mail content cannot be
+    /// mistaken for a table.
     private static func checksum(_ bytes: ArraySlice<UInt8>, _ journal: JournalID, _ position: UInt64) -> UInt32 {
         var seed = ByteWriter()
         seed.write(journal.ulid)

@@ -64,7 +64,7 @@ package struct Damage: Hashable, Sendable, CustomStringConvertible {
 
 /// The summary of a scan: where the intact frames end, and what damage was found.
 package struct ScanResult: Hashable, Sendable {
-    /// The end of the unbroken run of intact frames from the start. The copy is truncated or continued here.
+    /// The end of the unbroken run of intact frames from the start. The file is truncated or appended to here.
     package var end: UInt64
     /// The highest epoch of the frames before `end`.
     package var epoch: UInt64

@@ -8,14 +8,14 @@ package enum Record: Hashable, Sendable {
     case replicas([ReplicaID])
     case seal
     case retire
-    // Compaction.
+    // Frames for compaction.
     /// Every message that was accepted before this frame and is not listed is finished, and its frames may be dropped.
     case checkpoint(retained: [MessageID])
     /// Replaces dropped frames (`Gap`).
     case gap
     /// Only in history files: the offset that the next frame had in its journal.
     case position(UInt64)
-    /// The state of the journal's producer (`queue.md`, 'Producers').
+    /// The state of the journal's producer, such as a broadcast, which adds messages to it (`queue.md`, 'Producers').
     indirect case cursor(CursorRecord)
     // A chunk of a large message that is still being received, or the abort of such a transfer.
     case body(StreamID, [UInt8])
@@ -28,11 +28,11 @@ package enum Record: Hashable, Sendable {
     indirect case release(CommandRecord)
     indirect case cancel(CommandRecord)
     indirect case redirect(CommandRecord, upstream: String)
-    // Frames about kept recipients (`queue.md`, 'Kept mail').
+    // Frames about kept recipients: delivered ones whose message is retained for a possible resend (`queue.md`, 'Kept mail').
     indirect case discard(CommandRecord)
-    /// The upstream has reported that it is still trying.
+    /// The upstream has reported that it is still trying to deliver to these recipients.
     indirect case deferral(CommandRecord)
-    /// Queues the recipients again, which this upstream had accepted.
+    /// Requeues recipients that `upstream` had already accepted.
     indirect case resend(CommandRecord, upstream: String)
     /// A frame kind from a newer version. The frame is kept and replicated, but this node never takes over its journal.
     case unknown(kind: UInt8)

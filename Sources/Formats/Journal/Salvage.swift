@@ -206,7 +206,7 @@ package struct Salvage: Sendable {
             message.unfinished += 1
         }
         messages[command.message] = message
-        // If the damage hides the outcome, a `discard` still proves the delivery.
+        // Even if the `outcome` frame was lost to damage, a `discard` frame proves that the recipient was delivered.
         update(command.message, command.recipients, offset) { if !isResent { $0 = nil } }
     }
 
@@ -245,8 +245,8 @@ extension Salvage.Message {
         mayBeDelivered.union(attempts.filter { !outcomes.contains($0.number) }.flatMap(\.recipients))
     }
 
-    /// A recipient is uncertain unless a frame at or after this offset still shows it as unfinished: otherwise the damage may hide
-    /// an attempt or a final result for it. `.max` if the damage may hide an attempt whatever follows.
+    /// The offset at or after which a frame must show a recipient as unfinished to prove that the damage hides no attempt or
+    /// final result for it. `.max` if no later frame can prove that.
     fileprivate func certainFrom(_ gaps: [Damage]) -> UInt64 {
         gaps.filter { $0.at > offset }.map { hasAllAttempts(across: $0) ? $0.end : .max }.max() ?? 0
     }

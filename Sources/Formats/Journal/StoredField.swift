@@ -31,8 +31,8 @@ package enum StoredField: String, Sendable {
 }
 
 extension StoredField {
-    /// The fields that a backup or export carries, as `NAME:VALUE`, including those that this version does not know. `archive`
-    /// is a position in the envelope, which an import determines again.
+    /// The fields that a backup or export includes, as `NAME:VALUE`, even those that this version does not know. `archive` is
+    /// omitted, because it is an index into the envelope's recipients, which an import recomputes.
     package static func exported(_ fields: [[UInt8]]) -> [String] {
         fields.filter { $0.first == 0x20 && archive.values(in: [$0]).isEmpty }
             .map { String(decoding: $0.dropFirst(), as: UTF8.self) }

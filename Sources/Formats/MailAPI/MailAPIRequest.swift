@@ -73,7 +73,7 @@ package struct MailAPIAnswer: Sendable {
         body = (try? encoder.encode(value)).map { Array($0) } ?? []
     }
 
-    /// A response with members in their given order, as events have them.
+    /// A JSON response that preserves the order of object members, as event payloads do.
     static func json(_ value: JSON) -> MailAPIAnswer { MailAPIAnswer(status: 200, body: value.bytes) }
 
     /// A response with members sorted by name, like the responses that are encoded from `Encodable` types.

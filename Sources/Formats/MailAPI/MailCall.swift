@@ -8,8 +8,8 @@ package struct MailCall: Sendable {
     private static let maximumFieldBytes = 32 << 20
     private static let maximumBytes = 2 << 30
     private static let maximumCopies = 10_000
-    /// Work is limited as well as size, because copies can be small and still costly, for example if they replace many
-    /// placeholders with nothing.
+    /// The limit on processing work, in `MailRequest.steps`. A size limit is not enough: small copies can be costly to build, for
+    /// example if they replace many placeholders with empty text.
     private static let maximumSteps = 1 << 28
 
     /// The messages in the order of the request, including the invalid ones.
@@ -42,7 +42,7 @@ package struct MailCall: Sendable {
         for copy in try personalization.copies(of: mail) { try add(copy) }
     }
 
-    /// A message that was submitted over SMTP, with control headers to be obeyed.
+    /// Reads a message that was submitted over SMTP, and applies its control headers.
     package init(
         smtp content: RequestBody, from sender: Address?, to recipients: [Address], obeysProviderHeaders: Bool,
         maximumMessageSize: Int

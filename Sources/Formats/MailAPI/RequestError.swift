@@ -29,12 +29,12 @@ package struct RequestError: Error, Codable, Hashable, Sendable {
     /// The request's field, as its API names it; nil if the error concerns the whole request.
     package var field: String?
     package var text: String
-    /// The invalid or suppressed addresses, which some clients look for in the provider's wording.
+    /// The invalid or suppressed addresses. Some clients parse them out of the provider's error message.
     package var addresses: [String]?
 
     package init(_ kind: Kind, _ text: String) { self.init(kind, "", text) }
 
-    /// The field and the text may quote input of any length, and are shortened.
+    /// Truncates `field` and `text`, because they may quote input of any length.
     package init(_ kind: Kind, _ field: String, _ text: String) {
         func shortened(_ text: String, to count: Int) -> String {
             guard text.utf8.count > count else { return text }

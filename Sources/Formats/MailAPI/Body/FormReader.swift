@@ -29,7 +29,7 @@ struct FormReader {
         try FormReader.texts(all(isWanted))
     }
 
-    /// A field that may occur only once, unless the others are empty.
+    /// Reads a field that must have at most one non-empty value.
     mutating func single(_ name: String) throws(RequestError) -> FormField? {
         let found = all(name)
         let filled = found.filter { !$0.value.isEmpty }

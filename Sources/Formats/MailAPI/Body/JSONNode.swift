@@ -240,7 +240,7 @@ struct JSONReader {
         throw error("the closing quotation mark of a string")
     }
 
-    /// Moves over a limited number of a string's ordinary bytes, but not beyond the last byte of the document.
+    /// Skips up to 4 KiB of a string, stopping at a quote, a backslash, a control character or the document's last byte.
     private mutating func skipPlainText() {
         let end = min(bytes.count - 1, position + 4096)
         var index = position

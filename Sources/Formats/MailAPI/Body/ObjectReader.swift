@@ -78,8 +78,8 @@ package struct ObjectReader {
         return try source.string(path(name))
     }
 
-    /// Like `text`, but rejects an empty string. Use it for a field whose omission makes the request affect more, so that an unset
-    /// variable in the client is not taken for an omitted field.
+    /// Like `text`, but rejects an empty string. Use it where omitting the field widens the request's scope, so that a client's
+    /// unset variable is not mistaken for an omitted field.
     package mutating func nonEmptyText(_ name: String) throws(RequestError) -> String? {
         guard try source(name)?.isEmpty != true else {
             throw RequestError(.malformed, path(name), "is empty; omit it or give a value")

@@ -153,7 +153,7 @@ package struct SentMessage: Sendable {
 
     var accepted: WallTime { id.time }
 
-    /// The batch ids that link this message to its request's other per-recipient copies; empty unless they share a response id.
+    /// The generated batch ids that group this message with the other per-recipient copies that share its id in the API response.
     package var copiesBatches: [String] {
         labels.compactMap { $0.removing(prefix: "batch_id=") }.filter { $0.hasPrefix(MailRequest.copiesBatchPrefix) }
     }

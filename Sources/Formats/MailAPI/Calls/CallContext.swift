@@ -36,7 +36,7 @@ struct CallContext: Sendable {
 
     /// Reads Unix time, RFC 3339, or a date with an optional time in UTC.
     ///
-    /// - Parameter timeOfDay: What a date alone stands for.
+    /// - Parameter timeOfDay: The time to assume if only a date is given.
     func time(_ name: String, timeOfDay: String = "00:00:00") throws(RequestError) -> WallTime? {
         guard let text = query(name) else { return nil }
         if let seconds = Double(text), abs(seconds) < 1e12 { return WallTime(milliseconds: Int64(seconds * 1000)) }
@@ -86,7 +86,7 @@ struct CallContext: Sendable {
 
     /// The suppression of the address that the path names.
     ///
-    /// - Parameter isComplaint: Nil for both causes.
+    /// - Parameter isComplaint: True to match only complaints, false only bounces, and nil either.
     func suppression(isComplaint: Bool? = nil) async throws -> SuppressedAddress {
         let found = try await account.suppressions(of: [subject])
         guard let entry = found.first(where: { $0.isComplaint == isComplaint ?? $0.isComplaint }) else {

@@ -3,7 +3,7 @@ internal import MailEvents
 internal import Primitives
 internal import SMTP
 
-/// Mailgun's `GET /v3/DOMAIN/events`. The last segment of a page's URL holds the first request's parameters and the position.
+/// Mailgun's `GET /v3/DOMAIN/events`. The last segment of a pagination URL encodes the original query parameters and the cursor.
 enum MailgunEvents {
     private static let filters: [String: @Sendable (MailEvent) -> [String]] = [
         "event": { [$0.mailgunName ?? ""] }, "tags": \.message.tags, "severity": { [$0.mailgunSeverity ?? ""] },

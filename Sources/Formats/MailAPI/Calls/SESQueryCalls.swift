@@ -6,7 +6,7 @@ enum SESQueryCalls {
     /// Handles one action, and returns the content of the response's result element.
     typealias Action = @Sendable (Parameters, any Account) async throws -> String
 
-    /// Forms above this size are taken for send requests. It allows for a template whose size percent-encoding has tripled.
+    /// Larger forms are assumed to be send requests. The limit fits a template that percent-encoding has tripled in size.
     private static let maximumForm = 2 << 20
 
     private static var actions: [String: Action] {
@@ -34,7 +34,7 @@ enum SESQueryCalls {
         ]
     }
 
-    /// Nil leaves the request to the sending route, which also reports malformed forms and unknown actions in a POST.
+    /// The handler for the request's `Action`. If nil, the sending route handles it, and reports a bad form or an unknown action.
     static func handler(for request: MailAPIRequest) -> AccountCall.Handler? {
         let parameters = request.query + form(of: request)
         guard let name = parameters.first(where: { $0.name == "Action" })?.value else { return nil }

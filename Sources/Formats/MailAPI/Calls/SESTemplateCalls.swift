@@ -59,7 +59,7 @@ enum SESTemplateCalls {
                     "Template",
                     parts.compactMap { name, text in text.map { Calls.element(name, $0.xmlLines) } }.joined())
             },
-            // Version 1 also succeeds for a template that does not exist.
+            // In SES v1, deleting a template that does not exist succeeds.
             "DeleteTemplate": { parameters, account in
                 let name = parameters.value("TemplateName") ?? ""
                 if try await account.template(name, version: nil) != nil { try await account.removeTemplate(name) }

@@ -75,8 +75,8 @@ extension MailRequest {
         html = try MessagePart(text: BodyText(bytes), part.field)
     }
 
-    /// Looks up the types that are still unknown in the system's table. Call it after taking the digest, which must not
-    /// depend on that table.
+    /// Looks up the types that are still unknown in the system's MIME type table. Call this after computing `digest`, which must
+    /// not depend on that table.
     package mutating func guessAttachmentTypes(from table: @autoclosure () -> MediaTypes) {
         for index in attachments.indices where attachments[index].needsType {
             attachments[index].type = table().type(ofFile: attachments[index].name)

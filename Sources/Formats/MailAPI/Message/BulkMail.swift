@@ -59,7 +59,7 @@ package struct BulkMail: Sendable {
     private func listFields(domain: String) -> [NamedValue] {
         func digest(_ text: String) -> String { hexadecimal(Array(SHA256.hash(Array(text.utf8)).prefix(5))) }
         let isAtom = list.unicodeScalars.allSatisfy { $0.isASCII && ($0.properties.isXIDContinue || $0 == "-") }
-        // Gmail wants 5 to 15 characters for the sender.
+        // Gmail requires the sender ID in `Feedback-ID` to have 5 to 15 characters.
         let (label, sender) = (isAtom ? list : digest(list), digest(key))
         return [
             ("List-Id", "<\(label).\(sender).\(domain)>"), ("Precedence", "bulk"),

@@ -4,7 +4,7 @@ internal import Tracking
 
 /// The likely mistakes in one rendered message of a broadcast.
 package struct ContentReview: Sendable {
-    /// How other services write their tags. The last pair is Baton's own, after an editor has encoded it in a link.
+    /// Other services' merge tag delimiters. The last pair is Baton's `{{ }}`, percent-encoded in a link by an HTML editor.
     private static let marks = [
         ("{%", "%}"), ("{$", "}"), ("${", "}"), ("<%", "%>"), ("[%", "%]"), ("[[", "]]"), ("$[", "]$"),
         ("%7B%7B", "%7D%7D"),
@@ -17,12 +17,12 @@ package struct ContentReview: Sendable {
     /// The template variables that are printed but have no value.
     package let missing: [String]
     package let isEmpty: Bool
-    /// Another service's unsubscribe tag, in place of a link's target.
+    /// The target of a broken unsubscribe link: another service's merge tag, or a variable without a value.
     package let deadUnsubscribeLink: String?
-    /// Each completes "the message …".
+    /// Descriptions of the mistakes, each worded to follow "the message", such as "has an empty body".
     package private(set) var faults: [String] = []
 
-    /// - Parameter placeholders: Those that become unsubscribe links.
+    /// - Parameter placeholders: The placeholders that will be replaced with unsubscribe links.
     init(_ output: Template.Output, placeholders: [String]) {
         func part(_ part: TemplatePart) -> String {
             placeholders.reduce(output.parts[part] ?? "") { $0.replacing(bytes: $1, with: "https://link") }
@@ -33,7 +33,7 @@ package struct ContentReview: Sendable {
         missing = output.missing
         isEmpty = !html.hasImage && body.unicodeScalars.allSatisfy(\.properties.isWhitespace)
         let dead = html.links.filter { !$0.contains(bytes: ":") }.map { $0.truncated(toBytes: Self.maximumTag) }
-        // A variable without a value leaves its link without a target.
+        // Detect empty link targets, which result from template variables that have no value.
         let lacksTarget = HTMLScanner(source).lazy.flatMap(\.attributes).contains { attribute in
             guard attribute.name == "href" else { return false }
             let target = source[attribute.value].filter { $0 > 0x20 }
@@ -56,7 +56,7 @@ package struct ContentReview: Sendable {
         func isWord(_ name: [UInt8]) -> Bool { name.allSatisfy { (0x61...0x7a).contains($0 | 0x20) || $0 == 0x5f } }
         func spelling(_ name: some Collection<UInt8>) -> String { String(decoding: name, as: UTF8.self).lowercased() }
         if let tag = firstTag(in: text, between: marks, { !$0.contains(0x0a) }) { return tag }
-        // Percent-encoded URLs and ordinary words in brackets are no tags.
+        // Do not mistake percent-encoded URLs or ordinary words in brackets for merge tags.
         return firstTag(in: text, between: [("%", "%")]) {
             isWord($0) && UInt8(spelling($0.prefix(2)), radix: 16) == nil
         }

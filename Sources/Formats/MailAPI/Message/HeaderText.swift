@@ -1,6 +1,6 @@
 internal import SMTP
 
-/// Keeps users' text from changing the structure of a header.
+/// Validates and encodes user-supplied header text, to prevent header injection.
 enum HeaderText {
     private static let maximumLineLength = FoldedField.maximumLineLength
 

@@ -14,8 +14,8 @@ extension MailCall {
 }
 
 extension MailRequest {
-    /// A hash of everything that recipients notice, whatever the request's format. Stored digests are compared with new
-    /// ones, also across versions, so the hashed input must not change.
+    /// A hash of everything that recipients can see, independent of the request's format. Stored digests are compared with new
+    /// ones, even across versions, so the hashed input must not change.
     package func digest(usingPartHashes: Bool = false) -> [UInt8] {
         var hash = SHA256()
         func add(length: Int) { hash.update((0..<8).map { UInt8(truncatingIfNeeded: length >> (8 * $0)) }) }

@@ -107,7 +107,7 @@ package struct MailRequest: Sendable {
     /// Whether the application composed the MIME structure.
     package var hasRawContent: Bool { raw != nil || !entity.isEmpty }
 
-    /// Whether the message is written as the application gave it, so that it may be malformed.
+    /// Whether the message is raw MIME from the application, which may be malformed.
     package var mayNeedRepair: Bool { raw != nil }
 
     /// The lower-case names of the fields to remove from a raw message.
@@ -118,7 +118,7 @@ package struct MailRequest: Sendable {
         [text, html, amp].compactMap(\.self) + alternatives.map(\.part) + entity.compactMap(\.text)
     }
 
-    /// - Parameter name: What the provider calls a tag.
+    /// - Parameter name: The label name under which the tags are stored: the provider's term for a tag, such as `category`.
     mutating func addTags(_ values: [String], as name: String = "tag") {
         tags += values
         labels += values.map { (name, $0) }

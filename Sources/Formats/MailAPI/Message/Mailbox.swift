@@ -11,7 +11,7 @@ package struct Mailbox: Hashable, Sendable {
     package private(set) var name = ""
     package let address: Address
 
-    /// - Parameter field: The request's field, for errors.
+    /// - Parameter field: The name of the request field, for error messages.
     init(name: String = "", address text: String, _ field: String) throws(RequestError) {
         do throws(PathError) {
             address = try Address(path: text.trimmingScalars { $0 == " " }.utf8, isLenient: true)

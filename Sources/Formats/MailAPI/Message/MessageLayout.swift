@@ -162,7 +162,7 @@ struct MessageLayout: Sendable {
         ]
     }
 
-    /// Mail programs show an invitation only if its type repeats the calendar's method (RFC 6047 §2.4).
+    /// Adds the `method` parameter to `text/calendar`. Without it, mail clients do not show an invitation (RFC 6047 §2.4).
     private static func withCalendarMethod(_ type: MediaType, _ part: MessagePart) -> MediaType {
         guard type.name == "text/calendar" else { return type }
         var type = type

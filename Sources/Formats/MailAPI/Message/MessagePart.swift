@@ -1,8 +1,8 @@
 internal import Primitives
 internal import Synchronization
 
-/// The content of a body, an attachment or a raw message. It stays in the request. The copies of a personalized message share
-/// one instance, so it is validated, searched, hashed and encoded once.
+/// The content of a body, an attachment or a raw message, read in place from the request body. The copies of a personalized
+/// message share one instance, so it is validated, searched, hashed and encoded only once.
 final class MessagePart: Sendable {
     /// The properties of a text that decide its transfer encoding (RFC 2045 §2.7).
     struct Lines {
@@ -40,7 +40,7 @@ final class MessagePart: Sendable {
     struct Search {
         /// How often each placeholder occurs.
         var counts: [[UInt8]: Int] = [:]
-        /// What finding them costs, in the units of `MailRequest.steps`.
+        /// The cost of the search, in the units of `MailRequest.steps`.
         var steps = 0
     }
 
@@ -52,7 +52,7 @@ final class MessagePart: Sendable {
     }
 
     let file: BodyFile
-    /// The request's field, for errors.
+    /// The name of the request field that holds the content, for error messages.
     let field: String
     /// The decoded size in bytes.
     let count: Int
@@ -166,7 +166,8 @@ struct FilledText: Sendable {
         for (name, occurrences) in placeholders {
             let value = try variables?.requiredValue(of: name) ?? []
             count += occurrences * (value.count - name.count)
-            // Assume that all values land in the longest line. A line ending in one forces encoding, as `count` would be off.
+            // Assume the worst case: all values are in the longest line. A line ending in a value forces a transfer encoding,
+            // because converting it to CRLF would make `count` wrong.
             lines.longest += occurrences * value.count
             if value.contains(where: { $0 < 0x20 || $0 >= 0x80 }) { lines.isASCII = false }
         }

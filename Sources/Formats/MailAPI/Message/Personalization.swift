@@ -1,7 +1,7 @@
 internal import Primitives
 internal import SMTP
 
-/// Asks for a copy of a message for each recipient, with that recipient's values.
+/// A request to send each recipient a separate copy of a message, with that recipient's variables substituted.
 enum Personalization: Sendable {
     /// An object with the variables of each address in `to`.
     case mailgun(JSONNode, field: String)
@@ -10,7 +10,7 @@ enum Personalization: Sendable {
 
     private static let maximumCopies = 1000
 
-    /// The request's field that asks for it.
+    /// The name of the request field or header field that requested personalization.
     var field: String {
         switch self {
         case .mailgun(_, let field): field

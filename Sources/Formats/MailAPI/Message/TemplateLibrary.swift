@@ -2,7 +2,7 @@ internal import Primitives
 internal import Synchronization
 package import Templates
 
-/// The templates that one request uses. Each is read and parsed once, and all messages share a limit on their rendering.
+/// The templates that one request uses. Each is loaded and parsed once, and the request's messages share one rendering budget.
 package final class TemplateLibrary: Sendable {
     /// Finds a template by its name or ID, and a version by its number or tag. It may block.
     package typealias Source = @Sendable (_ name: String, _ version: String?) throws(RequestError) -> TemplateContent?
@@ -46,7 +46,7 @@ package final class TemplateLibrary: Sendable {
     }
 
     /// - Parameters:
-    ///   - data: The members of the data; of equal names, the last one counts.
+    ///   - data: The template variables. If a name is repeated, its last value is used.
     ///   - field: The request's field that names the template.
     package func render(_ name: String, version: String?, _ data: [(name: String, value: TemplateValue)], field: String)
         throws(RequestError) -> (output: Template.Output, dialect: Dialect)

@@ -13,9 +13,9 @@ struct TemplateOptions: Sendable {
     private(set) var data: [(node: JSONNode, field: String)] = []
     /// Data that does not come from JSON.
     var values: [(name: String, value: TemplateValue)] = []
-    /// As at SendGrid, the template's subject and bodies win, and embed the request's at `<%subject%>` and `<%body%>`.
+    /// As at SendGrid, use the template's subject and bodies, and insert the request's at `<%subject%>` and `<%body%>`.
     var wrapsRequest = false
-    /// Whether a template without a text gets one from its HTML.
+    /// Whether to generate a plain-text body from the HTML if the template has none.
     var derivesText = false
 
     /// Sets the template's name or ID, ignoring 0, which clients in typed languages send for no template.

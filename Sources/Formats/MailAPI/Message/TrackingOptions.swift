@@ -9,7 +9,7 @@ struct TrackingOptions: Sendable {
     /// Baton's own placeholder for the unsubscribe link, in mail that belongs to a mailing list.
     static let placeholder = "{{unsubscribe_url}}"
     private static let maximumName = 100
-    /// The limit for unsubscribe placeholders, as each costs a search of the content. All providers together have fewer.
+    /// The limit on unsubscribe placeholders, as each costs a search of the content. It exceeds the total that providers define.
     static let maximumPlaceholders = 32
 
     /// The tracking switches; nil uses the configuration's default.
@@ -17,7 +17,7 @@ struct TrackingOptions: Sendable {
     var clicks: Clicks?
     var isPixelAtTop = false
     var pixelTag: String?
-    /// The list that the message belongs to, and the request's field that says so.
+    /// The mailing list that the message belongs to, and the request field that specified it.
     private(set) var list: (name: String, field: String)?
     /// Whether the list is `*` only because the message has an unsubscribe link and names no list.
     private(set) var isListImplied = false

@@ -7,7 +7,7 @@ struct Variables: Sendable {
     let field: String
     /// The recipient whom the values are for, for error messages; may be empty.
     var recipient = ""
-    /// The memory that the values take, plus the bytes that were read and discarded to find them.
+    /// The memory used by the values, in bytes, plus the size of input that was processed and then discarded.
     var size = 0
     private var values: [[UInt8]: [UInt8]] = [:]
 
@@ -34,7 +34,7 @@ struct Variables: Sendable {
         size += name.utf8.count + value.utf8.count + 64
     }
 
-    /// Adds the members of an object. Nested ones are named `order.number`. Lists have no text, so using one is an error.
+    /// Adds an object's members, with names like `order.number` for nested ones. Non-empty lists are skipped, so using one fails.
     mutating func add(_ node: JSONNode, prefix: String = "") throws(RequestError) {
         guard case .object(let members) = node else {
             if node.isEmpty { return }
@@ -66,7 +66,7 @@ struct Variables: Sendable {
         }
     }
 
-    /// Throws if the placeholder has no value, since the recipient would see it.
+    /// Throws if the placeholder has no value, because the recipient would otherwise see the raw placeholder.
     func requiredValue(of placeholder: [UInt8]) throws(RequestError) -> [UInt8] {
         if let value = value(of: placeholder) { return value }
         let name = String(decoding: placeholder, as: UTF8.self)

@@ -1,7 +1,7 @@
 internal import Primitives
 internal import SMTP
 
-/// Header fields that instruct a provider. They can hold every recipient's data, so they must not reach a recipient.
+/// Header fields that set a provider's sending options. They can hold all recipients' data, so they are removed before delivery.
 package enum ControlHeaders {
     /// The lower-case names of Mailgun's and SendGrid's control fields.
     package static let names: Set<String> = Set(MailgunOptions.byHeader.keys).union([SendGridHeader.name.lowercased()])

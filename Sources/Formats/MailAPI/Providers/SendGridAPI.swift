@@ -161,7 +161,7 @@ struct SendGridAPI: MailAPI {
             default: nil
             }
         let message = wording.map { "\($0): \(error.text)" } ?? error.text
-        // Clients read all three keys, so missing values are null.
+        // Clients expect `message`, `field` and `help`, so send null instead of omitting a key.
         return MailAPIAnswer(
             status: error.status, ["errors": [["message": message, "field": error.field, "help": nil]]])
     }

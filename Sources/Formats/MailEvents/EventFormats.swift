@@ -129,7 +129,7 @@ extension MailEvent {
         case .accepted, .relayed, .cancelled, .restored, .suppressed: return nil
         case .delivered:
             own = .object(["RecordType": .text("Delivery"), "DeliveredAt": timestamp, "Details": .text(replyLine)])
-        // Only the backlogs of 0.2.0 have these.
+        // Deferrals reach this point only from webhook backlogs that version 0.2.0 wrote.
         case .deferred: own = postmarkBounce("Transient", code: 2)
         case .bounced:
             own = cause == .hard ? postmarkBounce("HardBounce", code: 1) : postmarkBounce("SoftBounce", code: 4096)

@@ -8,7 +8,7 @@ package struct AcceptedMessage: Sendable {
     /// The recipients except archive copies, which have no events.
     package let recipients: [String]
 
-    /// - Parameter start: The first bytes of the content, if header fields are to be echoed.
+    /// - Parameter start: The first bytes of the content, if the events must include header fields.
     package init(_ accept: AcceptRecord, start: [UInt8], echoing echoed: EchoedHeaders = .some) {
         let fields = accept.headerFields
         var facts = MessageFacts(accept.id, user: accept.user)
@@ -44,7 +44,7 @@ package struct AcceptedMessage: Sendable {
                 return .init(name, DecodedText.decoded(value))
             }
             let size = name.utf8.count + value.utf8.count
-            // Baton adds these two itself.
+            // Omit `Received` and `DKIM-Signature`, because Baton adds them itself.
             guard size <= room, !["received", "dkim-signature"].contains(name.lowercased()) else { return nil }
             room -= size
             return .init(name, DecodedText.decoded(value))

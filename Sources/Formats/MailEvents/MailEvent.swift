@@ -3,9 +3,9 @@ package import Primitives
 /// Which of a message's header fields its events must carry.
 package enum EchoedHeaders: Comparable, Sendable {
     case none
-    /// Those that receivers of Resend's format read.
+    /// Only the fields in `someNames`, which consumers of Resend's webhook format read.
     case some
-    /// As in SES's events, up to `maximumBytes`.
+    /// All fields up to `maximumBytes`, as in SES's events.
     case all
 
     /// SES's own limit is 10 KB.
@@ -66,9 +66,9 @@ package struct MailEvent: Hashable, Sendable {
     /// The raw values are stored, and are part of the interface.
     package enum Kind: String, Sendable, CaseIterable, Codable {
         case accepted, delivered, deferred, bounced, suppressed, complained, opened, clicked, unsubscribed, resubscribed
-        /// Carries a `report` that applications must not see. Released versions reject kinds that they do not know.
+        /// Carries a `report` that is hidden from applications. A new kind would not work: earlier releases reject unknown kinds.
         case relayed
-        /// Only released versions write these.
+        /// Only earlier releases write these kinds.
         case cancelled, restored
 
         /// Whether webhooks and feeds show this kind.

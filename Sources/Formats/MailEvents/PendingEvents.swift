@@ -1,6 +1,6 @@
 package import Primitives
 
-/// The events of one batch that one webhook has yet to get, by their positions in the batch.
+/// The events of one batch that are not yet delivered to one webhook, identified by their indices in the batch.
 package struct PendingEvents: Hashable, Sendable {
     package static let lifetime = Duration.days(3)
     private static let retries: [Duration] = [

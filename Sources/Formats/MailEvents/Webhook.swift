@@ -47,7 +47,7 @@ package struct Webhook: Codable, Hashable, Sendable {
         return switch format {
         case .standard, .sendgrid, .ses: true
         case .mailgun: event.kind != .resubscribed
-        // Receivers count every `Bounce` record against the recipient, so a deferral must not become one.
+        // Postmark's format reports a deferral as a `Bounce`, which applications count against the recipient, so omit deferrals.
         case .postmark: ![.accepted, .deferred, .suppressed].contains(event.kind)
         case .resend: event.kind != .unsubscribed && event.kind != .resubscribed
         }

@@ -75,7 +75,7 @@ extension ClientSession {
         }
     }
 
-    /// Discards what the upstream said before TLS, and sends EHLO again (RFC 3207 §4.2).
+    /// Discards the capabilities and any partial reply received before TLS, and sends EHLO again (RFC 3207 §4.2).
     mutating func tlsStarted() {
         guard phase == .handshake else { return }
         isEncrypted = true

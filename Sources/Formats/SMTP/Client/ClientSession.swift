@@ -104,7 +104,8 @@ package struct ClientSession: ~Copyable, Sendable {
     var phase = Phase.greeting
     var parser = ReplyParser()
     var login = ClientLogin()
-    /// The active transaction and the one queued behind it (never without `current`). Not an enum payload, to mutate them in place.
+    /// The active transaction, and the one queued behind it; `next` is nil whenever `current` is. They are properties rather than
+    /// enum payloads, so that they are mutated in place.
     private var current: ClientTransaction?
     private var next: ClientTransaction?
     private var needsReset = false
@@ -149,7 +150,7 @@ package struct ClientSession: ~Copyable, Sendable {
         var rest = bytes
         do throws(ReplyParser.Malformed) {
             while !rest.isEmpty, phase != .closed {
-                // Whatever follows the reply to STARTTLS in the clear may be an attacker's (CVE-2011-0411).
+                // Ignore plaintext after the reply to STARTTLS, because an attacker may have injected it (CVE-2011-0411).
                 if phase == .handshake { break }
                 let (consumed, reply) = try parser.next(rest, routine: current?.step.routineCode)
                 rest = UnsafeRawBufferPointer(rebasing: rest[consumed...])

@@ -49,7 +49,7 @@ package struct Capabilities: Hashable, Sendable {
     package var dsn = false
     package var requireTLS = false
     package var priority = false
-    /// From LIMITS (RFC 9422): transactions per connection, and recipients and recipient domains per transaction.
+    /// From LIMITS (RFC 9422): MAILMAX (transactions per connection), RCPTMAX and RCPTDOMAINMAX (both per transaction).
     package var messageLimit: Int?
     package var recipientLimit: Int?
     package var domainLimit: Int?

@@ -8,7 +8,7 @@ internal import Glibc
 /// an error: a line that is not a reply, or a line or reply beyond the limits. The parser cannot be used after an
 /// error.
 package struct ReplyParser: Sendable {
-    /// RFC 5321 §4.5.3.1.5 allows 512, but servers that include a URL exceed that.
+    /// The line limit in bytes. RFC 5321 §4.5.3.1.5 allows 512, but replies that include a URL can exceed that.
     package static let maximumLine = 4096
     package static let maximumLines = 128
 

@@ -203,7 +203,7 @@ package struct ContentCollector: ~Copyable, Sendable {
         if size > maximumSize, isComplete || size - maximumSize > 3 { defects.insert(.tooBig) }
         if lineLength > ContentCollector.maximumLine + 1 { defects.insert(header.isOpen ? .longHeaderLine : .longLine) }
         if summary.receivedCount >= ContentCollector.maximumReceived { defects.insert(.loop) }
-        // Only without other defects: bare LFs make the whole message look like one huge header line.
+        // Check the header size only if there are no other defects: bare LFs make the whole message look like one header line.
         if summary.headerSize > ContentCollector.maximumHeader, defects.isEmpty { defects.insert(.hugeHeader) }
         guard isComplete else { return }
         summary.needsRepair =
@@ -214,7 +214,7 @@ package struct ContentCollector: ~Copyable, Sendable {
         summary.hasInternationalizedField = fields.hasFound
     }
 
-    /// The fast path for body lines that only need counting. Returns the start of the first line that needs more.
+    /// The fast path: counts and skips ordinary body lines. Returns the start of the first line that needs the full checks.
     private mutating func skipPlainLines(_ bytes: UnsafeRawBufferPointer, from first: Int) -> Int {
         let hasEightBit = summary.hasEightBit
         var (start, count) = (first, UInt64(0))

@@ -2,7 +2,7 @@
 /// allocate; a false positive only costs a repair that changes nothing.
 struct MissingDomainScan {
     private var hasFound = false
-    /// The current mailbox is not empty, or is not allowed to be, so it must have a domain.
+    /// The current mailbox must have a domain, because it is not empty or is the required first mailbox of `From`.
     private var needsDomain: Bool
     private var hasDomain = false
     /// The byte that ends the current quoted string or comment; 0 outside.

@@ -31,10 +31,10 @@ struct RelaxedBody: Hashable, Sendable {
         }
     }
 
-    /// Nothing is pending, and the next byte is within a line.
+    /// Whether the scan is in the middle of a line, with no white space or line ending held back.
     private var isAfterText: Bool { !isEmpty && !beginsLine && !endsWithReturn && !hasBlank && lineEnds == 0 }
 
-    /// Most of a body is already in canonical form. Returns the end of such a run, which never ends in white space.
+    /// The end of the run from `start` that is already canonical, as most of a body is. The run never ends in white space.
     private static func endOfUnchanged(_ wire: UnsafeRawBufferPointer, from start: Int) -> Int {
         var end = baton_first_not_relaxed(wire.baseAddress, start, wire.count)
         while end > start {

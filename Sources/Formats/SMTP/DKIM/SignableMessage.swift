@@ -28,7 +28,8 @@ package struct SignableMessage: Sendable {
         for (kind, name) in SignedFields.all.enumerated() where !key.unsignedFields.contains(name.description) {
             let present = fields.reversed().filter { $0.kind == kind }
             guard !present.isEmpty || kind < SignedFields.always.count else { continue }
-            // Providers add a Feedback-ID of their own, and Amazon SES, for which Message-ID is left unsigned, replaces it.
+            // Do not oversign Feedback-ID, because providers add their own. Amazon SES replaces it, so do not sign it at all if
+            // the key leaves Message-ID unsigned, as keys for SES do.
             let isFeedbackID = kind == SignedFields.feedbackID
             if isFeedbackID, key.unsignedFields.contains("message-id") { continue }
             names += Array(repeating: name, count: present.count + (isFeedbackID ? 0 : 1))

@@ -32,8 +32,8 @@ struct BounceText {
         }
     }
 
-    /// Omits the subject and addresses of the original, which Exchange and others repeat: they include recipients
-    /// that did not fail.
+    /// The explanation without the original's From, To, Cc and Subject lines, which Exchange and others repeat. Those lines also
+    /// name recipients that did not fail.
     var linesWithoutSummary: [[UInt8]] {
         var continues = false
         return lines.filter { line in

@@ -77,7 +77,7 @@ struct PathScanner {
         position = start
         guard isLenient, skip(0x3c) else { throw error }
         while skip(0x20) {}
-        // What looks like a name may be another address, whose mail would be lost.
+        // Reject a display name that contains `@`: it may be a second address, whose mail would be silently lost.
         let name = line[position...].prefix { $0 != 0x3c }
         if name.endIndex < line.count, name.reversed().prefix(while: { $0 != 0x22 }).contains(0x40) { throw error }
         guard let path = try? scanPath(), case .mailbox = path else { throw error }

@@ -96,7 +96,7 @@ package enum MailboxList {
         }
 
         mutating func endMailbox(at index: Int) {
-            // Text after a complete address counts only if a reader could take it for another address.
+            // Ignore text after a complete address, unless a mail client could interpret it as another address.
             if !text.isEmpty, openBracket != nil || !isAfterAddress || text.contains(0x40) {
                 entries.append(Entry(address: text, range: range, brackets: openBracket.map { $0..<index }))
             }

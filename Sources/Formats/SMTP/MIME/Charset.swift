@@ -2,8 +2,8 @@ internal import Glibc
 
 /// Converts text in legacy character sets with the system's iconv.
 package enum Charset {
-    /// The name comes from the message, so only common supersets of ASCII are converted. Text read as UTF-16 or EBCDIC could
-    /// gain line breaks.
+    /// An allowlist of common ASCII supersets, because the charset name comes from the untrusted message. Decoding text as UTF-16
+    /// or EBCDIC could introduce line breaks.
     private static let supported = Set(
         ["iso-2022-jp", "shift_jis", "euc-jp", "euc-kr", "gb2312", "gbk", "gb18030", "big5", "koi8-r", "koi8-u"]
             + ["tis-620", "windows-874"] + (2...16).map { "iso-8859-\($0)" } + (1250...1258).map { "windows-\($0)" })

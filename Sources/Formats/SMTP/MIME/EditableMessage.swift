@@ -1,6 +1,6 @@
 internal import Primitives
 
-/// A MIME message whose plain-text and HTML bodies can be replaced. Every other byte stays, and so does each body's charset.
+/// A MIME message whose plain-text and HTML bodies can be replaced. All other bytes and each body's charset are preserved.
 /// Neither the message nor a body has to fit into memory.
 package struct EditableMessage {
     package typealias Output = ([UInt8]) -> Void
@@ -14,7 +14,7 @@ package struct EditableMessage {
         package var charset: String { part.charset.lowercased() }
         fileprivate var encoding: String { part.fields.value("content-transfer-encoding")?.lowercased() ?? "7bit" }
 
-        /// Passes on the content in pieces, without the transfer encoding.
+        /// Decodes the transfer encoding, and passes the content to `output` in pieces.
         package func read(_ output: Output) {
             TransferDecoding.decode(message.pieces(in: part.body), encoding, to: output)
         }
@@ -28,7 +28,8 @@ package struct EditableMessage {
     }
 
     private static let lineEnd: [UInt8] = [0x0d, 0x0a]
-    /// An edited body is buffered up to this size. A longer one is edited twice, as its header depends on its longest line.
+    /// An edited body is buffered up to this many bytes. A larger one is edited twice: first to find its longest line, which
+    /// determines the transfer encoding in its header, and then to write it.
     private static let maximumKept = 512 << 10
 
     /// The editable bodies. Excludes attachments, attached messages, and text in a charset that is not a superset of ASCII.
@@ -65,7 +66,7 @@ package struct EditableMessage {
     ///
     /// - Parameters:
     ///   - fields: The lower-case names of fields to remove from the message's header.
-    ///   - edit: Passes on a body's new content, and returns whether it differs. It may be called twice for a body.
+    ///   - edit: Writes a body's new content to its `Output`, and returns whether it changed. It may be called twice per body.
     package func write(removing fields: [String], to output: @escaping Output, edit: (Body, Output) -> Bool) {
         var position = 0
         func readHeader(_ range: Range<Int>) -> [UInt8] {

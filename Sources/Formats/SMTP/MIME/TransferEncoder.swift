@@ -11,7 +11,7 @@ package struct TransferEncoder: Sendable {
         /// For a message received with `BODY=BINARYMIME` (RFC 3030 §3): `binary` parts become base64. Parts with any
         /// other encoding are unchanged, and must obey the rules for text.
         case text
-        /// For a server without 8BITMIME or SMTPUTF8: everything that has a 7-bit form gets it, even if a signature breaks.
+        /// For a server without 8BITMIME or SMTPUTF8: converts everything possible to 7 bits, even if that breaks a signature.
         case sevenBit
         /// Before DKIM signing (RFC 6376 §5.3): like `sevenBit`, but keeps author-signed parts and non-ASCII local parts.
         case signing

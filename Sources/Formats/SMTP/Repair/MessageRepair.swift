@@ -5,7 +5,7 @@
 /// are not dot-stuffed, and neither has to fit into memory. Parts that are nested too deeply keep their defects, so the
 /// result must still be checked.
 package struct MessageRepair {
-    /// Values for what the header lacks.
+    /// Default values for a missing From field and for addresses without a domain.
     package struct Defaults: Sendable {
         /// Appended to addresses without a domain; empty to leave them.
         let domain: String
@@ -40,8 +40,8 @@ package struct MessageRepair {
         var isEncoded: Bool { !["7bit", "8bit", "binary", ""].contains(encoding ?? "") }
     }
 
-    /// Parsing and encoding a field takes many times its size in memory, and can multiply its size. A larger field, and
-    /// every field once the budget for their output is spent, is only folded.
+    /// The size limit for parsing and re-encoding a field, which takes many times its size in memory and can enlarge it greatly.
+    /// Larger fields are only folded, as are all fields once their total output has used up `fieldBudget`.
     private static let largestEditedField = 256 << 10
     private var fieldBudget = ContentCollector.maximumHeader
 

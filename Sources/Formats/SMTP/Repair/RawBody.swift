@@ -55,7 +55,7 @@ struct RawBody {
         return hasDefectiveLine || (encoding == "binary" && hasOtherLineEnding) ? .encodeBase64 : .fold
     }
 
-    /// Quoted-printable triples the size of non-Latin text, which can push a large message over an upstream's limit.
+    /// Chooses base64 for large non-Latin text. Quoted-printable would triple its size, which can exceed an upstream's limit.
     private var textEncoding: Method {
         let sample = message[range.prefix(64 << 10)]
         let isMostlyEscaped = sample.count(where: { $0 >= 0x80 || $0 == 0 }) > sample.count / 4

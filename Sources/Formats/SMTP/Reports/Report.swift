@@ -104,8 +104,8 @@ package struct DeliveryReport: Hashable, Sendable {
         self.original = original
     }
 
-    /// Leaves out what the sender needs least: the ends of long replies, then the returned body, then the replies' texts. False
-    /// when there is nothing more to leave out.
+    /// Shrinks the report by one step per call: first it truncates long replies, then drops the returned body, then drops the
+    /// reply texts. Returns false if nothing is left to remove.
     package mutating func shorten() -> Bool {
         if shortenReplies() { return true }
         guard case .whole(let message) = original else { return shortenReplies(to: 0) }

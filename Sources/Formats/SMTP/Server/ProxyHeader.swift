@@ -40,7 +40,8 @@ package enum ProxyHeader: Hashable, Sendable {
 
     /// The limit for a version 1 header, including its CRLF (§2.1).
     static let maximumLine = 107
-    /// Version 2 allows 65,535 more bytes. Senders should stay within 536 (§2.2), but certificate names need more room.
+    /// The header size limit. Version 2 allows 65,535 bytes after the fixed part. Senders should stay within 536 bytes (§2.2),
+    /// but extensions with certificate names need more.
     static let maximumLength = 4096
 
     /// Parses the header at the start of the bytes received so far.

@@ -16,7 +16,7 @@ package struct ServerPolicy: Hashable, Sendable {
     package var mayRelay: Bool
     /// Appended to addresses without a domain from clients that may relay; empty for none.
     package var domain: [UInt8] = []
-    /// Applies to clients that may relay; the others' malformed mail is always rejected.
+    /// How to handle malformed mail from clients that may relay. Malformed mail from other clients is always rejected.
     package var malformed = ContentCollector.Malformed.reject
     /// Nil: AUTH is not offered.
     package var authentication: Authentication?
@@ -62,7 +62,7 @@ package struct ServerPolicy: Hashable, Sendable {
 }
 
 package struct HoldLimit: Hashable, Sendable {
-    /// The longest hold, counted from the message's acceptance.
+    /// The maximum FUTURERELEASE delay, counted from the message's acceptance.
     package var seconds: UInt32
     /// The latest release time, as EHLO announces it for the whole session.
     package var latest: WallTime
@@ -119,7 +119,6 @@ package struct AuthenticatedUser: Hashable, Sendable {
     }
 }
 
-/// The facts about the client's connection.
 package struct ClientInfo: Hashable, Sendable {
     /// `192.0.2.1` or `2001:db8::1`, without port and brackets.
     package var address: [UInt8]

@@ -38,7 +38,7 @@ extension ServerSession {
         }
         if isDuplicate(address) { return repeatedRecipient() }
         if policy.reportDomain != nil, policy.isForReports(address) || policy.isForReports(envelope) {
-            // A report concerns one transaction, so its report address must be its only recipient.
+            // A bounce or complaint concerns one transaction, so an address in `reportDomain` must be its only recipient.
             guard envelope.recipients.isEmpty else { return rejectUncounted(.tooManyRecipients) }
             if let refusal = reportRefusal(address) { return fail(refusal) }
         } else {

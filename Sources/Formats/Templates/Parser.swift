@@ -51,7 +51,7 @@ struct Parser {
         return try program(depth: depth)
     }
 
-    /// - Parameter opening: Differs from `tag` in a chain such as `{{else if}}`, which shares the first block's closing tag.
+    /// - Parameter opening: The tag that the closing tag must match. In an `{{else if}}` chain it is the chain's first tag.
     private mutating func block(_ tag: Tag, openedBy opening: Tag, depth: Int) throws(TemplateError) -> Node {
         let head = try expression(tag, isBlock: true)
         var (program, end) = try nested(in: tag, depth: depth)

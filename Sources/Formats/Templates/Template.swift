@@ -7,7 +7,7 @@ package struct TemplateContent: Codable, Hashable, Sendable {
 
     package var dialect: Dialect
     package var subject, text, html: String?
-    /// The name of a template that encloses the text and the HTML, in place of its `{{{@content}}}`.
+    /// The name of a layout template. This template's text and HTML are inserted at the layout's `{{{@content}}}`.
     package var layout: String?
     /// A JSON object with default values for the names that a message's data lacks.
     package var defaults: String?

@@ -1,6 +1,6 @@
 internal import Primitives
 
-/// The data that a template is rendered with: JSON, with JavaScript's rules for truth and text, as in Handlebars.
+/// The data that a template is rendered with: JSON, with JavaScript's truthiness and string conversion, as in Handlebars.
 ///
 /// Unlike the general `JSON`, its objects have an identity, which `../` needs, and find a member in constant time, which the
 /// renderer's work limit assumes.

@@ -1,11 +1,11 @@
 internal import SMTP
 
 extension EditableMessage.Body {
-    /// In bytes. It exceeds `TrackingPlan.clippedSize`, so a body with several sections always gets its pixel at the top.
+    /// In bytes. It exceeds `TrackingPlan.clippedSize`, so a body with several sections gets its tracking pixel at the top.
     private static let sectionSize = 256 << 10
 
-    /// Visits the content in sections that divide no tag, link or placeholder, so that a large body is never in memory as a
-    /// whole. Most bodies have only one.
+    /// Visits the content in sections, without splitting a tag, link or placeholder, so that a large body is never entirely in
+    /// memory. Most bodies have only one section.
     func forEachSection(_ visit: (_ content: [UInt8], _ number: Int, _ isLast: Bool) -> Void) {
         var (buffer, number, wanted) = ([UInt8](), 0, Self.sectionSize)
         read { piece in

@@ -1,6 +1,6 @@
-/// What a reader sees of an HTML document in UTF-8, as plain text. Each link's target follows its words.
+/// Converts the visible content of a UTF-8 HTML document to plain text. Each link's URL is written after its text.
 package struct HTMLText {
-    /// The line ends that an element needs before and after it.
+    /// The number of line breaks to write before and after each block element.
     private static let lineEnds = [
         "p": 2, "h1": 2, "h2": 2, "h3": 2, "h4": 2, "h5": 2, "h6": 2, "ul": 2, "ol": 2, "blockquote": 2, "hr": 2,
         "pre": 2, "table": 2, "div": 1, "tr": 1, "li": 1, "dt": 1, "dd": 1, "section": 1, "header": 1, "footer": 1,

@@ -9,7 +9,7 @@ package struct Link: Hashable, Sendable {
 
     /// In bytes. A longer target would make a tracking link that some clients cut off.
     private static let maximumLength = 2000
-    /// Attributes by which the providers exempt a link; nil stands for any value.
+    /// The providers' HTML attributes that turn off click tracking for a link, with the required value; nil matches any value.
     private static let exemptions: [String: String?] = [
         "data-baton-no-track": nil, "clicktracking": "off", "disable-tracking": "true", "data-pm-no-track": nil,
         "ses:no-track": nil,
@@ -42,7 +42,7 @@ package struct Link: Hashable, Sendable {
         ugrave uacute ucirc uuml yacute thorn yuml
         """
 
-    /// Nil unless it is an absolute HTTP or HTTPS URL whose meaning is certain.
+    /// Nil unless the URL is an absolute HTTP or HTTPS URL within `maximumLength`, and is either ASCII or in a UTF-8 body.
     private init?(_ url: [UInt8], at range: Range<Int>, isUTF8: Bool) {
         // Trims and removes white space as the URL Standard does (§4.4).
         let url = url.drop { $0 <= 0x20 }.reversed().drop { $0 <= 0x20 }.reversed().filter {

@@ -1,7 +1,7 @@
 internal import Primitives
 package import SMTP
 
-/// How one recipient's copy of a message is changed: tracking links, a pixel, and the means to unsubscribe.
+/// The edits to one recipient's copy of a message: click-tracking links, an open-tracking pixel, and unsubscribe links.
 package struct TrackingPlan: Sendable {
     package typealias LinkMaker = (TrackingToken.Kind, _ detail: String) -> String
 
@@ -12,7 +12,7 @@ package struct TrackingPlan: Sendable {
 
     package var opens = false
     package var isPixelAtTop = false
-    /// Text that marks the pixel's place.
+    /// A placeholder in the HTML that marks where the tracking pixel goes.
     package var pixelTag: String?
     package var clicksInHTML = false
     package var clicksInText = false
@@ -25,7 +25,7 @@ package struct TrackingPlan: Sendable {
     /// - Parameters:
     ///   - message: With CRLF line ends, and not dot-stuffed.
     ///   - messageID: Added unless the message has one.
-    ///   - origin: How every URL from `link` starts.
+    ///   - origin: The common prefix of the URLs that `link` returns.
     package func apply(
         to message: RawMessage, messageID: String?, origin: String, link: LinkMaker,
         output: @escaping EditableMessage.Output
@@ -82,7 +82,7 @@ package struct TrackingPlan: Sendable {
         return isChanged
     }
 
-    /// Which sections of a large body get the pixel and the footer. A body with a placeholder gets no footer.
+    /// The sections of a large body that get the pixel and the footer. A body with an unsubscribe placeholder gets no footer.
     private func findSections(in body: EditableMessage.Body) -> (pixel: Int, footer: Int?) {
         var (tagged, start, end, last): (Int?, Int?, Int?, Int) = (nil, nil, nil, 0)
         var hasPlaceholder = false
@@ -144,7 +144,7 @@ extension [UInt8] {
         // Anything before the doctype would put browsers into quirks mode.
         let hasDoctype = drop { $0 <= 0x20 || $0 >= 0x80 }.starts(with: "<!doctype".utf8) { lowercase($0) == $1 }
         var afterHead = hasDoctype ? firstIndex(of: 0x3e).map { $0 + 1 } ?? 0 : 0
-        // The scanner stops before the extra `<`, or before a comment, tag or style that is never closed.
+        // Append a `<`, so that `lastBreak` is the end of the document, or the start of an unclosed comment, tag or style.
         var scanner = HTMLScanner(self + [0x3c], readsConditionalComments: false)
         while let tag = scanner.next() {
             switch tag.name {

@@ -17,7 +17,7 @@ package struct TrackingToken: Hashable, Sendable {
     package var recipient: String
     /// The target of a click, or the list to unsubscribe from.
     package var detail: String
-    /// The name that the unsubscribe page shows. Empty in other links, and in those of earlier versions.
+    /// The sender name shown on the unsubscribe page. Empty in open and click links, and in links from earlier versions.
     package var sender = ""
 
     package init(_ kind: Kind, message: MessageID, user: String, recipient: String, detail: String) {
@@ -43,7 +43,7 @@ package struct TrackingToken: Hashable, Sendable {
     }
 }
 
-/// The cluster's keys for tracking links. New links use the newest; the others still open old links.
+/// The cluster's keys for tracking links. New links use the newest; older keys still decrypt old links.
 ///
 /// A link's path is `/KIND/` and then, in base64url, the key's id and the token encrypted with AES-SIV (RFC 5297), which
 /// authenticates it and needs no nonce.
@@ -72,7 +72,7 @@ package struct TrackingKeys: Sendable {
     package func token(at path: String) -> TrackingToken? {
         // Use only the last two segments, because a load balancer may leave a prefix in the path.
         let segments = Array(path.split(bytes: "/").suffix(2))
-        // Templates append `&utm_source=…` to links that had a query at another service.
+        // Ignore anything from `&` on: templates written for a provider whose links have a query may append `&utm_source=…`.
         guard segments.count == 2, let bytes = Base64.decode(fromURL: String(segments[1].prefix { $0 != "&" })),
             bytes.count > Self.idSize + Self.tagSize
         else { return nil }

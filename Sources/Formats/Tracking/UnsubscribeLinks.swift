@@ -2,7 +2,7 @@ internal import Primitives
 
 /// Puts a recipient's unsubscribe link into a body, in place of the providers' placeholders or as a footer.
 package struct UnsubscribeLinks: Sendable {
-    /// Appended to a body without a placeholder. In both forms `<% words %>` marks the link, as at SendGrid.
+    /// The footer for a body without a placeholder. In both `text` and `html`, `<% words %>` marks the link, as at SendGrid.
     package struct Footer: Sendable {
         package var text: String?
         package var html: String?
@@ -20,7 +20,7 @@ package struct UnsubscribeLinks: Sendable {
     package var footer: Footer?
     /// Whether the message's own `List-Unsubscribe` field has a placeholder or no link, so that Baton replaces it.
     package var replacesHeader = false
-    /// Whether Baton composed the message, so that text that looks like OpenPGP must not keep the links out of it.
+    /// Whether Baton composed the message. If so, the links are inserted even if its text looks like OpenPGP data.
     package var isComposed = false
     private var linksLeft = UnsubscribeLinks.maximumLinks
 
@@ -40,7 +40,7 @@ package struct UnsubscribeLinks: Sendable {
         return filled.applying([(end..<end, footer.text(isHTML: isHTML, isUTF8: isUTF8, link(.unsubscribe, list)))])
     }
 
-    /// Whether a reader can use a placeholder: it is visible, and the text after it does not extend the URL's path.
+    /// Whether the body has a placeholder that will become a usable link: visible, and not followed by text that extends the URL.
     func hasLink(in body: [UInt8], isHTML: Bool) -> Bool {
         guard !placeholders.isEmpty else { return false }
         let text = isHTML ? visiblePart(of: body) : body
@@ -57,7 +57,7 @@ package struct UnsubscribeLinks: Sendable {
         }
     }
 
-    /// The text outside hidden elements, and the targets of the links that have something to click on.
+    /// The text outside hidden elements, plus the `href` of each link that has visible text or an image.
     private func visiblePart(of html: [UInt8]) -> [UInt8] {
         var (visible, scanner) = ([UInt8](), HTMLScanner(html, readsConditionalComments: false))
         var (target, hidden, depth) = (Range<Int>?.none, "", 0)
@@ -141,7 +141,7 @@ package struct UnsubscribeLinks: Sendable {
 extension HTMLScanner.Tag {
     private static let hidingStyles = ["display:none", "visibility:hidden"].map(BytePattern.init)
 
-    /// Judges by the tag alone, without style sheets.
+    /// Whether the tag's name, `hidden` attribute or inline style hides the element. Style sheets are not considered.
     fileprivate func isHidden(in html: [UInt8]) -> Bool {
         if name == "template" || self["hidden"] != nil { return true }
         guard let range = self["style"] else { return false }
@@ -151,7 +151,7 @@ extension HTMLScanner.Tag {
 }
 
 extension UnsubscribeLinks.Footer {
-    /// The link sets both of its colours, because the message's background may have any.
+    /// Sets both the text colour and the background colour, so that the link is readable on any message background.
     private static let style = "color:#222222;background-color:#ffffff;padding:4px 8px;font:14px sans-serif"
 
     fileprivate func text(isHTML: Bool, isUTF8: Bool, _ url: String) -> String {

@@ -6,8 +6,8 @@ package enum UnsubscribePage {
     /// Unsubscribed by a complaint, which the page cannot undo.
     case complained
 
-    /// What a POST asks for. Any body but those of the page's buttons unsubscribes from the link's list, because mailbox providers
-    /// encode RFC 8058's body in several ways.
+    /// Parses the body of a POST. A body that does not come from the page's buttons unsubscribes from the link's list, because
+    /// mailbox providers encode RFC 8058's one-click request in several ways.
     package static func choice(in body: [UInt8]) -> (isUndo: Bool, isForAll: Bool) {
         let text = String(decoding: body, as: UTF8.self)
         return (text == "undo=1" || text == "undo=all", text == "leave=all" || text == "undo=all")

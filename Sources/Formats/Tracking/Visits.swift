@@ -27,7 +27,7 @@ package enum Visitor: String, Sendable {
     }
 }
 
-/// Limits how many requests for one link become events, so that repeating them cannot fill the disk.
+/// Limits the events recorded per tracking link, so that repeated requests cannot fill the disk.
 package struct VisitLimiter: Sendable {
     /// The most events per link and day.
     package static let limit = 20

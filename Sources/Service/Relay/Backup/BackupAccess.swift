@@ -50,7 +50,7 @@ package struct BackupStore: Sendable {
     package struct State: Codable, Sendable {
         /// The last position in the change log of this node's store.
         package var head: Int64
-        /// By peer name, the last position in its change log. Only peers whose announced changes are all applied here are listed.
+        /// The last position in each peer's change log, by name. Lists only peers whose announced changes are all applied here.
         package var caughtUp: [String: Int64]
         package var suppressions: Int
         /// The file was damaged, and its readable entries are still being recovered.
@@ -73,7 +73,7 @@ package struct BackupStore: Sendable {
         }
     }
 
-    /// - Parameter cursor: Empty for the first page, and then `next` of the previous one.
+    /// - Parameter cursor: Empty for the first page; otherwise the `next` value returned with the previous page.
     package func page(after cursor: String) async -> Result<(entries: [UInt8], next: String?), DatabaseError> {
         let numbers = cursor.isEmpty ? [0, 0] : cursor.split(separator: "_").compactMap { Int64($0) }
         guard numbers.count == 2 else { return .failure(.invalid("\(cursor) is not a position in the store")) }

@@ -16,7 +16,7 @@ final class Deliveries {
     private var hostname: String
     private var routes: [String: UpstreamRoute] = [:]
     private let resolver: Resolver
-    /// Nil until an upstream of type `mx` is configured.
+    /// The MX host resolver. Nil until an upstream of type `mx` is configured.
     private(set) var exchangers: MailExchangers?
     private var connections: [ConnectionID: UpstreamConnection] = [:]
     var dialogues = Dialogues()

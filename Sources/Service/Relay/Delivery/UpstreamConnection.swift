@@ -25,7 +25,7 @@ final class UpstreamConnection {
     /// The recipient domain, if the upstream delivers directly to MX hosts.
     private let domain: DirectDomain?
     var directFailure = DirectFailure()
-    /// Entries of `sourceAddresses`: the one that the node asked for, and the one that the last attempt used.
+    /// The `sourceAddresses` entry that the node requested. `usedSource` is the entry that the last attempt actually used.
     var requestedSource: String?
     private(set) var usedSource: String?
 
@@ -383,7 +383,7 @@ final class UpstreamConnection {
         case .writeDot(let transaction):
             dialogue.add(session.endOfContent, isLogin: false)
             dialogue.dotWritten()
-            // Check the journal's lease when the dot reaches the socket: at the end of the loop's turn, or after slow content.
+            // Check the journal's lease just before the socket write, which may wait for the end of the turn or for slow content.
             connection?.sendCondition = { [unowned self] instant in
                 isDotWithheld = !deliveries.host.permitsFinalDot(transaction, at: instant)
                 return !isDotWithheld

@@ -15,11 +15,11 @@ internal import Store
 internal import Submission
 internal import Synchronization
 
-/// Runs the event log on a node, once cluster version 2 is active: its replication, the collector, the webhooks' senders and
-/// the upkeep (`events.md`).
+/// Runs the event log on a node once cluster version 2 is active: replication, event collection, webhook delivery and maintenance
+/// (`events.md`).
 // Sendable: the properties without a lock are confined to the loop.
 package final class EventHost: @unchecked Sendable {
-    /// Nodes announce by gossip whether they can send to webhooks.
+    /// The gossip key under which a node announces whether it can send to webhooks.
     private static let gossipKey = "webhooks"
 
     package let log: EventLog
@@ -71,7 +71,7 @@ package final class EventHost: @unchecked Sendable {
 
     // MARK: Webhooks
 
-    /// Starts and ends senders to match the cluster's records.
+    /// Starts and stops webhook senders to match the webhooks in the cluster records.
     func followWebhooks() {
         let changes = host.borrow { $0.recordChanges(ofKind: Node.webhookKind) }
         guard changes != recordChanges else { return }

@@ -39,7 +39,7 @@ struct JournalEventReader {
     /// A cache of the messages from this step and the previous one, since most outcomes follow soon after acceptance.
     private var recent: [MessageID: AcceptedMessage] = [:]
     private var older: [MessageID: AcceptedMessage] = [:]
-    /// Resent recipients whose first `250` was published as their delivery.
+    /// Recipients whose mail was resent after the first `250` had already been published as a delivery event.
     private var announced: [MessageID: Set<UInt32>] = [:]
     private var failures = 0
 

@@ -30,14 +30,14 @@ extension RelayHandle {
 }
 
 extension NodeHost {
-    /// Stores upstreams' reports in the event log, or before cluster version 2 in this node's history alone. Returns the reason
-    /// for a failure, or nil.
+    /// Stores upstreams' reports in the event log. Before cluster version 2, it stores them only in this node's history. Returns
+    /// the reason for a failure, or nil.
     func record(_ reports: [MatchedReport], on node: String) async -> String? {
         let (log, mail) = await loop.perform { (self.eventHost?.log, self.mail) }
         let (policy, reporting) = eventSettings.withLock { ($0.recipients, $0.reportingUpstreams) }
         let events = reports.map { report in
             var event = MailEvent(report.record, user: report.user, node: node)
-            // The `250` of an upstream without a webhook has been published as the delivery already.
+            // If the mail was first sent to an upstream without feedback, that `250` has already produced a delivery event.
             let isRepeated =
                 event.kind == .delivered
                 && report.notes.contains { $0.kind == .resent && !reporting.contains($0.upstream) }

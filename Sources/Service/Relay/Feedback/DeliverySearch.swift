@@ -30,7 +30,7 @@ extension FeedbackDesk {
         }
     }
 
-    /// Like `find`, but it also knows other nodes' deliveries, and waits up to a second for a `250` that a report has overtaken.
+    /// Like `find`, but also searches the history for other nodes' deliveries. Waits up to a second for an outstanding `250`.
     func search(_ events: [ReportedEvent], _ upstream: String) async -> [(sent: SentIndex.Sent?, isInFlight: Bool)] {
         func findAll() -> [(sent: SentIndex.Sent?, isInFlight: Bool)] {
             events.map { event in
@@ -47,10 +47,10 @@ extension FeedbackDesk {
         let queries = found.indices.filter { found[$0].sent == nil && !found[$0].isInFlight }
             .flatMap { index in events[index].queries(at: Clock.wall()).map { (index: index, query: $0) } }
         guard !queries.isEmpty, mail.isKept else { return found }
-        // The history may lag, but while the sending node is missing, a report without a match is deferred.
+        // A lagging history is harmless: while the sending node is unreachable, unmatched reports are deferred.
         let rows = await lookUp { history throws(DatabaseError) in try history.find(each: queries.map(\.query)) }
         for ((index, query), rows) in zip(queries, rows ?? []) where found[index].sent == nil {
-            // Baton's own id needs no outcome, which the sending node may have taken with it.
+            // A match by Baton's message id needs no recorded outcome, which may have been lost with the sending node.
             let row = rows.first { row in
                 let resend = row.notes(.resent).first { $0.upstream == upstream }
                 guard query.queueID != nil || query.messageID != nil else {
@@ -78,7 +78,7 @@ extension FeedbackDesk {
         }
     }
 
-    /// Nil after a failure, which is logged. Reports must be recorded even if the history cannot be read.
+    /// Queries the history. On failure it logs and returns nil, because reports must be recorded even without the history.
     func lookUp<Value: Sendable>(_ work: @escaping @Sendable (MailHistory) throws(DatabaseError) -> Value) async
         -> Value?
     {
@@ -108,7 +108,7 @@ extension ReportedEvent {
         }
         var (byRemoteID, byMessageID) = (query, query)
         (byRemoteID.queueID, byMessageID.messageID) = (remoteID, messageID)
-        // After a resend, the former upstream's id is only in a note of one of the recipient's rows.
+        // After a resend, the first upstream's queue id survives only in a note, so also search by recipient.
         let byRecipient = query.to == nil ? [] : [query]
         return (remoteID.isEmpty ? [] : [byRemoteID] + byRecipient) + (messageID.isEmpty ? [] : [byMessageID])
     }

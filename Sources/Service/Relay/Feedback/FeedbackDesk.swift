@@ -34,9 +34,9 @@ package struct Taken: Hashable, Sendable, Codable {
 
 /// Processes feedback: the deliveries, bounces and complaints that are reported after an upstream's 250. Thread-safe.
 ///
-/// An event is matched against the sent messages of this node and its peers. The node that sent the message records it, which
-/// deduplicates events that reach several nodes. Without that node, one that finds the message in its history does. The event is
-/// acknowledged only once it is in the event log, which carries it to every history. The node then learns from it.
+/// An event is matched against the sent messages of all nodes. The sending node records it, which deduplicates events that reach
+/// several nodes. If that node is down, a node with the message in its history records it. The event is acknowledged and passed
+/// to the `Node` state machine only once it is in the event log, which replicates it to every node's history.
 package final class FeedbackDesk: Sendable {
     /// Sends requests to peers. Without it, only this node's messages are matched.
     package struct PeerLine: Sendable {
@@ -60,7 +60,7 @@ package final class FeedbackDesk: Sendable {
         /// Stores reports for the history and for webhooks. Returns the reason for a failure, or nil on success.
         var publish: @Sendable ([MatchedReport]) async -> String?
         var settle: @Sendable ([DeliveryClaim]) async -> [KeptVerdict]
-        /// False while a node may run a released version, which keeps some reports to itself.
+        /// False while any node may run an older release, which does not replicate all of its reports.
         var areReportsShared: @Sendable () async -> Bool
     }
 
@@ -99,10 +99,10 @@ package final class FeedbackDesk: Sendable {
     let history: SentHistory
     let mail: HistoryFollower
     private let started = Clock.wall()
-    /// Threads for blocking work: one queries the message history, the other scans journals.
+    /// Threads for blocking work: `lookups` queries the message history, and `reading` scans journals.
     let lookups: WorkThread
     let reading: WorkThread
-    /// Opening a file of the history costs far more than a lookup in it.
+    /// Batches note lookups, because opening a history file costs far more than a lookup in it.
     let noteLookups = Batcher<MailNote.Subject, [MailNote.Subject: [MailNote]]?>()
     let state = Mutex(State())
     let settings: Mutex<FeedbackSettings>
@@ -147,7 +147,7 @@ package final class FeedbackDesk: Sendable {
 
     // MARK: Sent messages
 
-    /// Whether `heard` has all reports about this delivery, unless another node had to record one.
+    /// Whether this process made the delivery. If so, `heard` has all its reports, except any that another node recorded.
     func isFromThisProcess(_ sent: SentIndex.Sent?) -> Bool { sent.map { $0.isOwn && $0.at >= started } ?? false }
 
     /// Indexes a recipient that an upstream accepted. Called on the loop.
@@ -217,7 +217,7 @@ package final class FeedbackDesk: Sendable {
 
     // MARK: Senders
 
-    /// Remembers the recipients of a transaction, because a report can overtake its `250`.
+    /// Records a transaction's recipients as in flight, because a report can arrive before the `250`.
     private func begin(_ transaction: Transaction, at upstream: String) {
         let now = Clock.instant()
         state.withLock { state in

@@ -51,7 +51,7 @@ extension FeedbackDesk {
                 quote: verb == .record ? quote : nil)
         }
 
-        /// Splits the events so that each part fits into a question.
+        /// Splits the events so that each part fits into one peer request.
         func parts(of events: [ReportedEvent]) -> [[ReportedEvent]] {
             var (parts, rest) = ([[ReportedEvent]](), events[...])
             while !rest.isEmpty {
@@ -68,7 +68,7 @@ extension FeedbackDesk {
 
     // MARK: Peers
 
-    /// What each node knows about the events, and whether a node that may know more is missing.
+    /// Asks all nodes to match the events. `mayKnow` is true if a node did not respond or is still loading its index.
     private func askNodes(about events: [ReportedEvent], _ batch: Batch, searches: Bool) async
         -> (matches: [(node: String, matches: [PeerFeedback.Match])], mayKnow: Bool)
     {
@@ -84,7 +84,7 @@ extension FeedbackDesk {
         return (matches, mayKnow || answers?.silent.isEmpty == false)
     }
 
-    /// Has each new event recorded by the node that sent the message. For the rest, the nodes then search their histories.
+    /// Passes each new event to the node that sent its message. Events without such a node are then looked up in the histories.
     private func takeWithPeers(_ events: [ReportedEvent], _ batch: Batch, searches: Bool = false) async -> Taken {
         let (matches, mayKnow) = await askNodes(about: events, batch, searches: searches)
         let isShared = searches ? await state.withLock { $0.outlets }?.areReportsShared() == true : false
@@ -184,8 +184,8 @@ extension FeedbackDesk {
 extension ReportedEvent {
     fileprivate var isTaggedBounce: Bool { kind == .bounced && tag != nil }
 
-    /// Such a bounce is deferred while it is unclear whether the sender was notified. After a day, a second notice is better
-    /// than a bounce that expires at the upstream.
+    /// A tagged bounce for a message less than a day old. It is deferred while it is unclear whether the sender was notified.
+    /// After a day, a duplicate notice is better than letting the bounce expire at the upstream.
     var isRecentTaggedBounce: Bool {
         kind == .bounced && tag.map { Clock.wall() - $0.message.ulid.time < .days(1) } == true
     }

@@ -12,20 +12,20 @@ struct MatchedReport: Sendable {
     var event: ReportedEvent
     var record: FeedbackRecord
     var sent: SentIndex.Sent?
-    /// Read only if it is needed.
+    /// The message's envelope, which is loaded from the journal only if needed.
     var envelope: SentHistory.Envelope?
-    /// What the history has on the recipient.
+    /// The history's notes on this recipient of the message.
     var notes: [MailNote] = []
 
     var subject: MailNote.Subject { .init(record.message, String(decoding: record.recipient, as: UTF8.self)) }
     var user: String { sent?.user ?? envelope?.user ?? "" }
-    /// Whether this is list mail. Reliable for complaints.
+    /// Whether this is list mail. The result is reliable for complaints, for which the envelope is always looked up.
     var hasList: Bool { envelope?.hasList ?? notes.contains { $0.kind == .tracked && $0.text.contains(bytes: "list") } }
 
     /// The recipient is verified. The node acts only on such reports, since any recipient can forge one.
     var isCertain: Bool { !event.isOnlyRecorded && !event.isUnattributed && (sent != nil || envelope != nil) }
 
-    /// What the node learns from the report.
+    /// The report as an input event for the `Node` state machine.
     var lesson: FeedbackEvent {
         var lesson = FeedbackEvent(
             record.kind, of: record.message, upstream: record.upstream, recipient: Address(parsed: record.recipient),
@@ -38,7 +38,7 @@ struct MatchedReport: Sendable {
         return lesson
     }
 
-    /// The recipient's index, if the report is certain.
+    /// The recipient's index in the envelope; nil unless `isCertain`.
     var index: Int? {
         isCertain ? sent?.recipient ?? event.tag?.recipient ?? envelope?.index(of: record.recipient) : nil
     }
@@ -48,7 +48,7 @@ struct MatchedReport: Sendable {
 extension FeedbackDesk {
     /// Stores the new reports, then publishes their effects to the log, the counters and the node.
     ///
-    /// The queue and the sender come first, so a crash in between can duplicate a notice but never lose it, or a resend.
+    /// Resends and bounce notices are queued before a report is stored, so a crash can duplicate a notice but loses neither.
     func write(_ events: [(event: ReportedEvent, sent: SentIndex.Sent?)], _ batch: Batch) async -> Taken {
         var taken = Taken()
         guard !events.isEmpty else { return taken }
@@ -74,7 +74,7 @@ extension FeedbackDesk {
                 postpone([report], "the node that keeps the message cannot act on the report now")
                 continue
             }
-            // A complaint is about a copy that arrived, whichever upstream sent it.
+            // A complaint is never superseded: the recipient did receive a copy, whichever upstream sent it.
             if report.record.kind == .complained { report.record.isSuperseded = false }
             if let notice = notice(for: report, batch), await !outlets.tellSender(notice) {
                 postpone([report], "this node cannot record feedback now")
@@ -147,7 +147,7 @@ extension FeedbackDesk {
         if !earlier.isEmpty {
             let isImported = mail.hasImportedFeedback.load(ordering: .relaxed)
             let isCurrent = await mail.catchUp(within: .seconds(2)) && isImported
-            // Avoiding a second notice to the sender is worth a delay. Other repeated reports have the same event ids and notes.
+            // Defer only tagged bounces, which could notify the sender twice. Other duplicates get identical event ids and notes.
             if !isCurrent, earlier.contains(where: \.event.isRecentTaggedBounce) {
                 taken.tryAgain = "\(me) is still reading earlier reports"
                 return []
@@ -186,7 +186,7 @@ extension FeedbackDesk {
 
     // MARK: Kept mail
 
-    /// Has the owner of each message's journal act on the report, if it keeps the message.
+    /// Asks the owner of each message's journal to act on the report, if the message is still kept for resending.
     private func settle(_ reports: [MatchedReport], _ batch: Batch) async -> [KeptVerdict] {
         var verdicts = await settleHere(reports)
         let elsewhere = reports.indices.filter { index in

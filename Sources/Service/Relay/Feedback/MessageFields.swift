@@ -3,7 +3,7 @@ internal import Primitives
 internal import Routing
 
 extension UpstreamFeedback.Form {
-    /// Whether Baton's id is added to messages for the upstream's events to echo. Its 250 reply and Message-ID match unreliably.
+    /// Whether Baton adds its id to messages for events to echo, because matching by 250 reply or Message-ID is unreliable.
     var namesMessages: Bool { self == .postmark || self == .mailgun }
 
     /// The header field that carries Baton's id, prepended to the message; nil if the upstream needs none.

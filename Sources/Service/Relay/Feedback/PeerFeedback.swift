@@ -18,14 +18,14 @@ enum PeerFeedback {
         var header: String
         /// The text of a plain bounce, which the bounce to the sender quotes. Version 0.1.0 neither sends nor reads it.
         var quote: String?
-        /// Asks `match` to search the history too. Released versions ignore it.
+        /// Asks `match` to search the history too. Older releases ignore it.
         var searches: Bool?
     }
 
     enum Knowledge: String, Codable {
         /// The responding node sent the message.
         case own
-        /// The responding node has a replica of the message's journal, or its history.
+        /// The responding node knows the message from a journal replica or from its history.
         case copy
         case none
     }
@@ -74,7 +74,7 @@ struct WireEvent: Codable {
     var remoteHost: String
     /// Older nodes omit these fields.
     var isOnlyRecorded, isHardBounce: Bool?
-    /// In `settle`: the recipient's index in the message `sentID`, and the time of the `250`.
+    /// For `settle` only: the recipient's index in the message `sentID`. `sentAt` is the time of the upstream's `250`.
     var index: UInt32?
     var sentAt: Int64?
 

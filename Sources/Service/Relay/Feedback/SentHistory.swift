@@ -26,8 +26,8 @@ struct SentHistory: Sendable {
     let quarantine: QuarantinedItems
     let log: LogWriter
 
-    /// Finds a message's envelope in its journal, or in all journals if that is unknown. A scan is acceptable because a journal has
-    /// at most 64 MiB, and only complaints, and failures at upstreams with a tagged sender, need it.
+    /// Finds a message's envelope in its journal, or in all journals if `journal` is nil. A scan is acceptable: a journal has at
+    /// most 64 MiB, and the envelope is needed only for complaints and for failures at upstreams with a tagged sender.
     func envelope(of message: MessageID, in journal: JournalID?) -> Envelope? {
         for (id, path) in files().reversed() where journal == nil || id == journal {
             // Ids are ordered by time, and a journal that was opened after the message was accepted cannot contain it.

@@ -150,7 +150,7 @@ package final class History: Sendable {
 
     // MARK: Reading
 
-    /// Nil if the file was retired or has expired since it was listed.
+    /// Opens a journal or trace file. Returns nil if it has been deleted since it was listed.
     static func open(_ path: String) throws(FileError) -> OpenFile? {
         do throws(FileError) {
             return try OpenFile(path, .read)
@@ -190,7 +190,7 @@ package final class History: Sendable {
         return builder.finish()
     }
 
-    /// The files that hold each journal's frames, oldest first: the parts that compaction left, then the journal or its extract.
+    /// The files that hold each journal's frames, oldest first: any `HistoryPart`s, then the journal or its final trace file.
     static func files(in directory: DataDirectory) throws -> [(journal: JournalID, paths: [String])] {
         // List the journals first, so that one deleted meanwhile appears among the trace files.
         let journals = try directory.journals()

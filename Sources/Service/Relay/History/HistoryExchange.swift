@@ -40,7 +40,7 @@ extension HistoryFollower {
         }
     }
 
-    /// - Parameter quarantines: `condition.quarantines` before the rows were stored.
+    /// - Parameter quarantines: The value of `condition.quarantines` before the caller stored the segments' rows.
     package func store(
         _ totals: [SegmentTotals], day: Int, hasRows: Bool, quarantines: Int
     ) async -> Result<Void, DatabaseError> {

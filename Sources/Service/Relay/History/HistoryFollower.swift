@@ -15,7 +15,7 @@ internal import Synchronization
 /// Runs the message history's threads: one of the lowest priority that records committed frames, and one for searches
 /// (`architecture.md`, 'History'). The queue does not depend on either.
 package final class HistoryFollower: Sendable {
-    /// Seconds between reads.
+    /// The polling interval for new journal frames, in seconds.
     private static let pause = 1.0
 
     /// A search that waits until the history is up to date.
@@ -73,7 +73,7 @@ package final class HistoryFollower: Sendable {
         }
     }
 
-    /// - Parameter traces: The trace files. The new thread also enforces their limits, as an idle node has no writes to do so.
+    /// - Parameter traces: The trace files. The history thread prunes them too, since an idle node has no writes to trigger that.
     func start(with host: NodeHost, traces: History) {
         let loop = host.loop
         let journals: @Sendable () -> HistoryReader.Journals = {
@@ -204,7 +204,7 @@ package final class HistoryFollower: Sendable {
             let waiter = Waiter(continuation)
             Task(executorPreference: TaskPool.shared) { [self] in
                 let end = Clock.instant() + limit
-                // `follow` logs failures.
+                // Errors can be ignored here, because `follow` logs them.
                 var hasMore = try? await takeNotes()
                 while hasMore == true, Clock.instant() < end {
                     try? await Task.sleep(for: .milliseconds(10))

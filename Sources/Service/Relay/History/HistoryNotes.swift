@@ -5,7 +5,7 @@ internal import Platform
 package import Primitives
 internal import Synchronization
 
-/// Stores and reads notes. Reports and visits are kept even while the history is off.
+/// Stores and reads notes. Upstreams' reports, opens and clicks are kept even while the history is off.
 extension HistoryFollower {
     package func notes(on message: MessageID) async -> Result<[MailNote.Addressed], DatabaseError> {
         await search { history throws(DatabaseError) in try history.notes(on: message) }
@@ -19,7 +19,7 @@ extension HistoryFollower {
         }.get()
     }
 
-    /// Takes notes from the event log until its task is cancelled.
+    /// Copies notes from the event log to the history until its task is cancelled.
     func follow(_ events: EventLog) async {
         eventLog.withLock { $0 = events }
         let sleeper = Sleeper("note-timer")
@@ -27,7 +27,7 @@ extension HistoryFollower {
         while !Task.isCancelled {
             var hasMore = false
             do throws(DatabaseError) {
-                // The replacement of a damaged file needs its notes again.
+                // A damaged history file was replaced, so rebuild the index to forward all notes again.
                 if case let count = condition.quarantines, count != quarantines {
                     try await events.index.rebuild()
                     quarantines = count
@@ -42,7 +42,7 @@ extension HistoryFollower {
         }
     }
 
-    /// Stores some notes from the event log. Returns whether more may wait, as when another task is storing them.
+    /// Copies a batch of notes from the event log. Returns true if more may be pending, or another task is copying them.
     func takeNotes() async throws(DatabaseError) -> Bool {
         guard let events = eventLog.withLock({ $0 }) else { return false }
         guard isTakingNotes.exchange(true, ordering: .acquiring) == false else { return true }

@@ -71,14 +71,14 @@ struct HistoryPart: Sendable {
     }
 }
 
-/// Visits the intact frames of a journal or of a history file. Those of a part get the offsets that they had in their journal.
+/// Visits the intact frames of a journal or trace file. Frames of a `HistoryPart` get their original journal offsets.
 func scanHistory(
     of journal: JournalID, in file: OpenFile, from start: UInt64 = 0, epoch: UInt64 = 0,
     _ visit: (ScannedFrame) throws -> Void
 ) throws {
     let source = try OpenJournal(journal, file)
     var shift: UInt64 = 0
-    // A small window, to leave the memory to the queue.
+    // Use a small read buffer, to leave memory for the queue.
     _ = try scanJournal(
         journal, from: start, epoch: epoch, length: try source.size, afterDamage: .resynchronize, window: 256 << 10,
         read: { try source.read(at: $0, count: $1) },

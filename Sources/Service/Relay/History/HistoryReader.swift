@@ -104,7 +104,7 @@ final class HistoryReader {
         move(journal, to: end)
     }
 
-    /// Reads the frames that were compacted before they were read here.
+    /// Reads from a `HistoryPart` the frames that compaction removed from the journal before this reader reached them.
     private func readPart(_ part: HistoryPart) throws(DatabaseError) {
         var position = try position(of: part.journal)
         guard part.end > position.offset else { return }
@@ -153,7 +153,7 @@ final class HistoryReader {
         of journal: JournalID, at path: String, _ read: (OpenJournal) throws -> Void
     ) throws(DatabaseError) {
         do {
-            // A journal that has just been deleted is among the trace files next time.
+            // If the journal has just been deleted, the next pass reads its trace file.
             if let file = try History.open(path) { try read(OpenJournal(journal, file)) }
         } catch let error as DatabaseError {
             throw error

@@ -7,7 +7,7 @@ internal import Synchronization
 
 /// What `baton status` reports about this node's history files.
 package struct HistoryCondition: Sendable {
-    /// Damaged files that no other node has replaced yet.
+    /// Damaged files whose contents have not been restored from another node yet.
     package var quarantined: [QuarantinedFile] = []
     /// How often files were quarantined since the start.
     package var quarantines = 0
@@ -66,7 +66,7 @@ final class HistoryUpkeep: Sendable {
     /// Runs the maintenance steps that are due. A failed step is logged, and retried after a minute.
     func run(_ limits: MailHistory.Limits, _ writer: HistoryWriter?, health: DatabaseHealth) {
         let (now, pressure) = (Clock.instant(), pressure)
-        // Without an agreed time, only a lack of disk space justifies deleting.
+        // Until a majority of the nodes agrees on the time, delete only if disk space is low.
         let mayDelete = ClockWatch.timeForDeletion(retention: limits.retention ?? .zero) != nil || pressure > .none
         let (isBoundDue, isTidyDue) = schedule.withLock { schedule in
             let isDue = mayDelete && now >= schedule.boundAt || pressure > schedule.pressure

@@ -4,7 +4,7 @@ internal import Node
 internal import Primitives
 
 extension MailHistory {
-    /// Reading more would delay the history for too long after a start.
+    /// The maximum number of rows to load. More would delay history recording for too long after start-up.
     private static let maximumRecalled = 200_000
     private static let recalledPerTurn = 1000
 

@@ -82,7 +82,7 @@ struct TraceBuilder {
             commanded("no delivery confirmed through \(upstream), queued again", command)
             finished.subtract(command.recipients)
             delivered.subtract(command.recipients)
-            // Baton itself resends only after a final failure.
+            // An operator's resend may cause a duplicate. Baton itself resends only after a final failure.
             if command.by != "baton" { isUncertain = true }
         default: break
         }

@@ -21,7 +21,7 @@ struct TraceDraft {
     /// The end and the epoch of the last frame that was added.
     fileprivate(set) var end: UInt64 = 0
     fileprivate(set) var epoch: UInt64 = 0
-    /// The oldest message's time, which decides which erasures apply. A message moved from a damaged journal can predate this one.
+    /// The oldest message's time, which decides which erasures apply. A recovered message can be older than its journal.
     fileprivate(set) var oldestMessage: WallTime
 
     /// Adds a frame only if it directly follows the previous one. Returns how many bytes were added.
@@ -41,7 +41,7 @@ struct TraceDraft {
 }
 
 /// Builds trace files in memory from the frames that the history reads anyway. When a journal is deleted, only the frames after
-/// its draft have to be read. Without a draft, all are.
+/// its draft have to be read. Without a draft, the whole journal is read.
 final class TraceDrafts: Sendable {
     private struct State {
         var drafts: [JournalID: TraceDraft] = [:]

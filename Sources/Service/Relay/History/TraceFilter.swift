@@ -3,8 +3,7 @@ internal import Journal
 internal import MailHistory
 internal import SMTP
 
-/// Decides what a trace file keeps of each frame of one journal: no content, and nothing about erased people. It has to get the
-/// frames in order.
+/// Converts one journal's frames for a trace file by removing message content and erased addresses. Pass the frames in order.
 struct TraceFilter {
     private var redaction: FrameRedaction?
     /// The journal to read subjects from; nil if they are not wanted.
@@ -28,7 +27,7 @@ struct TraceFilter {
 }
 
 extension AcceptRecord {
-    /// Begins the entry of `headerFields` in which a trace file keeps the decoded subject. No real field has an empty name.
+    /// The prefix of the `headerFields` entry that holds the decoded subject in a trace file. No real field has an empty name.
     fileprivate static let subjectField = Array(":subject ".utf8)
 }
 

@@ -10,7 +10,7 @@ internal import Synchronization
 /// The state of loading renewed certificate files (ops/docs/certificates.md).
 struct CertificateWatch {
     static let interval = Duration.seconds(2)
-    /// How long files may be unusable before it is a problem: a certificate and its key are rarely replaced at once.
+    /// How long files may be unusable before `status` reports it. A certificate and its key are rarely replaced atomically.
     static let grace = Duration.seconds(20)
 
     var listeners: [ReloadableServer] = []
@@ -61,7 +61,7 @@ extension RelayHandle {
         }
     }
 
-    /// Loads one pair wherever it is used. A concurrent reload wins; if that read older files, the next poll notices.
+    /// Reloads a certificate and key wherever they are used. A concurrent reload wins; the next poll corrects it if stale.
     private func renew(_ files: CertificateFiles, _ listeners: [ReloadableServer], on thread: WorkThread) async throws {
         let (old, upstreams) = await onLoop { [self] in (server.tls, deliveries.upstreams(using: files)) }
         let (new, clients) = try await thread.run {

@@ -8,7 +8,7 @@ internal import Synchronization
 final class ClockWatch {
     private static let hasStepped = Atomic(false)
 
-    /// The time by which records older than `retention` may be deleted. Nil without agreement, and for a while after a step.
+    /// The current time for expiring records. Nil until a majority agrees on the time, and for a while after a clock step.
     static func timeForDeletion(retention: Duration) -> WallTime? {
         Clock.agreedWall(grace: hasStepped.load(ordering: .acquiring) ? min(retention, WallTime.gracePeriod) : .zero)
     }

@@ -8,8 +8,7 @@ internal import SMTP
 internal import SMTPServer
 internal import Submission
 
-/// Puts the API keys, SMTP users and DKIM keys of the cluster's records into effect, together with those of the
-/// configuration. Confined to the loop.
+/// Applies the API keys, SMTP users and DKIM keys from the cluster records and from the configuration. Confined to the loop.
 package final class ClusterCredentials {
     private static let interval = Duration.milliseconds(250)
     /// After this time a change is in effect on every reachable node.
@@ -22,7 +21,7 @@ package final class ClusterCredentials {
     private let worker = WorkThread("credentials")
     private var configuration: Configuration
     private var decoded = DecodedCredentials()
-    /// Listeners stay closed until this deadline, because the node would apply outdated credentials and DKIM keys.
+    /// Listeners stay closed until the records have caught up or this deadline passes, to avoid using outdated credentials.
     private var catchUpDeadline: Instant?
     private(set) var managedKeys: [ManagedKey] = []
 

@@ -47,7 +47,7 @@ extension NodeHost {
         for listener in listeners { listener.isDraining = server?.isDraining == true }
     }
 
-    /// `baton drain` has written its record, or has changed the timeout in it.
+    /// Starts a drain or updates its timeout, after `baton drain` has written its cluster record.
     func drainRequested(_ record: [UInt8]) {
         guard !draining.isStopping else { return }
         // A record without a valid timeout still asks for a drain.
@@ -83,7 +83,7 @@ extension NodeHost {
 
     // MARK: Effects
 
-    /// The `Node` has begun its handover, and accepts no new mail.
+    /// Called when the `Node` has begun its handover and accepts no new mail.
     func drainSessions() {
         switch draining.phase {
         case .waitingForClients(let schedule): enter(.handingOver(until: schedule.end))

@@ -56,7 +56,7 @@ package final class NodeHost: @unchecked Sendable {
     var eventHost: EventHost?
     /// Nil until cluster version 3 is active.
     var expiringStores: ExpiringStores?
-    /// The open stores, for any thread.
+    /// The open stores. Any thread may access them.
     let stores = Mutex<[StoreChannel: Store]>([:])
     let dataPath: String
     let eventSettings = Mutex(EventSettings())
@@ -338,7 +338,7 @@ extension NodeHost {
 
     func command(_ command: Command) async -> CommandAnswer { await answers(to: [{ .command($0, command) }])[0] }
 
-    /// Feeds the node commands in one turn, so that their frames share a sync.
+    /// Feeds all commands to the node in one loop turn, so that their frames share one disk sync.
     func answers(to events: [(Ticket) -> NodeEvent]) async -> [CommandAnswer] {
         var answers = events.map { _ in CommandAnswer.tryAgain }
         guard !isStopped, !events.isEmpty else { return answers }

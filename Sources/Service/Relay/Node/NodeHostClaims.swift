@@ -5,7 +5,7 @@ internal import Primitives
 extension NodeHost {
     private static let claimRetries = 20
 
-    /// Has the node apply reports to its kept mail. Returns once their frames are committed. Call it on the loop.
+    /// Applies delivery reports to mail that is kept for resending. Returns once the frames are committed. Call it on the loop.
     func settle(_ claims: [DeliveryClaim]) async -> [KeptVerdict] {
         var verdicts = claims.map { _ in KeptVerdict.tryAgain }
         for round in 0...NodeHost.claimRetries where verdicts.contains(.tryAgain) && !isStopped {

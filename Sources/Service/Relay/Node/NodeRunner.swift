@@ -29,7 +29,7 @@ package final class NodeRunner: Sendable {
         package var history = History.Limits()
         /// The software version announced to peers.
         package var version = ""
-        /// Installs a handler for fatal signals, which only one node of a process can have.
+        /// Whether to install a handler for fatal signals. Only one node per process can do so.
         package var recordsCrashes = false
         /// Called when a write or sync fails, after which the node must not continue. It returns only in tests.
         package var diskBroke: @Sendable (FileError) -> Void = { error in

@@ -7,7 +7,7 @@ internal import Primitives
 
 /// Crash records: installing the handler, and passing the records of earlier processes to the cluster.
 extension NodeRunner {
-    /// Logs the earlier crashes, and records the next one. Without the file, a record goes only to standard error.
+    /// Logs earlier crashes and installs the crash handler. If the crash file is unusable, records go only to standard error.
     static func recordCrashes(in directory: DataDirectory, version: String, _ log: LogWriter) -> CrashFile? {
         var file: CrashFile?
         do { file = directory.writeFailure == nil ? try CrashFile(in: directory) : nil } catch {

@@ -9,7 +9,7 @@ internal import Synchronization
 /// the loop takes the samples, and any thread can read them without waiting for the loop.
 package final class ProcessHealth: Sendable {
     private static let interval = Duration.milliseconds(500)
-    /// How long the problem is reported after the last failed sample. At the limit, descriptors are constantly freed and reused.
+    /// How long descriptor exhaustion stays reported once seen, because at the limit descriptors are constantly freed and reused.
     private static let exhaustionMemory = Duration.seconds(5)
     private static let logTimeout = Duration.seconds(5)
 

@@ -5,7 +5,7 @@ internal import Primitives
 
 /// Waits until this node has every cluster record that a majority has confirmed (`queue.md`, 'Cluster records'). Confined to the loop.
 final class RecordsBarrier {
-    /// The whole request, and the first byte of its response. Those of the admin API begin with a brace.
+    /// The request's only byte, and the first byte of its response. Admin API requests are JSON and begin with a brace.
     private static let mark: UInt8 = 4
     private static let timeout = Duration.seconds(2)
 
@@ -28,14 +28,14 @@ final class RecordsBarrier {
             }
         }
         let needed = min(host.clusterSize / 2, peers.count)
-        // The digests' records arrive by the regular exchange.
+        // Wait until normal replication has delivered the records that enough peers' digests list.
         while digests.count(where: { digest in host.borrow { $0.hasRecords(in: digest) } }) < needed {
             guard Clock.instant() < deadline, await host.pause(.milliseconds(2)) else { return false }
         }
         return true
     }
 
-    /// Nil for any other request.
+    /// Responds to a barrier request with a digest of this node's records. Returns nil for any other request.
     static func answer(_ request: [UInt8], from peer: ReplicaID, _ host: NodeHost) -> [UInt8]? {
         guard request == [mark] else { return nil }
         var writer = ByteWriter()

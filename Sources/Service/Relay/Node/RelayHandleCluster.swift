@@ -71,9 +71,9 @@ extension RelayHandle {
 
     package func isActive(version: UInt32) async -> Bool { await read { node, _ in node.mayWrite(version) } }
 
-    /// Makes the caller the only one in the cluster that works on this name, until `release`. Nil if another did not finish in time.
+    /// Acquires a cluster-wide lock on `name`, held until `release`. Returns nil if another holder did not finish in time.
     ///
-    /// - Parameter voters: The nodes to ask in a large cluster; nil for a majority of all.
+    /// - Parameter voters: The nodes to ask in a large cluster; nil for a majority of all nodes.
     package func claim(_ name: String, among voters: [ReplicaID]? = nil) async -> RequestClaim? {
         await onLoopAsync { await $0.claims.acquire(name, among: voters) }
     }

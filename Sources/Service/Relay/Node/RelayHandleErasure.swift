@@ -30,8 +30,8 @@ extension RelayHandle {
         }
     }
 
-    /// Discards the kept messages that name an erased address, in the journals that this node owns. Returns true once no journal
-    /// here has one that was kept by `time`.
+    /// Discards kept messages with an erased address from the journals that this node owns. Returns true once no local journal
+    /// holds such a message that has been kept since `time` or earlier.
     package func discardErasedMail(_ erasures: Erasures, keptBy time: WallTime) async -> Bool {
         var (isDone, next) = (true, Optional(0))
         while let start = next {

@@ -237,7 +237,7 @@ package final class Peers {
         }
     }
 
-    /// A restarted process replaces its predecessor at the same address, or after that one's connections have ended or gone quiet.
+    /// Detects a copied data directory: a newer incarnation connects from another address while the older one is still active.
     private func isClone(_ hello: Hello, _ connection: Connection?) -> Bool {
         guard let peer = peers[hello.from], hello.incarnation > peer.incarnation, peer.isConnected, !isQuiet(peer)
         else {

@@ -6,7 +6,7 @@ internal import Platform
 /// The file to which the signal handler appends crash records. It is opened and preallocated at start-up, because a
 /// crashing process may have run out of file descriptors or disk space.
 final class CrashFile: Sendable {
-    /// In bytes. If a node keeps crashing while it has no majority, the oldest records beyond this size are dropped.
+    /// The size limit in bytes. If a node keeps crashing while it has no majority, the oldest records are dropped.
     private static let limit = 64 << 10
 
     /// The crashes of earlier processes, oldest first.

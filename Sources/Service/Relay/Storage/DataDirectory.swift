@@ -196,7 +196,7 @@ package final class DataDirectory: Sendable {
         }.sorted()
     }
 
-    /// The copies that were set aside because a reverted disk had voted in their journals.
+    /// The journal copies that were set aside because a replica with a rolled-back disk had voted in them.
     package func rescuedFiles() throws(FileError) -> [(journal: JournalID, path: String)] {
         try directoryEntries(journalsPath).filter { $0.hasSuffix(DataDirectory.rescuedSuffix) }.sorted().compactMap {
             name in

@@ -16,7 +16,7 @@ extension DiskThread {
         var journal: JournalID
         var start: UInt64
         var end: UInt64
-        /// Indices into `step`.
+        /// The indices of the run's jobs in `step`.
         var jobs: [Int]
     }
 

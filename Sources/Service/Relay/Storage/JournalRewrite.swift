@@ -5,7 +5,7 @@ internal import Primitives
 
 /// Rewrites a journal's file in another layout. One rename replaces the old file, so a crash leaves one of the two.
 struct JournalRewrite: Sendable {
-    /// Start-up deletes the files that end with this.
+    /// The suffix of the temporary file. Leftover files with this suffix are deleted at start-up.
     static let suffix = ".new"
     private static let piece: UInt64 = 1 << 20
 
@@ -58,7 +58,7 @@ struct JournalRewrite: Sendable {
         do throws(FileError) {
             guard rename(target.path, source.path) == 0 else { throw FileError("rename", target.path) }
             try synchronizeDirectory(directory.journalsPath)
-            // Opened again, so that errors name the journal.
+            // Reopen the file under its final name, so that errors name the journal.
             return OpenJournal(try OpenFile.waitingForDescriptor(source.path, .readWrite), layout: target.layout)
         } catch {
             throw error.isDiskFull ? FileError("replace (the disk is full)", source.path, code: EIO) : error

@@ -14,7 +14,7 @@ extension MatchedReport {
 }
 
 extension NodeHost {
-    /// Returns the reason for a failure, or nil.
+    /// Unsubscribes recipients who complained about list mail. Returns the reason for a failure, or nil.
     func unsubscribeComplainants(of reports: [MatchedReport]) async -> String? {
         let subjects = reports.filter(\.endsListMail).map {
             Unsubscription(user: $0.user, list: MailingList.all, address: $0.subject.address)

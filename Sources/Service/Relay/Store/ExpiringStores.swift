@@ -35,7 +35,7 @@ final class ExpiringStores {
         }
     }
 
-    /// Each node deletes from its own file. Returns whether more may remain.
+    /// Deletes a batch of expired entries on this node only. Returns whether more may remain.
     private static func deleteExpired(from store: Store) async -> Bool {
         guard let now = Clock.agreedWall(grace: WallTime.gracePeriod) else { return false }
         let collections = Array(store.status.counts.keys)

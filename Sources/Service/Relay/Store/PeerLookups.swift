@@ -3,9 +3,9 @@ internal import Store
 
 /// Looks up suppressions and unsubscribes on other nodes, for a node whose store is behind (`store.md`). Confined to the loop.
 final class PeerLookups {
-    /// The first byte of a request and of its response. Those of the admin API begin with a brace.
+    /// The first byte of a lookup request and of its response. Admin API requests are JSON and begin with a brace.
     private static let mark: UInt8 = 2
-    /// This many of the longest keys fit into one request.
+    /// The number of maximum-length keys that fit into one request.
     private static let keysPerRequest = 400
     private static let longestKey = StoreEntry.maximumKey + 32
     private static let timeout = Duration.seconds(1)
@@ -54,7 +54,7 @@ final class PeerLookups {
         return found
     }
 
-    /// The mark, whether this node is up to date, and its entries. Nil for any other request.
+    /// Responds to a lookup with `mark`, an up-to-date flag and the matching entries. Returns nil for any other request.
     static func answer(_ request: [UInt8], from store: SuppressionStore?) async -> [UInt8]? {
         guard request.first == mark else { return nil }
         var (reader, keys) = (ByteReader(request, in: 1..<request.count), [String]())

@@ -6,20 +6,20 @@ internal import SQLiteDatabase
 internal import Store
 internal import Synchronization
 
-/// The right to carry out a request that must happen once, such as one with an idempotency key.
+/// A cluster-wide lock for a request that must run only once, such as one with an idempotency key.
 package struct RequestClaim: Sendable {
     fileprivate let name: String
     fileprivate let token = UInt64.random(in: 0 ... .max)
     fileprivate var voters: [ReplicaID] = []
-    /// The response of an earlier holder, if a peer has stored one under the name.
+    /// The stored response, if a peer reports that an earlier request with the same `name` has already completed.
     package fileprivate(set) var response: StoredResponse?
 }
 
-/// Grants each name to one request at a time, by a majority of the nodes (`store.md`, 'Claims'). Confined to the loop.
+/// Named cluster-wide locks, each granted to one request at a time by majority vote (`store.md`, 'Claims'). Confined to the loop.
 final class RequestClaims {
-    /// The first byte of a request and of its response. Those of the admin API begin with a brace.
+    /// The first byte of a claim request and of its response. Admin API requests are JSON and begin with a brace.
     private static let mark: UInt8 = 3
-    /// Ends a grant whose release was lost.
+    /// A grant expires after this time, in case its release message was lost.
     private static let lifetime = Duration.seconds(60)
     private static let patience = Duration.seconds(10)
     private static let timeout = Duration.seconds(2)
@@ -31,7 +31,7 @@ final class RequestClaims {
         var until: Instant
     }
 
-    /// The votes on one attempt.
+    /// The votes in one attempt to acquire a claim.
     private final class Ballot {
         var (missing, pending) = (0, 0)
         var response: StoredResponse?
@@ -50,7 +50,7 @@ final class RequestClaims {
             var claim = RequestClaim(name: name)
             if grant(name, claim.token, to: nil) {
                 claim.voters = host.livePeers.filter { voters?.contains($0) ?? true }
-                // Without a live majority, the journals decide whether mail is accepted at all.
+                // Require only as many votes as peers are live. Without a majority, the journals decide whether to accept mail.
                 let needed = voters == nil ? min(host.clusterSize / 2, claim.voters.count) : claim.voters.count
                 let ballot = await vote(on: claim, needing: needed)
                 claim.response = ballot.response
@@ -79,7 +79,7 @@ final class RequestClaims {
         for voter in claim.voters {
             host.loop.spawnLocal {
                 if let answer = await host.questions.ask(voter, request, timeout: RequestClaims.timeout) {
-                    // Older releases respond with an error, and take no claims themselves.
+                    // Older releases respond with an error. That counts as a grant, because they never hold claims.
                     let isKnown = answer.count >= 2 && answer[0] == RequestClaims.mark
                     if !isKnown || answer[1] == 1 { ballot.missing -= 1 }
                     if isKnown, let entry = try? StoreExport.decode(Array(answer[2...])).first {
@@ -106,7 +106,7 @@ final class RequestClaims {
 
     // MARK: Voting
 
-    /// The mark, whether the claim is granted, and the stored response. Nil for any other request.
+    /// Responds to a claim request with `mark`, a granted flag and any stored response. Returns nil for any other request.
     func answer(_ request: [UInt8], from peer: ReplicaID) async -> [UInt8]? {
         var reader = ByteReader(request)
         guard (try? reader.read(UInt8.self)) == RequestClaims.mark, let isRelease = try? reader.read(UInt8.self),

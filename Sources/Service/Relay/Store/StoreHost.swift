@@ -55,18 +55,18 @@ final class StoreHost {
     /// Fetches every change that any node has confirmed so far. Returns false if that fails; the store logs its own failures.
     func catchUp() async -> Bool {
         guard host.hasLiveMajority else { return false }
-        // The store must know a peer that has only just been met, or it would count a smaller majority.
+        // Tell the store about newly discovered peers first, or it would compute too small a majority.
         if !store.status.caughtUp.isSuperset(of: host.peerNames) { await store.tick(peers: host.peerNames) }
         guard case .success(true) = await store.catchUp(within: StoreHost.catchUpTimeout) else { return false }
         return true
     }
 
-    /// A node is behind after a start, without a majority, and while it has a backlog, until it has caught up again.
+    /// Updates `suppressions.isBehind`. Start-up, a lost majority or a replication backlog sets it, and catching up clears it.
     private func reviewLag() async {
         let status = store.status
         let hasBacklog = host.livePeers.contains { status.backlog[$0.node] != nil }
         if hasBacklog || !host.hasLiveMajority { return suppressions.isBehind = true }
-        // New nodes can form a majority among themselves, so a log that was never read counts as well.
+        // Also require that every live peer's log was read once, because new, empty nodes can form a majority by themselves.
         guard suppressions.isBehind, await catchUp(), store.status.unread.isDisjoint(with: host.livePeers.map(\.node))
         else { return }
         // Posted, so that the keys of the fetched entries reach the node's filter first.
@@ -124,7 +124,7 @@ extension NodeHost {
         return borrow { $0.live(at: Clock.now()) }.filter { names.contains($0.node) }
     }
 
-    /// A new node knows no peer yet, so the configured number of copies gives the cluster's least size.
+    /// The number of known nodes, but at least the configured number of replicas, because a new node knows no peers yet.
     var clusterSize: Int { max(peerNames.count + 1, borrow { $0.wantedCopies }) }
 
     var hasLiveMajority: Bool { 2 * (Set(livePeers.map(\.node)).count + 1) > clusterSize }

@@ -7,11 +7,11 @@ internal import SQLiteDatabase
 internal import Store
 internal import Synchronization
 
-/// The first byte of a `Store` message between nodes says which store it is for. Each has a directory of its name.
+/// Identifies a store in the first byte of a replication message. Each store's directory is named after its case.
 enum StoreChannel: UInt8 {
     case store, events, audit, requests
 
-    /// The cluster version from which the store is open. Older releases would take its messages for those of `store`.
+    /// The first cluster version with this store. Older releases would mistake its messages for those of the main store.
     var version: UInt32 { self == .store || self == .events ? 2 : 3 }
 }
 
@@ -46,7 +46,7 @@ final class StoreLink {
     /// Whether this process has read the log of each live peer to its end at least once.
     var hasFetchedAll: Bool { fetched.isSuperset(of: host.livePeers.map(\.node)) }
 
-    /// A store that changes all the time is current if it has caught up once, and has no backlog.
+    /// Adds the store's state to `status`. A busy store counts as current if it has caught up once and has no backlog.
     ///
     /// - Parameter effect: What a failure of the store means for the operator.
     func describe(in status: inout NodeStatus, otherFailure: DatabaseError? = nil, effect: String) {

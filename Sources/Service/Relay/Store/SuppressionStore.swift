@@ -12,7 +12,7 @@ package final class SuppressionStore: @unchecked Sendable {
     static let collection = "suppressions"
     /// The collections that the node checks recipients against, each with the prefix of its record keys.
     private static let prefixes = [collection: Suppression.prefix, Unsubscriptions.collection: Unsubscription.prefix]
-    /// The keys or records that one turn of the loop handles.
+    /// The maximum number of keys or records that one turn of the loop handles.
     private static let batch = 2000
     /// While the store cannot be written, this many automatic changes wait in memory.
     private static let maximumPending = 10_000
@@ -131,7 +131,7 @@ package final class SuppressionStore: @unchecked Sendable {
     func lookUp(_ keys: [String]) async -> StoredSuppressions {
         let remote = isBehind ? await peers.find(keys, while: { isBehind }) : []
         let all = remote + (await localEntries(keys) ?? [])
-        // The last entry of a key counts.
+        // Sort oldest first, because the last entry for a key wins.
         return StoredSuppressions(all.sorted { $1.supersedes($0) }.map(record))
     }
 

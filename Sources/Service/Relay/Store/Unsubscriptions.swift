@@ -11,10 +11,10 @@ package struct Unsubscriptions: Sendable {
     static let collection = "unsubscribes"
 
     let store: Store
-    /// False before cluster version 3, because older nodes expect only a time.
+    /// Whether entries include the opt-out's origin. False before cluster version 3, because older nodes expect only a time.
     private let writesOrigins: Bool
 
-    /// For reading. To write, use `NodeHost.unsubscriptions`, which knows the cluster version.
+    /// Use this initializer only for reading. To write, use `NodeHost.unsubscriptions`, which knows the cluster version.
     package init(store: Store, writesOrigins: Bool = false) {
         (self.store, self.writesOrigins) = (store, writesOrigins)
     }
@@ -72,8 +72,8 @@ package struct Unsubscriptions: Sendable {
         try await writeBackdated(subjects.map { ($0, nil) })
     }
 
-    /// Dates each entry just after the one that it replaces. It then loses against every unsubscribe that this node has not seen
-    /// yet, such as a concurrent one, or one in a backup.
+    /// Writes each entry with a timestamp 1 ms after the entry that it replaces. Any unsubscribe that this node has not seen yet,
+    /// such as a concurrent one or one in a backup, then overrides it.
     private func writeBackdated(_ changes: [(Unsubscription, OptOut?)]) async throws(DatabaseError) {
         guard !changes.isEmpty else { return }
         let found = try await store.read { file throws(DatabaseError) in

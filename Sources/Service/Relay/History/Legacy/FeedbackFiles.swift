@@ -7,9 +7,9 @@ internal import Platform
 internal import Primitives
 internal import Synchronization
 
-/// Moves the reports in `history/feedback-*`, which released versions wrote, into the history. Peers get them with its segments.
+/// Imports the reports that older releases wrote to `history/feedback-*`. Peers get them through history replication.
 extension HistoryFollower {
-    /// The files stay until cluster version 3 rules out a return to a released version.
+    /// Imports the files, but keeps them until cluster version 3 rules out a downgrade.
     func migrateFeedbackFiles(on host: NodeHost) async {
         var imported: Set<String> = []
         repeat {

@@ -5,11 +5,11 @@ internal import Relay
 internal import Store
 internal import Synchronization
 
-/// Keeps this node's erasures and the replicated store equal (`store.md`, 'Erasures').
+/// Synchronizes this node's list of erasures with the replicated store (`store.md`, 'Erasures').
 final class ErasureExchange: Sendable {
     fileprivate static let collection = "erasures"
 
-    /// The number of stored erasures and the digest of the local ones, when they were last equal.
+    /// The store's erasure count and the digest of the local erasures at the last synchronization.
     private let lastEqual = Mutex("")
 
     /// Call this before copying history, because a peer may still have rows that another has erased.

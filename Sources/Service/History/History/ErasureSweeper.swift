@@ -16,7 +16,7 @@ package final class ErasureSweeper: Sendable {
     private static let pauseAfterFailure = 30.0
     /// After waiting this long for the journals, a sweep starts over if newer erasures have arrived, so as not to delay them.
     private static let patience = Duration.seconds(5)
-    /// The pause between requests for checkpoints doubles. A request can be lost, or reach a node that no longer owns the journal.
+    /// Backoff limits for repeating compaction requests, which can be lost or reach a node that no longer owns the journal.
     private static let requestPauses = Duration.seconds(2)...Duration.seconds(60)
 
     private let services: NodeServices
@@ -27,7 +27,7 @@ package final class ErasureSweeper: Sendable {
 
     private var relay: RelayHandle { services.relay }
 
-    /// What unswept erasures are waiting for, in words.
+    /// The sweep's current step, as text for the operator.
     var currentActivity: String { activity.withLock { $0 } }
 
     /// Returns when its task is cancelled.
@@ -119,7 +119,7 @@ package final class ErasureSweeper: Sendable {
         return false
     }
 
-    /// Has the owners append checkpoints, and waits until this node's copies are compacted or deleted.
+    /// Asks the journals' owners to append checkpoints, and waits until this node's copies are compacted or deleted.
     private func compact(
         openedBy time: WallTime, _ goesOn: () async -> Bool
     ) async throws(DatabaseError) -> Bool {

@@ -15,7 +15,7 @@ package struct FindAnswer: Codable, Hashable, Sendable {
         /// `waiting`, `delivered`, `deferred`, `held`, `bounced`, `expired`, `suppressed`, `cancelled`.
         package var state: String
         package var changed: String
-        /// From acceptance to the present state.
+        /// The time from acceptance to the current state.
         package var delaySeconds: Double
         package var upstream: String?
         package var code: Int?
@@ -62,7 +62,7 @@ package struct FindAnswer: Codable, Hashable, Sendable {
         private mutating func addNotes(of row: MailRow) {
             func list(_ texts: [String]) -> [String]? { texts.isEmpty ? nil : texts }
             if let bounce = row.lateBounce {
-                // The nodes' rows are merged by time, so the bounce must follow the `250`.
+                // Date the bounce after the `250`, because the latest row wins when the nodes' results are merged.
                 let time = max(bounce.time, row.changed + .milliseconds(1))
                 (state, changed, delaySeconds) = (
                     MailRow.State.bounced.name, time.rfc3339, (time - row.accepted).inSeconds
@@ -108,7 +108,7 @@ package struct HistoryAnswer: Codable, Hashable, Sendable {
     /// Between nodes: how far each journal was read.
     var positions: [String: MailHistory.Position]?
 
-    /// Whether the node's history has no notes, because it runs a released version. Needs `positions`.
+    /// Whether the node runs an older release, whose history has no notes. Valid only if `positions` was requested.
     var lacksNotes: Bool { positions?.values.contains { $0.notes != nil } != true }
 }
 
@@ -133,7 +133,7 @@ package struct EraseAnswer: Codable, Hashable, Sendable {
     package var silent: [String]
     /// Only between nodes. True if the node also rewrites its files; nil from a release that only deletes rows.
     package var rewritesFiles: Bool?
-    /// For `GET /api/v1/mail/erasures/ID`. Nil from a released build.
+    /// The id for `GET /api/v1/mail/erasures/ID`. Older releases omit it.
     package var id: String?
     /// Added by `baton erase --wait`.
     package var waitingFor: [ErasureAnswer.Node]?

@@ -42,7 +42,7 @@ extension NodeServices {
         }
     }
 
-    /// Runs on a thread that may block, once the erasures are loaded.
+    /// Loads the erasures, then runs `work` on a thread that may block.
     func withErasures<Value: Sendable>(
         _ work: @escaping @Sendable (Erasures) -> Value
     ) async throws(ServiceError) -> Value {

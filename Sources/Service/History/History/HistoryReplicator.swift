@@ -43,7 +43,7 @@ package final class HistoryReplicator: Sendable {
         var progress = HistoryProgress()
         /// The situation in which the last completed round ran.
         var situation: Situation?
-        /// `CopyPlan.notes` of each day, and since when they are known.
+        /// Each day's `CopyPlan.notes` from an earlier plan, and when that plan was made.
         var notes: [Int: (counts: [String: Int], since: Instant)] = [:]
     }
 
@@ -154,7 +154,7 @@ package final class HistoryReplicator: Sendable {
         }
     }
 
-    /// Gives notes a few seconds to arrive through the event log, before their absence causes a copy.
+    /// Plans one day's copying. Missing notes get a few seconds to arrive through the event log before they trigger a copy.
     private func plan(_ day: Int, in round: HistoryRound) async throws(ServiceError) -> CopyPlan {
         let earlier = state.withLock { $0.notes[day] }
         let isDue = earlier.map { Clock.instant() - $0.since > .seconds(5) } ?? true

@@ -18,7 +18,7 @@ struct HistoryRound: Sendable {
     private let me: String
     private let condition: HistoryCondition
     private let today = MailHistory.day(of: Clock.wall())
-    /// The peers that take part. Those that are down, run a release without copying, or keep no history do not.
+    /// The peers in this round. Excludes peers that are down, keep no history, or run a release that cannot copy history.
     private var peers: [String: Membership.Member] = [:]
     private var overviews: [String: HistoryOverview] = [:]
     private var copies = 1
@@ -142,7 +142,7 @@ struct HistoryRound: Sendable {
 }
 
 extension NodeServices {
-    /// Nil if the peer lacks the route, as released builds do.
+    /// Calls a history route on a peer. Returns nil if the peer lacks the route, as older releases do.
     func askHistory<Body: Decodable>(
         _ member: Membership.Member, _ what: String, _ query: [String: String]
     ) async throws(ServiceError) -> Body? {

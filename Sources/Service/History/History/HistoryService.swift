@@ -27,7 +27,7 @@ extension Result where Failure == DatabaseError {
 }
 
 extension HistoryFollower {
-    /// A name is `ID.INDEX` for one recipient, or `ID` for all recipients of a message.
+    /// Finds rows by name: `ID.INDEX` for one recipient, or `ID` for all recipients of a message.
     package func find(named names: [String]) async throws(ServiceError) -> [FindAnswer.Mail] {
         var recipients: [ULID: [UInt32]] = [:]
         for name in names {
@@ -132,7 +132,7 @@ package struct HistoryService: Sendable {
 }
 
 extension FindAnswer {
-    /// Nil instead of an empty list.
+    /// Merges lists of dates into one sorted list; nil if it is empty.
     static func union(_ dates: [[String]?]) -> [String]? {
         let all = Set(dates.compactMap(\.self).joined())
         return all.isEmpty ? nil : all.sorted()

@@ -15,10 +15,10 @@ package struct ReportAnswer: Codable, Hashable, Sendable {
         package var cancelled: Int
         /// Accepted, and not finished yet.
         package var waiting: Int
-        /// From acceptance to delivery.
+        /// The median time from acceptance to delivery.
         package var p50Seconds: Double?
         package var p95Seconds: Double?
-        /// How often an upstream had accepted a recipient that was then resent. Nil if none was.
+        /// The number of resends after an upstream had already accepted the recipient; nil if there were none.
         package var resent: Int?
         /// Nil unless some of the mail went through an upstream that reports deliveries.
         package var confirmation: Confirmation?
@@ -31,7 +31,7 @@ package struct ReportAnswer: Codable, Hashable, Sendable {
         var delays: [UInt64]?
         var noted: NoteCounts?
 
-        /// From 0 to 1; nil where there is no mail to count.
+        /// Fractions from 0 to 1. A rate is nil if its denominator is zero.
         package struct Rates: Codable, Hashable, Sendable {
             package var delivery: Double?
             package var bounce: Double?
@@ -50,11 +50,11 @@ package struct ReportAnswer: Codable, Hashable, Sendable {
     }
 
     package struct Confirmation: Codable, Hashable, Sendable {
-        /// What upstreams that report deliveries have accepted.
+        /// The number of recipients accepted by upstreams that report deliveries.
         package var expected: Int
         package var confirmed: Int
         package var share: Double
-        /// From the upstream's `250` to the arrival of its confirmation.
+        /// Percentiles of the time from the upstream's `250` to the arrival of its confirmation.
         package var p50Seconds, p95Seconds: Double?
     }
 

@@ -32,7 +32,7 @@ extension HistoryService {
         var extents = await services.askPeers(question, timeout: PeerTimeout.command)
         let others = extents.decoded(as: HistoryAnswer.self).map(\.answer)
         let known = [try await extentHere(since: earliest, until: query.until)] + others
-        // Released nodes, which report no `events`, cannot count by minute, and none can by tag. Their replicas do it for them.
+        // Leave out older nodes that cannot count by tag (no notes) or by minute (no `events`). Other replicas count instead.
         let counting = known.filter {
             query.usesTags
                 ? !$0.lacksNotes : query.by != .minute || ($0.positions ?? [:]).values.allSatisfy { $0.events != nil }
@@ -70,7 +70,7 @@ extension HistoryService {
         }
         let needsRows = query.needsRows
         return holders.compactMapValues { holders in
-            // Released nodes report no event counts, so compare those only if every holder has one.
+            // Older nodes report no event counts, so compare those only if every holder has one.
             let hasEvents = holders.allSatisfy { $0.position.events != nil }
             func rank(_ position: MailHistory.Position) -> (Int, Int, Int, Int) {
                 (
@@ -103,7 +103,7 @@ extension HistoryService {
         _ query: ReportQuery, _ current: Set<String>, to sums: inout ReportSums
     ) async throws(ServiceError) -> [String] {
         var question = HTTPRequest(method: "GET", path: "/api/v1/report")
-        // Released nodes do not know months, so peers are asked for days.
+        // Older nodes do not know months, so peers are asked for days.
         let isByMonth = query.by == .month
         question.query = [
             (name: "by", value: isByMonth ? "day" : query.by.rawValue), (name: "since", value: query.since.rfc3339),

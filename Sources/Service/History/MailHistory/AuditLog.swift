@@ -102,7 +102,7 @@ package struct AuditLog: Sendable {
         try await store.merge(entries.compactMap(\.stored) + lists.compactMap(\.stored))
     }
 
-    /// Lists in the order of their keys, starting with this key or the next higher one.
+    /// Returns message lists in key order, starting at `key` or the next higher key.
     package func lists(from key: String, limit: Int) async throws(DatabaseError) -> [AuditedMessages] {
         try await store.read { file throws(DatabaseError) in
             try file.entries([key], in: AuditLog.messages)
@@ -152,7 +152,7 @@ package struct AuditLog: Sendable {
 }
 
 extension AuditEntry {
-    /// Nil if the id is malformed.
+    /// The entry in its stored form; nil if the id is malformed.
     var stored: StoreEntry? {
         var writer = ByteWriter()
         for text in [by, from, node, action, subject, count.map(String.init) ?? "", reason] { writer.writeString(text) }
@@ -178,7 +178,7 @@ extension AuditedMessages {
 }
 
 extension StoreEntry {
-    /// The time comes from the action's id, so that all nodes make the same entry of it.
+    /// Derives the timestamp from the action's id, so that all nodes create identical store entries.
     fileprivate init?(_ key: String, in collection: String, _ value: [UInt8], ofAction id: String) {
         guard let time = ULID(text: id)?.time else { return nil }
         self.init(collection: collection, key: key, value: value, expiry: time + AuditLog.lifetime, time: time)

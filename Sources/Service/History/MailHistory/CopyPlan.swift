@@ -21,11 +21,11 @@ package struct CopyPlan: Hashable, Sendable {
     package private(set) var wanted: [String: [String]] = [:]
     /// Whether every segment has enough complete copies.
     package private(set) var isSettled = true
-    /// The highest number of notes in each segment whose copies differ in that respect.
+    /// The highest note count of each segment whose copies have different note counts, by journal id.
     package private(set) var notes: [String: Int] = [:]
 
-    /// - Parameter earlierNotes: `notes` of the previous plan. Notes reach every node by themselves, though not at the same
-    ///   moment, so a copy counts as incomplete only if it still lacks those.
+    /// - Parameter earlierNotes: `notes` of the previous plan. The event log delivers notes to every node with some delay, so a
+    /// copy counts as incomplete only if it has fewer notes than the previous plan saw.
     package init(day: Int, me: String, inventories: [Inventory], copies: Int, earlierNotes: [String: Int] = [:]) {
         // Rank the nodes by a hash of the day, which spreads the days over the nodes.
         let order = inventories.map { (rank: SHA256.hash(Array("\(day) \($0.node)".utf8)), inventory: $0) }

@@ -82,7 +82,7 @@ final class DayFile {
         self.newest = newest ?? .min
     }
 
-    /// Creates the tables and upgrades files from released builds. Those builds can still use the upgraded file.
+    /// Creates the tables and upgrades files from older releases. Those releases can still use the upgraded file.
     static func createTables(in database: Database, withMessages: Bool) throws(DatabaseError) {
         try database.execute((withMessages ? schema + NoteWriter.schema : sumsSchema) + NoteWriter.sumsSchema)
         guard withMessages, try !database.hasQueueHashes() else { return }
@@ -112,7 +112,7 @@ final class DayFile {
         """
 
     /// `complaints` and `mail.is_complaint` are about complaints that this node received. `complaint_copies` and
-    /// `complaint_marks` hold those of other nodes, separately, because released builds would count them again.
+    /// `complaint_marks` hold those of other nodes, separately, because older releases would count them again.
     private static let schema =
         sumsSchema + """
             CREATE TABLE IF NOT EXISTS names (key INTEGER PRIMARY KEY, text TEXT NOT NULL UNIQUE);
@@ -279,7 +279,7 @@ final class DayFile {
         try database.execute("PRAGMA synchronous = NORMAL")
     }
 
-    /// Commits the rows that `merge` copies in `work`.
+    /// Runs `work`, which calls `merge` with another node's rows, and commits the result.
     func copy(_ work: () throws(DatabaseError) -> Void) throws(DatabaseError) {
         // A trimmed file may have counted these rows before it dropped them. It gets the other node's totals instead.
         notes.updatesTotals = try !database.flags().contains(.trimmed)

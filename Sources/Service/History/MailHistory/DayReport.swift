@@ -3,7 +3,7 @@ internal import Routing
 
 /// Counts this node's share of one day for a report.
 struct DayReport {
-    /// A link of a broadcast, or else its origin, as in `MailNote.publicText`.
+    /// The SQL expression for a clicked link: the full URL for a broadcast, otherwise only its origin (`MailNote.publicText`).
     private static let publicLink = """
         CASE WHEN \(MailNote.hasTag("GLOB 'broadcast-[0-7]*' AND length(words) = 36")) THEN words ELSE substr(words, 1,
             instr(words, '://') + 1 + instr(substr(replace(words, '?', '/') || '/', instr(words, '://') + 3), '/')) END
@@ -21,7 +21,7 @@ struct DayReport {
     ///   it is the first replica among `query.nodes`.
     init(_ database: Database, _ file: HistoryFile, _ query: ReportQuery, me: String) throws(DatabaseError) {
         (self.database, self.file, self.query) = (database, file, query)
-        // Read one snapshot, because the notes' totals correct the others. Closing the connection ends the transaction.
+        // Read one snapshot, because `note_sums` holds corrections to `sums`. Closing the connection ends the transaction.
         try database.run("BEGIN")
         hasNotes = try database.hasNotes()
         // Local complaints count by default: until published, no peer has them.
@@ -131,7 +131,7 @@ struct DayReport {
             for one in Contribution.decode(row.blob(8)) {
                 var counts = NoteCounts()
                 counts.add(one.counts, times: count)
-                // Unlike the totals, the row no longer shows the delivery that a resend has undone.
+                // A resend has already reset the row's state, so its first delivery must not be subtracted again.
                 if query.reportingUpstreams.contains(one.upstream) { counts[.confirmable] = counts[.undoneByResend] }
                 counts[.undoneByResend] = 0
                 add(Sums(counts), one.upstream, row)
@@ -150,7 +150,7 @@ struct DayReport {
         return groups
     }
 
-    /// The SQL expression to group by, and the group's name, given its value and that value's text in the table `names`.
+    /// Returns the SQL expression to group by, and a function that derives a group's name from a result row.
     private func expression(for grouping: ReportQuery.Grouping) -> (String, (Database.Row) -> String) {
         switch grouping {
         case .tag: return ("words", { $0.text(0) })

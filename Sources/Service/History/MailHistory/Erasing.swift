@@ -112,7 +112,7 @@ private struct DayErasure {
         return count
     }
 
-    /// The totals keep what the notes have added.
+    /// Removes the address from the notes, without changing the totals that were computed from them.
     private func eraseNotes(
         _ address: String, until: WallTime?, ofRows isOwn: String, _ values: [Database.Value]
     ) throws(DatabaseError) {

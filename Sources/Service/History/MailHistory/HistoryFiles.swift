@@ -5,7 +5,7 @@ internal import Synchronization
 
 /// A day's file: `mail-DATE.db` with messages and totals, or `sums-DATE.db` with totals only.
 struct HistoryFile: Sendable {
-    /// Flags stored in SQLite's `user_version`, which is transactional and which released builds ignore.
+    /// Flags stored in SQLite's `user_version`, which is transactional and which older releases ignore.
     struct Flags: OptionSet {
         var rawValue: Int64
 
@@ -89,7 +89,7 @@ extension Database {
         return value
     }
 
-    /// Whether a table or index exists. Files from released builds lack the newer ones.
+    /// Whether a table or index exists. Files from older releases lack the newer ones.
     func has(table: String, in schema: String = "main") throws(DatabaseError) -> Bool {
         try integer("SELECT count(*) FROM \(schema).sqlite_master WHERE name = ?", [.text(table)]) > 0
     }

@@ -26,8 +26,8 @@ package final class HistoryWriter {
 
         /// Numbers the next frame. Returns false if the history ignores this kind of frame.
         ///
-        /// Nodes compare and copy segments by these numbers, so all must give a frame the same one. Frames are counted, without
-        /// those that hold only content, because the trace file of a retired journal keeps neither these nor the offsets. After a
+        /// Nodes compare and copy segments by these numbers, so all must number a frame alike. The number is a running count that
+        /// skips content-only frames, because a retired journal's trace file has neither those frames nor the offsets. After a
         /// checkpoint a copy may have gaps, which make counting impossible, so from there on the offset is used.
         package mutating func advance(to frame: ScannedFrame) -> Bool {
             let byOffset = Position.firstOffsetNumber + frame.offset
@@ -270,7 +270,7 @@ package final class HistoryWriter {
         }
     }
 
-    /// The note takes the first delivery out of the totals, so that the recipient counts once.
+    /// Records a resend. Its note subtracts the first delivery from the totals, so that the recipient counts once.
     private func resent(_ command: CommandRecord, _ upstream: String, in day: DayFile) throws(DatabaseError) {
         var note = MailNote(.resent, at: command.time)
         (note.upstream, note.serial) = (upstream, command.time.milliseconds)

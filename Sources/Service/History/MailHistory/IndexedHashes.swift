@@ -8,7 +8,7 @@ internal import Primitives
 struct IndexedHashes {
     enum Column: String {
         case messageID = "message_hash"
-        /// In delivered rows, 0 if there is no queue id, and NULL if it is not indexed, as in rows of released builds.
+        /// In delivered rows, 0 if there is no queue id, and NULL if it is not indexed, as in rows of older releases.
         case queueID = "queue_hash"
 
         /// The condition of the column's partial index, which a query has to repeat in order to use it.

@@ -4,7 +4,7 @@ package import Primitives
 ///
 /// Notes form a set. They may arrive repeatedly, in any order, and before their row (`architecture.md`, 'Notes').
 package struct MailNote: Codable, Hashable, Sendable {
-    /// The raw values are stored.
+    /// The raw values are stored on disk, so they must not change.
     package enum Kind: String, Codable, Sendable {
         case delivered, deferred, bounced, complained
         case opened, clicked, unsubscribed, resubscribed
@@ -34,18 +34,18 @@ package struct MailNote: Codable, Hashable, Sendable {
     /// Distinguishes a recipient's notes of one kind and upstream.
     package var serial: Int64 = 0
     package var upstream = ""
-    /// When it happened and when Baton learnt of it, in Unix milliseconds.
+    /// When the event happened, in Unix milliseconds. `heard` is when Baton learnt of it.
     var happened: Int64
     var heard: Int64
     /// The reply code; 0 if there is none.
     package var code = 0
-    /// The reply without its code, the link, the list or the tag.
+    /// Depends on `kind`: a report's reply without its code, a clicked URL, an unsubscribed list, or a tag.
     package var text = ""
     /// The host that gave the reply.
     package var host = ""
-    /// For a report, `event` or `report` (by mail). For an open or a click, the kind of machine that made it.
+    /// How a report arrived: `event` (HTTP) or `report` (mail). For an open or a click, the kind of automated client, if any.
     package var source = ""
-    /// The node that recorded the report; empty if that was a released version.
+    /// The node that recorded the report; empty if that was an older release.
     package var node = ""
     /// The recipient was resent, so this report says nothing about its result.
     package var isSuperseded = false
@@ -74,7 +74,7 @@ package struct MailNote: Codable, Hashable, Sendable {
 extension MailRow {
     package func notes(_ kind: MailNote.Kind) -> [MailNote] { notes.filter { $0.kind == kind } }
 
-    /// A report from the upstream that has the message now.
+    /// The report of this kind from the upstream that last accepted the message.
     func report(_ kind: MailNote.Kind) -> MailNote? {
         state == .delivered ? notes(kind).first { $0.upstream == upstream && !$0.isSuperseded } : nil
     }
@@ -122,7 +122,7 @@ extension MailNote {
 }
 
 extension Database {
-    /// Files that only released builds have written lack the tables for notes.
+    /// Files that only older releases have written lack the tables for notes.
     func hasNotes() throws(DatabaseError) -> Bool { try has(table: "notes") }
 
     /// Oldest first.
@@ -135,8 +135,8 @@ extension Database {
         return notes.sorted { $0.happened < $1.happened }
     }
 
-    /// Tags multiplied by recipients can be huge. So a search gets at most 20 tags and 1,000 bytes of them in each row, and a
-    /// copy gets all in a message's first row.
+    /// Attaches notes to the rows. Repeating all tags for every recipient could be huge, so a search result has at most 20 tags
+    /// and 1,000 bytes of tags per row. With `forCopy`, all tags are attached, but only to a message's first row.
     func addNotes(to rows: inout [MailRow], forCopy: Bool = false) throws(DatabaseError) {
         guard !rows.isEmpty, try hasNotes() else { return }
         var (message, tags) = (MessageID(.zero), [MailNote]())

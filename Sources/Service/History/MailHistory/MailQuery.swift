@@ -153,7 +153,7 @@ struct DaySearch {
         return (conditions, values)
     }
 
-    /// The condition for the state and the reply, both of which a late bounce replaces.
+    /// The SQL condition on state and reply. A bounce reported after delivery overrides both.
     private func resultCondition(_ query: MailQuery, hasNotes: Bool) -> (sql: String, values: [Database.Value]) {
         let values = query.reply.map { [Database.Value.text(pattern($0))] } ?? []
         let matches = "LIKE ? ESCAPE '\\'"

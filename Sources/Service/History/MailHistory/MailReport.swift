@@ -35,7 +35,7 @@ package struct ReportQuery: Hashable, Sendable {
 
     package enum Links: String, Hashable, Sendable {
         case whole
-        /// Only the links of broadcasts have their paths and queries.
+        /// Links are reduced to their origin, except in broadcasts.
         case origins
     }
 
@@ -48,7 +48,7 @@ package struct ReportQuery: Hashable, Sendable {
     package var tag: String?
     /// Nil if the most clicked links are not wanted.
     package var links: Links?
-    /// The upstreams whose mail is expected to be confirmed.
+    /// The upstreams that report deliveries.
     package var reportingUpstreams: Set<String> = []
     /// Whether intervals without mail get a row, too.
     package var fillsGaps = false

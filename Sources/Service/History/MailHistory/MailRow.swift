@@ -59,7 +59,7 @@ package struct MailRow: Hashable, Sendable {
     package var isComplaint = false
     /// Whether this is a bounce or delay warning that Baton generated. Totals exclude these.
     package var isReport = false
-    /// Oldest first. The fields above come from the journal alone, so `state` does not show a late bounce.
+    /// The recipient's notes, oldest first. The fields above come only from the journal, so `state` ignores late bounces.
     package var notes: [MailNote] = []
 
     package var address: String { domain.isEmpty ? local : "\(local)@\(domain)" }
@@ -132,6 +132,6 @@ extension MailRow {
         reply = "by " + name.truncated(toBytes: 255) + (reason.isEmpty ? "" : ": " + reason.truncated(toBytes: 1000))
     }
 
-    /// Whether `reply` is an operator's note. Only the text shows this, because released versions have no column for a flag.
+    /// Whether `reply` is an operator's note. Only the text shows this, because older releases have no column for a flag.
     package var hasOperatorNote: Bool { (state == .cancelled || state == .held) && reply.hasPrefix(bytes: "by ") }
 }

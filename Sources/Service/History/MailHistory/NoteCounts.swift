@@ -2,24 +2,24 @@ package import Primitives
 
 /// What notes add to the totals. Unless stated otherwise, a counter counts recipients.
 package struct NoteCounts: Codable, Hashable, Sendable {
-    /// The raw values are stored.
+    /// The raw values are stored on disk, so they must not change.
     package enum Counter: Int {
         /// The number of notes, which shows how complete a copy of the totals is.
         case notes
         /// Deliveries that a late bounce, or a resend, has undone.
         case undoneByBounce, undoneByResend
-        /// These three are kept under their cause.
+        /// These three are counted per cause.
         case bounced, deferred, resent
         case confirmed
         /// Accepted by an upstream that reports deliveries. It is not stored, because it depends on the configuration.
         case confirmable
         case trackedForOpens, trackedForClicks, listed
         case opened, openedWithPixel, openedByMachine, clicked, clickedByMachine, unsubscribed
-        /// These two count requests.
+        /// These two count HTTP requests rather than recipients.
         case opens, clicks
     }
 
-    /// Keys from this one on are the buckets of `confirmationTimes`. Unlike a `Histogram`, they can be subtracted.
+    /// Keys from this value up hold the buckets of `confirmationTimes`. A `Histogram` would not support subtraction.
     private static let firstBucket = 64
 
     private var values: [Int: Int] = [:]
@@ -51,7 +51,7 @@ package struct NoteCounts: Codable, Hashable, Sendable {
 
     package mutating func add(_ other: NoteCounts, times factor: Int = 1) {
         for (key, count) in other.values {
-            // Counts come from other nodes too, so they are limited to what later sums can hold.
+            // Clamp the sum, so that counts from other nodes cannot make later additions overflow.
             let sum = min(max(values[key, default: 0] &+ count &* factor, -1 << 40), 1 << 40)
             values[key] = sum == 0 ? nil : sum
         }

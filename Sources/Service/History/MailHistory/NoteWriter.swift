@@ -2,7 +2,7 @@ internal import Primitives
 
 /// Writes notes to a day's file and keeps their totals in step with the rows, within the caller's transaction.
 struct NoteWriter {
-    /// The tables are separate from `mail` and `sums`, so that released builds can still use the file. `noted` has what each row
+    /// The tables are separate from `mail` and `sums`, so that older releases can still use the file. `noted` has what each row
     /// last added to `note_sums`.
     static let schema = """
         CREATE TABLE IF NOT EXISTS notes (
@@ -24,7 +24,7 @@ struct NoteWriter {
 
     private let database: Database
     private let classifier: RowClassifier
-    /// No later message has a note, so new mail needs no lookup.
+    /// The highest message id that has a note. Newer messages need no lookup.
     private var newest = ULID.zero
     private var changed: Set<MailNote.Subject> = []
     /// False while rows are stored that the totals may include already.
@@ -36,7 +36,7 @@ struct NoteWriter {
     }
 
     mutating func add(_ note: MailNote, on subject: MailNote.Subject) throws(DatabaseError) {
-        // The event of a released node lacks details that its feedback file adds later.
+        // An older release's event lacks some details. Fill them in when its feedback file is imported.
         try database.run(
             """
             INSERT INTO notes VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
@@ -46,7 +46,7 @@ struct NoteWriter {
         newest = max(newest, subject.message.ulid)
     }
 
-    /// Recounts the recipients that have new notes, and these rows, which must be written already.
+    /// Updates the note totals for recipients with new notes and for `written`, whose rows must be in the file already.
     mutating func recount(_ written: [RowWriter.Entry]) throws(DatabaseError) {
         if newest != .zero {
             for entry in written where entry.row.id.ulid <= newest { changed.insert(entry.row.noteSubject) }

@@ -55,8 +55,8 @@ extension MailHistory {
 
     /// Moves the damaged files aside, and has the journals read again to refill them.
     ///
-    /// - Parameter includingRetired: Whether to reread retired journals too. Released builds keep no subjects in their trace
-    ///   files, so another node's copy of the history is the better source.
+    /// - Parameter includingRetired: Whether to reread retired journals too. Older releases keep no subjects in their trace
+    /// files, so another node's copy of the history is the better source.
     package func quarantine(now: WallTime, includingRetired: Bool, moved: (String) -> Void) throws(DatabaseError) {
         // Handle the positions database first, because `rewind` needs it.
         let names = damaged.withLock { $0 }.sorted { $0 == HistoryWriter.fileName && $1 != $0 }

@@ -19,7 +19,7 @@ package struct SegmentTotals: Codable, Hashable, Sendable {
     package var position: MailHistory.Position
     var sums: [Line] = []
     var complaints: [Line] = []
-    /// Nil from a released node.
+    /// The note totals. Older releases omit them.
     var notes: [Line]?
 }
 
@@ -130,7 +130,7 @@ extension MailHistory {
                 try segment.write(to: database, erasures)
                 if !hasRows || segment.position.hasRows != true { try database.add(flags: .trimmed) }
             }
-            // The rows have brought their notes. The totals still differ if either node has dropped rows.
+            // Notes were copied with the rows, but their totals still differ if either node has dropped rows.
             let stored = try database.segments(of: file)
             for segment in segments where stored[segment.journal]?.lacksNotes(of: segment.position) == true {
                 try segment.writeNotes(to: database, erasures)

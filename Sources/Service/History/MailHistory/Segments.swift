@@ -9,11 +9,11 @@ extension MailHistory {
         package var frames: Int
         /// The node that opened the journal, then the other replicas.
         package var nodes: String
-        /// How many acceptances and outcomes are counted. Unlike `frames`, it reveals a gap. Nil from a released node.
+        /// How many acceptances and outcomes are counted. Unlike `frames`, it reveals a gap. Nil from an older node.
         package var events: Int?
-        /// Whether the day still has its finished messages. Nil from a released node.
+        /// Whether the day still has its finished messages. Nil from an older node.
         package var hasRows: Bool?
-        /// How many notes are counted. Nil from a released node.
+        /// How many notes are counted. Nil from an older node.
         package var notes: Int?
 
         package init(frames: Int, nodes: String, events: Int? = nil, hasRows: Bool? = nil, notes: Int? = nil) {
@@ -50,7 +50,7 @@ extension MailHistory {
         try fileLock.withLock { _ throws(DatabaseError) in try HistoryWriter.progress(of: journals, in: directory) }
     }
 
-    /// Brings the segment of this node's own complaints up to date. Files of released builds lack it.
+    /// Brings the segment of this node's own complaints up to date. Files of older releases lack it.
     package func publishComplaints(of day: Int) throws(DatabaseError) {
         _ = try open(day, .write) { _, database throws(DatabaseError) in
             let count = try database.integer("SELECT total(count) FROM complaints")
@@ -70,7 +70,7 @@ extension Database {
     func segments(of file: HistoryFile) throws(DatabaseError) -> [String: MailHistory.Position] {
         let hasRows = try !flags().contains(.trimmed) && file.hasMessages
         var segments: [String: MailHistory.Position] = [:]
-        // The rows in a segment of complaints are counted under their journals.
+        // A complaints segment reports no notes, because its rows' notes are counted in their journals' segments.
         let notes =
             try has(table: "note_sums")
             ? "SELECT total(notes) FROM note_sums WHERE journal = key AND NOT instr(nodes, '\(MailHistory.complaintsMark)')"

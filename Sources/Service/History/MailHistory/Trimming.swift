@@ -77,7 +77,7 @@ extension MailHistory {
         } == 0
     }
 
-    /// Notes without a row count as finished.
+    /// Whether the day has anything to trim: finished rows, or notes without a row.
     private func hasFinishedRows(_ day: Int) throws(DatabaseError) -> Bool {
         try open(day, .read) { _, database throws(DatabaseError) -> Int64 in
             let found = try database.integer("SELECT 1 FROM mail WHERE NOT \(MailHistory.changeable) LIMIT 1")

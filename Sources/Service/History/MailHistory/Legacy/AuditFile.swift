@@ -50,7 +50,7 @@ package struct AuditFile: LegacyDatabase {
         return keys
     }
 
-    /// Lists in the order of their keys, starting with this key or the next higher one.
+    /// Returns message lists in key order, starting at `key` or the next higher key.
     package func lists(from key: String, limit: Int) throws(DatabaseError) -> [AuditedMessages] {
         var lists: [AuditedMessages] = []
         try open().run("SELECT key, ids FROM messages WHERE key >= ? ORDER BY key LIMIT \(limit)", [.text(key)]) {
@@ -102,7 +102,7 @@ package struct AuditFile: LegacyDatabase {
         return entries
     }
 
-    /// The entries from the newest to the oldest, and then the lists.
+    /// Exports one page: first the audit entries, newest first, and then the message lists.
     package func storeEntries(after cursor: String) throws(DatabaseError) -> (entries: [StoreEntry], next: String?) {
         if let key = cursor.removing(prefix: "lists ") {
             let page = try lists(from: key + "0", limit: 20)

@@ -6,7 +6,7 @@ internal import Synchronization
 /// A SQLite file that a store replaces from cluster version 3 on. Its functions block.
 package protocol LegacyDatabase: Sendable {
     var path: String { get }
-    /// One page of its rows. The first cursor is empty, and the last `next` is nil.
+    /// Exports one page of rows as store entries. Pass an empty cursor for the first page; `next` is nil after the last.
     func storeEntries(after cursor: String) throws(DatabaseError) -> (entries: [StoreEntry], next: String?)
     func close()
 }
@@ -47,7 +47,7 @@ package final class LegacyFile<Database: LegacyDatabase>: Sendable {
         }.get()
     }
 
-    /// Writes to the file. Once the store is open, it returns that instead, and the caller must write there.
+    /// Writes to the file and returns nil. If the store is open, returns the store instead, and the caller must write to it.
     package func write(_ work: @escaping @Sendable (Database) throws(DatabaseError) -> Void) async throws(DatabaseError)
         -> Store?
     {

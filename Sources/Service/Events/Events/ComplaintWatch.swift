@@ -10,7 +10,7 @@ internal import Synchronization
 /// Warns before a sender's complaint rate at a mailbox provider reaches 0.3 %, at which Gmail and Yahoo stop accepting its mail.
 package final class ComplaintWatch: Sendable {
     private static let threshold = 0.002
-    /// Fewer complaints say little about a rate.
+    /// The minimum for a warning, because a rate based on fewer complaints is unreliable.
     private static let minimumComplaints = 3
     /// The shortest pause between reviews, in seconds. After a slow review, the pause is 100 times the review's duration.
     private static let interval = 10.0

@@ -5,12 +5,12 @@ package import NodeServices
 internal import Relay
 internal import SQLiteDatabase
 
-/// Users' feeds of events. A reader follows the log of one node, which the other nodes ask on its behalf.
+/// Users' event feeds. A client follows the log of one node, and the other nodes forward its requests to that node.
 extension NodeServices {
     private static let feedPath = "/api/v1/events/log"
 
     package func feedPage(_ query: FeedQuery, of user: String) async throws(ServiceError) -> FeedPage {
-        // Released nodes reject a cursor with positions.
+        // Older nodes reject a cursor with positions.
         guard !query.isDescending, query.until == nil, await relay.isActive(version: 3) else {
             return try await withEvents { events throws(DatabaseError) in
                 try await events.log.pageByTime(query, of: user)

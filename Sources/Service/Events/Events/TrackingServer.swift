@@ -133,7 +133,7 @@ private final class TrackingService: HTTPService {
             let isCurrent = await services.catchUp()
             let since = try await events.unsubscriptions.find([subject])[subject]
             if isCurrent, since?.origin == .complaint { return await page(.complained, token, request) }
-            // A stale copy may lack a complaint.
+            // Refuse to resubscribe while this node's store is stale, because it may be missing a complaint.
             if isUndo, !isCurrent { return await page(.unavailable, token, request) }
             let optOut = OptOut(.recipient, at: Clock.wall()).following(since)
             let isChange = isUndo ? since != nil : optOut != since
@@ -183,7 +183,7 @@ private final class TrackingService: HTTPService {
             decoding: (request.header("User-Agent") ?? "").utf8.characterSafePrefix(300), as: UTF8.self)
         if token.kind != .unsubscribe { event.machine = Visitor(userAgent: event.userAgent).rawValue }
         if settings.withLock({ $0.storeAddresses }) {
-            // Without `http.trustedProxies`, any peer counts as a balancer, which appends the address that it saw.
+            // Without `http.trustedProxies`, treat any peer as a load balancer and use the last `X-Forwarded-For` address.
             let trustsAnyPeer = services.relay.presentConfiguration.trustedProxies.isEmpty
             let forwarded = request.header("X-Forwarded-For")?.split(bytes: ",").last.flatMap {
                 trustsAnyPeer ? IPAddress(client: $0.trimmingScalars { $0 == " " }) : nil

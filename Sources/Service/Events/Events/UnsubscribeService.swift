@@ -120,13 +120,13 @@ package struct UnsubscribeService: Service {
             changed.count, asked.unsubscribes.count - change.refused.count - changed.count
         )
         guard asked.dryRun != true, !entries.isEmpty else { return change }
-        // A copy that may be stale cannot show that an entry needs no change.
+        // If the local store may be stale, write all entries, including those that appear unchanged.
         let written = isCurrent ? changed : all
         let outcome = try await services.withEvents { events throws(DatabaseError) in
             try await events.unsubscriptions.change(
                 adding: isAdding ? written : [], removing: isAdding ? [] : written.map(\.subject))
         }
-        // Even without a change, a majority was needed: the request may repeat one that timed out.
+        // The write above waits for a majority even if it is empty, because this may be the retry of a request that timed out.
         if outcome == .done, written.isEmpty { return change }
         try await confirm(outcome, as: .init(listing: written.map(\.subject.address).sorted()))
         return change

@@ -10,7 +10,7 @@ package struct WebhooksAnswer: Codable, Hashable, Sendable {
         package var allowPrivate: Bool
         package var by: String
         package var at: String
-        /// Numbers of events.
+        /// `delivered`, `waiting` and `dropped` count events.
         package var delivered: Int
         package var waiting: Int
         package var dropped: Int
@@ -42,7 +42,7 @@ package struct WebhookSettings: Codable, Hashable, Sendable {
 
 package struct WebhookAnswer: Codable, Hashable, Sendable {
     package var name: String
-    /// What the receiver verifies requests with; nil in a format without signatures, and if `secretKept`.
+    /// The key with which the receiver verifies requests. Nil if the format has no signatures, or if `secretKept` is true.
     package var secret: String?
     package var secretKept: Bool?
 }

@@ -19,7 +19,7 @@ package final class FeedbackServer: Sendable {
         try self.init(configuration, services: services, fetch: nil)
     }
 
-    /// - Parameter fetch: Nil fetches over the network.
+    /// - Parameter fetch: A replacement HTTP client for tests; nil uses the network.
     init(
         _ configuration: Configuration, services: NodeServices, fetch: WebFetch?
     ) throws(HTTPServerError) {
@@ -35,7 +35,7 @@ package final class FeedbackServer: Sendable {
             QuarantineGuard(api, services.state.quarantine, stage: "feedback"))
     }
 
-    /// The real port; 0 without a listener.
+    /// The bound port; 0 without a listener.
     package var port: UInt16 { server.port }
     package var clients: HTTPClients { server.clients }
 

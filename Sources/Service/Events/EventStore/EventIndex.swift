@@ -7,13 +7,13 @@ internal import Primitives
 package import SQLiteDatabase
 internal import Store
 
-/// This node's index of the event log. It records the batch with each message's details, and the batches whose notes the
-/// history has yet to get. It follows the store's log, can be rebuilt from it, and holds no recipient addresses.
+/// This node's index of the event log. It maps each message to the batch with its acceptance event, and lists the batches whose
+/// notes are not in the history yet. It follows the store's log, can be rebuilt from it, and holds no recipient addresses.
 ///
 /// Applying an event twice changes nothing, and the order of events does not matter.
 // Sendable: `database` is confined to `thread`.
 package final class EventIndex: @unchecked Sendable {
-    /// Released versions have other tables, so after an upgrade or a downgrade the log is read again.
+    /// Older releases have other tables, so after an upgrade or a downgrade the log is read again.
     private static let schema = """
         PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA secure_delete = ON;
         CREATE TABLE IF NOT EXISTS progress (key INTEGER PRIMARY KEY, session INTEGER NOT NULL, position INTEGER NOT NULL);

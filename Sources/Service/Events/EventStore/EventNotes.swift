@@ -8,7 +8,7 @@ extension EventLog {
     private static let batchesPerStep = 2000
     private static let notesPerStep = 4000
 
-    /// Passes on some notes that this node's history lacks. They are passed again if `store` fails. Returns whether more wait.
+    /// Passes a batch of new notes to `store`; if that fails, the next call repeats them. Returns whether more are pending.
     package func forwardNotes(to store: ([MailNote.Addressed]) async throws(DatabaseError) -> Void)
         async throws(DatabaseError) -> Bool
     {
@@ -32,7 +32,7 @@ extension EventLog {
 }
 
 extension MailEvent {
-    /// The other events repeat what the history reads from the journals.
+    /// Whether the event has information that the history cannot read from the journals.
     var hasNotes: Bool {
         guard !message.flags.contains(.test) else { return false }
         return kind == .accepted
@@ -54,7 +54,7 @@ extension MailEvent {
                 note.isSuperseded = report.isSuperseded
             }
         } else {
-            // Erasure cannot find an address in a query, where it may be encoded.
+            // Drop a URL's query if it may contain an address, because erasure cannot find encoded addresses.
             let keepsQuery = !detail.contains(bytes: "@") && !detail.contains(bytes: "%40")
             note.text = kind == .clicked ? String(detail.prefix { $0 != "#" && (keepsQuery || $0 != "?") }) : detail
             (note.serial, note.source) = (Int64(bitPattern: serial), machine)

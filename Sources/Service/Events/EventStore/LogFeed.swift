@@ -14,7 +14,7 @@ package struct FeedSlice: Codable, Sendable {
 
     var batches: [Batch]
     var end: FeedPosition
-    /// At the end of the log, the positions in other nodes' logs up to which this one has everything. Nil before the end.
+    /// How far the serving node has applied the other nodes' logs. Set only if the slice reaches the end of its own log.
     var others: [FeedPosition]?
 }
 
@@ -30,7 +30,7 @@ package struct LogFeed: Sendable {
         (self.log, self.node, keys) = (log, node, BatchKey(user: user))
     }
 
-    /// - Parameter ask: Returns `slice(after:)` of the position's node; nil if that does not respond.
+    /// - Parameter ask: Calls `slice(after:)` on the node that the position refers to; returns nil if it does not respond.
     package func page(_ query: FeedQuery, ask: (FeedPosition) async -> FeedSlice?) async throws(DatabaseError)
         -> FeedPage
     {
@@ -60,7 +60,7 @@ package struct LogFeed: Sendable {
         return page
     }
 
-    /// The first key to read for a cursor without a usable position. If its logs are all gone, an hour of events is repeated.
+    /// The first key to read if the cursor has no usable position. If all logs that it names are gone, an hour is repeated.
     private func resumption(of cursor: FeedCursor) -> String {
         let key = keys.prefix + cursor.batch
         return cursor.positions.isEmpty
@@ -92,7 +92,7 @@ package struct LogFeed: Sendable {
         return try await log.store.read { [node, keys] file throws(DatabaseError) -> FeedSlice? in
             let known = position.map { file.position(of: .init(session: $0.session, position: $0.position)) }
             guard let after = known ?? 0 else { return nil }
-            // The keys of a user continue with digits.
+            // Digits follow the user's prefix in every key, so "~" is an upper bound.
             let range = (first ?? keys.prefix)..<keys.prefix + "~"
             let (entries, end) = try file.entries(in: EventLog.batches, keys: range, afterPosition: after, limit: 16)
             let others = file.peerCursors.sorted {

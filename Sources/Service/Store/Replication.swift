@@ -32,7 +32,7 @@ struct Replication: Sendable {
         var acknowledged: Int64 = 0
         var requestedAt: Instant?
         var behindSince: Instant?
-        /// The ends of the peer's log that barriers have found and this node has not reached: the oldest and the newest.
+        /// The peer's log heads, as reported to read barriers, that this node has not reached. Keeps only the oldest and newest.
         var targets: [(barrier: Int64, head: LogMark)] = []
         /// The latest barrier whose target this node has reached.
         var passed: Int64 = 0
@@ -109,9 +109,9 @@ struct Replication: Sendable {
     /// Whether a majority of the known nodes has durably applied this node's log up to this position.
     func isHeldByMajority(_ position: Int64) -> Bool { isMajority { $0.acknowledged >= position } }
 
-    /// Starts a read barrier, which asks each peer for the end of its log.
+    /// Starts a read barrier, which asks each peer for the head of its log.
     ///
-    /// The request is a `fetch` from beyond that end. Every release echoes its session, which here carries the barrier's number.
+    /// It sends a `fetch` past the end of the log, with the barrier's number added to the session id, which all releases echo.
     mutating func beginBarrier() -> [Action] {
         barrier += 1
         return peers.sorted { $0.key < $1.key }.map { name, peer in

@@ -251,7 +251,7 @@ package final class Store: @unchecked Sendable {
             }
             attempt { replica throws(DatabaseError) in
                 try replica.tick(peers: names, at: now)
-                // A barrier's messages may have been lost. A later barrier serves as well.
+                // Start a new barrier in case messages were lost. It also satisfies the waiters of earlier barriers.
                 if waiters.contains(where: { if case .passed = $0.goal { true } else { false } }) {
                     try replica.beginBarrier(at: now)
                 }

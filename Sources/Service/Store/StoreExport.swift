@@ -1,7 +1,7 @@
 package import Primitives
 package import SQLiteDatabase
 
-/// A page of the change log, for a backup. Merging all pages, in any order, gives the store as it was at the last one.
+/// A page of the change log, for a backup. Merging all pages, in any order, restores the store as of the last page's export.
 package struct StoreExport: Sendable {
     /// Where a page starts. Like a peer's cursor, it stays valid if the file is replaced.
     package struct Cursor: Hashable, Sendable {
@@ -74,7 +74,7 @@ extension StoreFile {
         log.sessions[cursor.session].map { min($0, cursor.position) }
     }
 
-    /// The next entries after a position, and the position that the search has reached. That is `head` if no more exist.
+    /// Returns the next entries after a log position. `end` is the position reached, which is `head` if there are no more.
     package func entries(in collection: String, keys: Range<String>, afterPosition after: Int64, limit: Int)
         throws(DatabaseError) -> (entries: [(position: Int64, entry: StoreEntry)], end: Int64)
     {
@@ -89,7 +89,7 @@ extension StoreFile {
             values + [.integer(end), .integer(Int64(limit))]
         ) { positions.append($0.integer(0)) }
         if positions.isEmpty, end < head {
-            // The range is sparse in the log, so its own index finds the next entry sooner.
+            // Few log entries are in this key range, so the key index finds the next one faster than a scan.
             try database.run("SELECT min(+position) FROM entries INDEXED BY entries_by_key WHERE \(condition)", values)
             {
                 end = $0.isNull(0) ? head : $0.integer(0) - 1

@@ -80,8 +80,8 @@ package final class StoreFile {
         }
     }
 
-    /// Visible entries in the byte order of their keys. One call does a bounded amount of work, so it may return few or
-    /// none; `next` is then the `after` of the next call, and nil at the end.
+    /// Visible entries in the byte order of their keys. One call does a bounded amount of work, so it may return few or none.
+    /// Pass `next` as `after` to continue; it is nil at the end.
     package func scan(
         _ collection: String, after: String, containing part: String = "", limit: Int, at now: WallTime
     ) throws(DatabaseError) -> (entries: [StoreEntry], next: String?) {
@@ -241,7 +241,7 @@ package final class StoreFile {
         return changed
     }
 
-    /// Whether a cursor has moved without a change. After a crash, its pages would be fetched again.
+    /// Whether a peer's cursor has advanced only in memory. After a crash, those pages would be fetched again.
     var hasUnsavedCursors: Bool { savedCursors != log.cursors }
 
     func saveCursors() throws(DatabaseError) {

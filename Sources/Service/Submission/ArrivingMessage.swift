@@ -31,7 +31,7 @@ package final class ArrivingMessage {
 
     private let pipeline: Pipeline
     private let purpose: Purpose
-    /// For tracked SMTP mail that is submitted as a request: `smtp.foreignFrom` decides about a foreign author.
+    /// Whether `smtp.foreignFrom` applies to an unauthorized From address. Set for SMTP mail that goes through the sending API.
     var followsSMTPAuthorRule = false
     /// The content is returned inline whatever its size, because a producer writes it to its own journal.
     var staysInMemory = false
@@ -184,8 +184,8 @@ package final class ArrivingMessage {
         }
     }
 
-    /// Returns the repaired message without dot-stuffing and releases it here, if its header has one of these fields or `names` is
-    /// nil. Call it before `end`.
+    /// If `names` is nil or the header has one of those fields, returns the repaired message without dot-stuffing and frees its
+    /// buffers. Otherwise returns nil. Call it before `end`.
     package func content(ifHeaderHas names: [[UInt8]]?, _ envelope: Envelope) async throws(Refusal) -> RequestBody? {
         try await validate(envelope)
         var (bytes, extents) = ([UInt8](), content.extents[...])

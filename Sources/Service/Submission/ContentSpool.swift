@@ -27,7 +27,7 @@ final class ContentSpool: Sendable {
         var end: UInt64 = 0
     }
 
-    /// For reads and writes.
+    /// The thread for the spool's reads and writes.
     let thread = WorkThread("spool")
     /// Repairs have their own thread, so that a long repair does not delay messages that need none.
     let repairThread = WorkThread("repair")
@@ -37,7 +37,7 @@ final class ContentSpool: Sendable {
 
     init(directory: String) { self.directory = directory }
 
-    /// The caller releases the extents, also after an error.
+    /// Writes the bytes and appends their locations to `extents`, which the caller must release even after an error.
     func write(_ bytes: [UInt8], to extents: inout [Extent]) throws(FileError) {
         for start in stride(from: 0, to: bytes.count, by: Self.largestSlot) {
             let piece = bytes[start...].prefix(Self.largestSlot)
@@ -92,6 +92,6 @@ final class ContentSpool: Sendable {
 }
 
 extension Pipeline {
-    /// For temporary files.
+    /// The directory for temporary files.
     package var spoolDirectory: String { spool.directory }
 }

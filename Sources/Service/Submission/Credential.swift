@@ -16,14 +16,14 @@ package protocol Credential: RecordValue {
 
 /// The settings that need cluster version 3, because older nodes would ignore them. Times are in milliseconds.
 package struct CredentialTerms: Codable, Hashable, Sendable {
-    /// Nil permits any client.
+    /// The networks from which clients may connect; nil permits any.
     package var networks: [String]?
     package var expires: Int64?
     /// Nil follows the `tracking` section.
     package var trackOpens, trackClicks: Bool?
     /// Whether a key may log in over SMTP.
     package var smtp: Bool?
-    /// The secrets before rotations, newest first. Expired ones remain, to identify the clients that still use them.
+    /// Secrets that were rotated out, newest first. Expired ones remain, to identify the clients that still use them.
     package var oldSecrets: [StoredSecret]?
 
     package init() {}
@@ -34,7 +34,7 @@ package struct StoredSecret: Codable, Hashable, Sendable {
     package var hash: String
     /// As in `SendingKey`.
     package var accessKeyID, secret, password: String?
-    /// The end of an old secret, in milliseconds.
+    /// When a rotated-out secret expires, in Unix milliseconds.
     package var until: Int64?
 }
 
@@ -42,7 +42,7 @@ extension Credential {
     package var recordName: String { name }
     package var expiry: WallTime? { terms?.expires.map { WallTime(milliseconds: $0) } }
 
-    /// The credential once for each of its secrets, with that secret's expiry. The current one comes first.
+    /// One copy of the credential per secret, each with that secret's expiry. The current secret comes first.
     package var versions: [Self] {
         [self]
             + (terms?.oldSecrets ?? []).map { secret in

@@ -83,10 +83,10 @@ extension Configuration.Rewrite {
         }
     }
 
-    /// Changes the header, in wire form, at the beginning of a message; returns the change in size.
+    /// Rewrites the header at the start of a dot-stuffed message, and returns the change in size.
     ///
-    /// - Parameter hops: The servers that the message has passed. `X-Baton-Hops` counts those whose `Received` field is
-    ///   removed, so that a mail loop still ends.
+    /// - Parameter hops: The number of servers that the message has passed. `X-Baton-Hops` counts those whose `Received` field is
+    /// removed, so that mail loops are still detected.
     func apply(to content: inout [UInt8], hops: Int) -> Int {
         let before = content.count
         let hasHeader = !HeaderSection(ofStuffed: content, limit: 1024).bytes.isEmpty

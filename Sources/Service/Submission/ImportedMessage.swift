@@ -12,14 +12,14 @@ package struct ImportedMessage: Sendable {
     package var sender: String
     package var recipients: [String]
     package var user: String
-    /// With its header, as an `.eml` file.
+    /// The whole message including its header, as in an `.eml` file.
     package var content: [UInt8]
     /// Why it is to be held; nil to deliver it at once.
     package var holdReason: String?
     /// Marks a held message as possibly delivered.
     package var isUncertain = false
     package var options = EnvelopeOptions()
-    /// As `StoredField.exported` returns them.
+    /// The list, tags and other stored fields, as `StoredField.exported` returns them.
     package var fields: [String] = []
     /// Recorded in place of a client's address.
     package var client = "import"

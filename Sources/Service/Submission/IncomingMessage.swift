@@ -64,7 +64,7 @@ package struct IncomingMessage {
             _digest.isPresent ? signed(submission, by: pipeline.signer, at: time) : submission, from: connection)
     }
 
-    /// The message as `submit` would sign it, for one that has no quota.
+    /// Applies the recipient policy as `submit` does, but does not charge a quota, sign or enqueue the message.
     func prepared(in pipeline: Pipeline) async throws(RecipientPolicy.Refusal) -> Submission {
         pipeline.hasRecipientPolicy ? try await pipeline.readdressed(submission, from: origin) : submission
     }

@@ -47,7 +47,7 @@ package struct PermittedSenders {
 }
 
 extension Address {
-    /// For replies and logs: an address from a header can have any length.
+    /// The address truncated for replies and logs, because one from a header can have any length.
     package var abbreviated: String { String(decoding: bytes.characterSafePrefix(Limit.path), as: UTF8.self) }
 }
 

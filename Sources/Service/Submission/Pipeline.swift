@@ -35,7 +35,7 @@ package final class Pipeline: @unchecked Sendable {
     package private(set) var settings: Configuration.SMTP
     package private(set) var rewrites: [Configuration.Rewrite] = []
     private(set) var recipients = RecipientPolicy()
-    /// Checked for every message, so that relays without a policy pay nothing for it.
+    /// Caches `!recipients.isEmpty`, so that the per-message check is cheap.
     private(set) var hasRecipientPolicy = false
     package private(set) var tracking = Configuration.Tracking()
     /// Whether `tracking.url` is set, readable from other threads.

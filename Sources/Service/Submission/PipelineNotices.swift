@@ -25,7 +25,7 @@ extension Pipeline {
             (summary.size, summary.messageID) = (UInt64(content.count), Array(messageID.utf8))
             digest?.append(content)
             var envelope = Envelope(reversePath: from, recipients: to, body: .sevenBit)
-            // It must not wait behind the backlog that it reports.
+            // Raise the priority, so that a notice about a backlog does not wait behind that backlog.
             envelope.options.priority = 4
             let message = IncomingMessage(
                 id: id, envelope: envelope, content: .inline(content), summary: summary, digest: digest,

@@ -173,7 +173,7 @@ extension Pipeline {
         }
         let (now, longest) = (Clock.wall(), settings.maximumHold ?? .zero)
         guard let release = mail.envelope.options.release(accepted: now), release > now + longest else { return nil }
-        // A clock that no majority has confirmed cannot tell how far ahead a date is.
+        // Skip the limit for absolute dates until a majority has confirmed this node's clock.
         if case .until = mail.envelope.options.hold, longest > .zero, Clock.agreedWall() == nil { return nil }
         return Reply(501, 5, 5, 4, "Mail can be scheduled at most \(longest.short) ahead (smtp.maximumHold)")
     }
@@ -209,7 +209,7 @@ extension Pipeline {
         var mail = await markingRetry(mail)
         let checked = await check(mail)
         if checked.bypassesList { mail.stored.removeAll { $0.field == .list } }
-        // Each try checks the unsubscribes again, and decides.
+        // Do not bounce unsubscribed recipients yet: each delivery attempt checks the unsubscribes again.
         let bounced = checked.suppressed.filter { $0.reply != Unsubscription.refusal }
         var answer =
             if let refusal = checked.refusal {

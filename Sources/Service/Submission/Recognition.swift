@@ -6,7 +6,7 @@ internal import SMTP
 /// Computes the fingerprint that identifies a client's retry of a message. It also removes what recipients must not see
 /// from the header: the idempotency key (`smtp.idempotencyHeader`), `Bcc`, `Return-Path`, and an mbox separator.
 struct Recognition {
-    /// Only the final server may write it (RFC 5321 §4.4).
+    /// Only the server that makes the final delivery may add `Return-Path` (RFC 5321 §4.4).
     static let returnPath = Array("return-path".utf8)
     static let envelopeFields = [Array("bcc".utf8), Array("resent-bcc".utf8), returnPath]
 

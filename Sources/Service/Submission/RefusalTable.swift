@@ -3,18 +3,18 @@ internal import Node
 internal import Primitives
 internal import SMTP
 
-/// Equal rejections of a known sender, on one node within one hour.
+/// A count of identical rejections of a known sender, on one node within one hour.
 package struct RefusedMail: Codable, Hashable, Sendable {
     /// Nil for a client without a login.
     package var user: String?
     package var client: String
-    /// Nil if the client had not named it yet.
+    /// Each is nil if the rejection came before the client sent that address.
     package var sender, recipient: String?
     /// An SMTP reply code, or an HTTP status.
     package var code: Int
     package var reply = ""
     package var count = 0
-    /// The time of the last one.
+    /// The time of the last rejection.
     package var at = ""
 
     package var name: String { user ?? client }
@@ -25,7 +25,7 @@ struct RefusalTable {
     static let maximumSenders = 200
     static let maximumRows = 500
     static let rowsPerSender = 100
-    /// This many access refusals are a problem, until there is none for `quietTime`.
+    /// After this many access refusals, `status` reports a problem until `quietTime` passes without another.
     static let threshold = 5
     static let quietTime = Duration.minutes(10)
 
@@ -65,7 +65,7 @@ struct RefusalTable {
         for recipient in recipients.isEmpty ? [nil] : recipients {
             key.recipient = recipient
             if rows[key] == nil {
-                // Every sender gets one row, however many the others have used.
+                // Every sender gets at least one row, even if the table is full.
                 guard rows.isEmpty || rows.count < Self.rowsPerSender && rowCount < Self.maximumRows else { continue }
                 rowCount += 1
             }

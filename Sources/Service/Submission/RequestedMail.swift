@@ -38,7 +38,7 @@ package struct RequestedMail: Sendable {
     package var needsUnsuppressedRecipient = false
     /// For mail that arrived over SMTP: the session's `Received` field.
     package var trace: ReceivedField?
-    /// For mail from SMTP: `smtp.foreignFrom` decides about an author that the user may not send as.
+    /// Whether `smtp.foreignFrom` applies to a From address that the user may not send as. Set for mail from SMTP.
     package var followsSMTPAuthorRule = false
     /// The client's socket, which stays open until the response; nil if no client is waiting.
     package var socket: Int32?

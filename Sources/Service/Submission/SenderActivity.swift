@@ -3,7 +3,7 @@ internal import Node
 package import Primitives
 internal import Synchronization
 
-/// Which secrets and clients are in use on this node, and whose mail it refuses. `SenderLog` stores it. For any thread.
+/// Tracks the secrets and clients in use on this node, and refused mail. `SenderLog` persists the data. Thread-safe.
 package final class SenderActivity: Sendable {
     package enum Refusal: Sendable {
         /// The sender lacks a permission, or has reached a limit. Only this kind raises a problem.
@@ -23,7 +23,7 @@ package final class SenderActivity: Sendable {
     package static let maximumClients = 10_000
 
     private struct State {
-        /// By `StoredSecret.hash`.
+        /// The last use of each secret, keyed by `StoredSecret.hash`.
         var uses: [String: Use] = [:]
         /// The last uses of secrets that expire within a day.
         var expiring: [String: Use] = [:]

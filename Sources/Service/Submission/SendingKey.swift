@@ -12,14 +12,14 @@ package struct SendingKey: Credential, Hashable {
     package var name: String
     /// SHA-256 of the key, in hexadecimal digits.
     package var hash: String
-    /// The public name by which clients of Amazon SES refer to it; nil for keys of other clients.
+    /// The public access key id for Amazon SES clients; nil for other keys.
     package var accessKeyID: String?
     /// The key in clear text, which is needed to verify SES request signatures. Set only with `accessKeyID`.
     package var secret: String?
     /// A `StoredPassword` as text, for logins with SCRAM. Keys from older releases have none.
     package var password: String?
     package var terms: CredentialTerms?
-    /// As in the users' file: addresses, domains, or patterns of either.
+    /// The permitted senders, as in the users file: addresses, domains, or patterns of either.
     package var senders: [String]
     package var messagesPerHour: Int?
     package var recipientsPerHour: Int?

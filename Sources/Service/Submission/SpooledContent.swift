@@ -49,7 +49,7 @@ struct SpooledContent: Sendable {
             }
         }
         var result = SpooledContent()
-        // The size limit applies to what the client sent.
+        // No size limit here: it applies to the message as received, not as repaired.
         var collector = ContentCollector(maximumSize: .max, headerFields: headerFields)
         MessageRepair.repair(framing.unstuffed(wire), defaults: defaults) { piece in
             piece.withUnsafeBytes { collector.feed(chunk: $0, into: &result.tail) }

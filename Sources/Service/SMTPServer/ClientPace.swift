@@ -7,7 +7,7 @@ internal import Primitives
 struct ClientPace {
     /// The timeout for a command, counted from the previous reply (§4.5.3.2.7).
     static let command = Duration.minutes(5)
-    /// The timeout for each piece of content (§4.5.3.2.5), and the grace period on top of the time that `slowest` allows.
+    /// The timeout for each read of content (§4.5.3.2.5). A whole message may take this long plus `slowest` per byte.
     static let block = Duration.minutes(3)
     /// The time that a byte of content may take on average: 500 bytes a second.
     static let slowest = Duration.milliseconds(2)
@@ -63,7 +63,7 @@ struct ClientPace {
 enum Tarpit {
     private static let undelayedErrors = 3
 
-    /// - Parameter errors: Since the last accepted message.
+    /// - Parameter errors: The number of errors since the last accepted message.
     static func delay(errors: Int, longest: Duration) -> Duration {
         guard errors > undelayedErrors else { return .zero }
         return min(longest, .seconds(Int64(1 << min(errors - undelayedErrors - 1, 16))))

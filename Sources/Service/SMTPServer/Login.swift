@@ -4,10 +4,10 @@ internal import Primitives
 internal import SMTP
 package import Submission
 
-/// One secret with which a client can log in, and what it then may do.
+/// One secret with which a client can log in, and the permissions that it grants.
 package final class Login: Sendable {
     let user: User
-    /// `StoredSecret.hash`
+    /// Identifies the secret (`StoredSecret.hash`).
     let hash: String
     /// Nil for a user from the users file.
     let credential: (any Credential)?

@@ -92,7 +92,7 @@ final class Logins {
     /// Nil for a mechanism that cannot be used on this connection.
     func exchange(_ mechanism: String, on connection: Connection, offersBinding: Bool) async throws -> ServerExchange? {
         guard let mechanism = ServerExchange.Mechanism(rawValue: mechanism) else { return nil }
-        // Given a binding, GNU SASL rejects a client that supports binding but saw no offer, as a downgrade.
+        // Pass channel binding data only if it was offered. GNU SASL would otherwise reject capable clients as a downgrade.
         let binding = offersBinding ? try await connection.channelBinding() : nil
         if mechanism == .scramSHA256Plus, binding == nil { return nil }
         return ServerExchange(

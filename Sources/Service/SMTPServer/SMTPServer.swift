@@ -247,7 +247,7 @@ package final class SMTPServer: @unchecked Sendable {
         return settings.relayFrom.contains { $0.contains(address) }
     }
 
-    /// Skips repetitions, because many clients connect once for each message.
+    /// Records a client that relays without a login. Repeats within a minute are skipped, as many clients connect per message.
     func noteRelayClient(_ client: SocketAddress) {
         guard let address = client.address, let now = lastMessage else { return }
         if let notedClient, notedClient.address == address, now < notedClient.until { return }

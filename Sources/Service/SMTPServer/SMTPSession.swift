@@ -24,7 +24,7 @@ final class SMTPSession {
     var user = ""
     /// The local user whose limits and permitted senders apply to this session; nil for none.
     var login: Login?
-    /// Until then `login` needs no new check, unless the logins are reloaded.
+    /// `login` needs no revalidation before this time, unless the logins have been reloaded.
     var loginCheck: (until: Instant, reloads: Int)?
     /// The listener's AUTH policy, which applies unless a proxy has already authenticated the client.
     private let authentication: ServerPolicy.Authentication?
@@ -52,7 +52,7 @@ final class SMTPSession {
     var chunked: ArrivingMessage?
     /// The current command, for the log.
     var stage: StaticString = "command"
-    /// For the log: the address in the command that was just rejected, and the sender of the last rejected MAIL.
+    /// The address in the command that was just rejected, for the log. `rejectedSender` is from the last rejected MAIL.
     var rejectedPath: Address?
     var rejectedSender: String?
     var rejectedMail: Reply?
@@ -283,7 +283,7 @@ final class SMTPSession {
         server.settings.maximumSessionAge ?? (session.mayRelay ? nil : Self.untrustedLimits.age)
     }
 
-    /// Does not access `session`, so it can be called while that handles a command.
+    /// The reply that ends a drained or too old session. It is called while `session` is being mutated, so must not access it.
     private func expiry(after age: Duration?) -> Reply? {
         if server.drainStage == .closed { return .shuttingDown }
         return age.flatMap { Clock.instant() - openedAt >= $0 ? .sessionTooOld : nil }

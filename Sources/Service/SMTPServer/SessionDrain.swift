@@ -70,7 +70,7 @@ extension SMTPSession {
         if isClosed || reader.pauses.isIdle(since: since, at: now) { interrupt() }
     }
 
-    /// A session whose message is being committed is spared, because its client must learn the outcome.
+    /// Closes the session with 421, unless its message is being committed: that client must learn the outcome.
     fileprivate func interrupt() {
         guard isWaitingForCommand || reader.message != nil else { return }
         write(.shuttingDown)

@@ -36,7 +36,7 @@ extension SMTPSession {
         switch rejection.stage.description {
         case "mail": rejectedMail = reply
         case "rcpt" where session.isIdle:
-            // A client that pipelines names its recipients although MAIL has failed.
+            // A pipelining client sends RCPT even though MAIL has failed, so record the reason for the MAIL rejection.
             guard let cause = rejectedMail else { return }
             (rejection.code, rejection.reason, kind) = (cause.code, cause.description, .detail)
         case "rcpt": if session.mayRelay, !reply.isTransient { kind = .other }

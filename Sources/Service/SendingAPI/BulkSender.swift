@@ -153,13 +153,13 @@ private final class Batch: Sendable {
 
     private static let maximumBytes = 1 << 20
 
-    /// A costly template must delay neither a pause nor the key's other broadcasts.
+    /// The batch's deadline, so that a slow template does not delay a pause command or the key's other broadcasts.
     private let end = Clock.instant() + .milliseconds(500)
     private let state = Mutex((results: [Result<RequestedMail, RequestError>?](), bytes: 0))
 
     var results: [Result<RequestedMail, RequestError>] { state.withLock { $0.results.compactMap(\.self) } }
 
-    /// Nil once the batch is full. It always takes one recipient.
+    /// The index of the next recipient to compose; nil once the batch is full. A batch has at least one recipient.
     func takeIndex(below count: Int) -> Int? {
         state.withLock { state in
             let index = state.results.count

@@ -89,7 +89,7 @@ package final class IdempotencyLog: Sendable {
         try await redact(containing: "@") { erasures.redactedAnswer(of: $0) }
     }
 
-    /// Applies the erasures again if responses from before one of them have arrived, as from a node that was away.
+    /// Reapplies the erasures if older responses have been replicated here since, for example from a node that was down.
     package func applyToArrivals(_ erasures: Erasures) async throws(DatabaseError) {
         if let oldest = legacy.store?.takeOldestChange(), erasures.mayCover(oldest) { try await apply(erasures) }
     }
@@ -109,7 +109,7 @@ package final class IdempotencyLog: Sendable {
         if let store = legacy.store { try await redact(store, change) }
     }
 
-    /// A redacted entry is a millisecond later than its original, and so replaces that on all nodes.
+    /// Redacts the store. Each redacted entry is dated 1 ms after its original, so that it replaces the original on all nodes.
     private func redact(_ store: Store, _ change: (StoredResponse) -> String?) async throws(DatabaseError) {
         var (next, hasRedacted) = (Optional(StoreFile.ExpiryCursor(after: .epoch)), false)
         while let cursor = next {
@@ -119,7 +119,7 @@ package final class IdempotencyLog: Sendable {
             var redacted: [StoreEntry] = []
             for entry in page.entries {
                 guard var response = StoredResponse(entry) else { continue }
-                // Another node may have been first.
+                // An entry that another node has redacted needs a vacuum too, because the original may remain in this file.
                 hasRedacted = hasRedacted || entry.time.milliseconds != response.at
                 guard response.answer.contains(bytes: "@"), let answer = change(response), answer != response.answer
                 else { continue }

@@ -103,7 +103,7 @@ struct SendingAPI: HTTPService {
         return RejectionLog(log: log, api: api, request: head, user: key.name, activity: sender.pipeline.activity)
     }
 
-    /// Rejects an expired secret or a foreign network early. A signed request is checked once it is verified.
+    /// Rejects an expired secret or a disallowed network before reading the body. Signed requests are checked after verification.
     func checkHead(_ head: MailAPIRequest, _ credentials: Credentials, _ key: SendingKey) throws(RequestError) {
         if key.terms != nil, case .secret = credentials { try admit(head, key) }
     }

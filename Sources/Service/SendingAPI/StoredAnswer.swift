@@ -25,7 +25,7 @@ enum StoredAnswer {
     }
 
     /// Redacts the fields of a stored response for which `isQuoted` is true, or returns nil if there are none. Addresses occur in
-    /// error texts, and in the recipients that released builds stored.
+    /// error texts, and in the recipients that older releases stored.
     static func erasing(in text: String, where isQuoted: (String) -> Bool) -> String? {
         guard let results = results(text) else { return nil }
         var isFound = false

@@ -2,7 +2,8 @@ internal import Glibc
 
 /// Support for logging to systemd's journal through standard output or error.
 package enum SystemdJournal {
-    /// Whether the descriptor leads to the journal. Redirected children also inherit JOURNAL_STREAM, so compare (systemd.exec(5)).
+    /// Whether the descriptor is connected to the journal. JOURNAL_STREAM is inherited even if output is redirected, so its
+    /// device and inode are compared with the descriptor's (systemd.exec(5)).
     package static func reads(_ descriptor: CInt) -> Bool {
         var status = stat()
         guard let stream = getenv("JOURNAL_STREAM"), fstat(descriptor, &status) == 0 else { return false }

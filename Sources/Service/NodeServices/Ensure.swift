@@ -6,9 +6,9 @@ internal import Synchronization
 
 /// The idempotent form of a change: `--ensure`, or a POST below `/api/v1/ensure/`.
 ///
-/// A service skips the writes that would change nothing. Every write is audited, which is how the response knows of it.
+/// A service skips writes that would change nothing. Every write is audited, and auditing sets the response's `changed` flag.
 package final class Ensure: Sendable {
-    /// A path and not a field, so that an older node rejects the request before it changes anything.
+    /// A path prefix is used instead of a body field, so that an older node rejects the request before it changes anything.
     package static let prefix = "/api/v1/ensure/"
     @TaskLocal static var current: Ensure?
 
@@ -26,7 +26,7 @@ package final class Ensure: Sendable {
         Self.head(changed: hasChanged) + result.dropLast(result.last == 0x0a ? 1 : 0) + Array("}\n".utf8)
     }
 
-    /// The inverse of `wrap`, which notes a change. Nil if the body has no result.
+    /// Extracts the result from the output of `wrap`, and records its `changed` flag. Nil if the body has no result.
     package func unwrap(_ body: [UInt8]) -> [UInt8]? {
         guard let changed = [true, false].first(where: { body.starts(with: Self.head(changed: $0)) }) else {
             return nil

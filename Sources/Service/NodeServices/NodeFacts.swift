@@ -16,7 +16,7 @@ package struct NodeFacts: Sendable {
         package var reason: String
         /// What the operator should do; empty if `reason` already says it.
         package var remedy = ""
-        /// It has the name of a node that runs elsewhere.
+        /// The peer uses the name of a node that is already running elsewhere.
         package var isNameTaken: Bool
     }
 
@@ -27,7 +27,7 @@ package struct NodeFacts: Sendable {
     package var replicas = 1
     package var disk = ""
     package var zone = ""
-    /// Where peers reach it; empty without a cluster.
+    /// The address at which peers reach this node; empty without a cluster.
     package var address = ""
     package var refusedPeers: [RefusedPeer] = []
     /// By peer name, the share of this node's packets that were retransmitted recently.

@@ -32,7 +32,6 @@ package struct NodeServices: Sendable {
     }
 }
 
-/// The node as a whole.
 package protocol NodeState: Sendable {
     /// Direct access to the running relay, for operations that unit tests do not mock.
     var relay: RelayHandle { get }

@@ -1,7 +1,7 @@
 package import Primitives
 internal import SMTP
 
-/// Reads the values that requests of several features contain. `name` is the field that an error names.
+/// Parses values that occur in the requests of several features. `name` is the field name to use in error messages.
 package enum Parse {
     package static func mailbox(_ text: String, _ name: String) throws(ServiceError) -> String {
         guard let address = try? Address(path: text.utf8) else {
@@ -26,7 +26,7 @@ package enum Parse {
         return end
     }
 
-    /// `2d` ago, or a date.
+    /// Parses a time in the past: a date, or a duration such as `2d`, which means two days ago.
     package static func past(_ text: String, _ name: String, _ now: WallTime) throws(ServiceError) -> WallTime {
         guard let time = TimeText.past(text, before: now) else {
             throw ServiceError("\(name): expected \(TimeText.expectation), got \(text)")

@@ -8,7 +8,7 @@ package enum RequestLimits {
     package static let reason = 1000
     package static let name = 255
     package static let filter = 1000
-    /// The longest query parameter is a segment's filter.
+    /// Sized for the longest query parameter, the filter of a contact segment.
     static let parameter = 4096
     /// How often a query parameter may be repeated. Each repeated filter is applied to every entry of a listing.
     static let repetitions = 100

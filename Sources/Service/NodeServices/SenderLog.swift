@@ -61,7 +61,7 @@ package struct SenderLog: Sendable {
             }.get()
             let changed = page.entries.compactMap(redacted)
             try await store.merge(changed)
-            // Another node may have been first, and the replaced rows are then still in unused space.
+            // Also vacuum if another node redacted the rows first, because the originals remain in this file's free space.
             hasErased =
                 hasErased
                 || (changed + page.entries).contains {
@@ -74,7 +74,7 @@ package struct SenderLog: Sendable {
         try await store.truncateLog()
     }
 
-    /// Nil unless the entry quotes an erased address. The result is a millisecond later, and so replaces it on all nodes.
+    /// The entry without erased addresses; nil if it has none. It is dated 1 ms later, to replace the original on all nodes.
     private func redacted(_ entry: StoreEntry) -> StoreEntry? {
         guard entry.collection == Refusals.rows.rawValue, let erasures = services.relay.mail?.erasures,
             var mail: RefusedMail = try? entry.decoded(), let time = WallTime(rfc3339: mail.at),
@@ -135,10 +135,10 @@ package struct SenderLog: Sendable {
         return entries
     }
 
-    /// The hours count down, so the newest sorts first.
+    /// The key prefix for an hour. It decreases over time, so that the newest hour sorts first.
     private static func key(at time: WallTime) -> String { String(999_999_999 - max(0, time.milliseconds) / 3_600_000) }
 
-    /// Hashed again, so that the store holds nothing against which a password could be guessed.
+    /// Hashes the secret's hash again, so that the store holds nothing that allows offline password guessing.
     private static func key(of hash: String) -> String { hexadecimal(Array(SHA256.hash(Array(hash.utf8)).prefix(12))) }
 }
 

@@ -6,7 +6,7 @@ package struct ServiceError: Error, CustomStringConvertible {
         case invalid, forbidden, notFound, tooLarge
         /// The request is valid, but the present state does not allow it.
         case conflict
-        /// A fault of this node, or of another one.
+        /// `failed` is a fault of this node, and `peerFailed` a fault of another node.
         case failed, peerFailed
         /// A retry may succeed.
         case rateLimited, unavailable

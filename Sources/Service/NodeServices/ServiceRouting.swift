@@ -111,7 +111,7 @@ extension HTTPRequest {
         }
     }
 
-    /// Reads a JSON body, and rejects the fields that `read` leaves: a misspelt one could send mail to the wrong people.
+    /// Reads a JSON body, and rejects fields that `read` does not consume: a misspelt one could send mail to the wrong people.
     package func fields<Value>(_ read: (inout ObjectReader) throws(RequestError) -> Value) throws(ServiceError) -> Value
     {
         do throws(RequestError) {

@@ -90,7 +90,7 @@ extension NodeServices {
         do { return try await work(events) } catch { throw ServiceError(error) }
     }
 
-    /// - Parameter feature: In the plural, for the error.
+    /// - Parameter feature: The feature's name in the plural, for the error message.
     package func requireStore(for feature: String) async throws(ServiceError) -> Store {
         guard let store = await relay.store() else {
             throw ServiceError("\(feature) need cluster version 2: \(VersionGate.finalizeCommand)", .conflict)

@@ -56,7 +56,7 @@ extension QueueService {
         return answer
     }
 
-    /// The filter of a `resend`. It must name an upstream, or it would duplicate the mail that healthy ones are delivering.
+    /// Builds the filter for `resend`. Without ids it must name an upstream, or mail at healthy upstreams would be duplicated.
     private func unconfirmed(_ given: ActionRequest.Filter, isByID: Bool) async throws(ServiceError)
         -> ActionRequest.Filter
     {
@@ -114,7 +114,7 @@ extension QueueService {
     {
         // An invalid filter must fail before any node acts.
         _ = try asked.filter?.queueFilter(ids: [])
-        // All nodes at once: a bulk action takes as long as the slowest.
+        // Run on all nodes in parallel, so that a bulk action takes only as long as the slowest node.
         async let peers = actOnPeers(asked)
         var answer = try await actHere(asked, verb)
         for (node, other) in await peers {
@@ -268,7 +268,7 @@ extension ActionAnswer {
             remaining: 0, silent: [])
     }
 
-    /// The ids of the affected messages. Released nodes omit `affected`, so only their first thousand ids are known.
+    /// The ids of the affected messages. Older nodes omit `affected`, so only their first thousand ids are known.
     var affectedIDs: [String] {
         affected ?? messages.filter { ActionAnswer.affectingOutcomes.contains($0.outcome) }.map(\.id)
     }
@@ -282,7 +282,6 @@ extension ActionAnswer {
         if messages.count < ActionAnswer.maximumListedOutcomes { messages.append(.init(id: id, outcome: outcome)) }
     }
 
-    /// Adds what another node did.
     fileprivate mutating func add(_ other: ActionAnswer) {
         matched += other.matched
         remaining += other.remaining

@@ -174,7 +174,7 @@ package struct DialogueAnswer: Codable, Hashable, Sendable {
 
     package var id: String
     package var transactions: [Transaction]
-    /// Nodes that did not answer.
+    /// The nodes that did not respond.
     package var silent: [String]
 }
 
@@ -231,6 +231,6 @@ package struct TraceAnswer: Codable, Hashable, Sendable {
     package var events: [Event]
     /// The nodes that have a trace of it.
     package var knownBy: [String]
-    /// Nodes that did not answer.
+    /// The nodes that did not respond.
     package var silent: [String]
 }

@@ -75,7 +75,6 @@ extension QueueSummaryAnswer.Key {
 }
 
 extension QueueSummaryAnswer {
-    /// Adds what another node counted.
     mutating func add(_ other: QueueSummaryAnswer) {
         var rows: [String: Row] = [:]
         for row in self.rows + other.rows {

@@ -59,7 +59,7 @@ package struct SuppressionsRequest: Codable, Hashable, Sendable {
     package var by: String?
     /// The default for entries without a reason.
     package var reason: String?
-    /// The default for entries: a duration, date or time. Nil if it never expires.
+    /// The default expiry for entries: a duration, date or time. Nil means that they never expire.
     package var until: String?
     package var dryRun: Bool?
 

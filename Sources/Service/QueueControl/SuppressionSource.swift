@@ -35,7 +35,7 @@ package enum SuppressionSource {
         return try await store.records([key]).available().contains { !$0.isVisible(at: now) }
     }
 
-    /// The next entries by address in lower case, and the `after` of the next call. Entries without `part` may be omitted.
+    /// The next page of entries by lower-case address, and the next call's cursor. Addresses without `part` may be omitted.
     func scan(
         after: String, containing part: String, at now: WallTime
     ) async throws(ServiceError) -> (records: [ClusterRecord], next: String?) {

@@ -10,7 +10,7 @@ extension TraceAnswer {
             silent: [])
     }
 
-    /// Adds the visits, and the reports that the trace does not have yet.
+    /// Adds opens, clicks and unsubscribes, and any upstream reports that the trace does not have yet.
     mutating func add(_ notes: [MailNote.Addressed], showsWholeLinks: Bool = false) {
         let spellings = Dictionary(recipients.map { ($0.lowercased(), $0) }) { first, _ in first }
         let known = Dictionary(grouping: events) { $0.recipient?.lowercased() }

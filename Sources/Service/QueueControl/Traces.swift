@@ -23,7 +23,7 @@ extension QueueService {
         var peers = await services.askPeers(request, timeout: PeerTimeout.listing)
         traces += peers.decoded(as: TraceAnswer.self).map(\.answer)
         var all = TraceAnswer.merged(traces)
-        // The node that recorded a report may be gone.
+        // Add this node's copy of all notes, because the node that recorded a report may be gone.
         all?.add(notes, showsWholeLinks: showsWholeLinks)
         all?.subtractLateBounces()
         return (all, peers.silent)
@@ -69,7 +69,7 @@ extension TraceAnswer {
         all.feedback = feedback.isEmpty ? nil : feedback.reduce(into: TraceAnswer.Feedback()) { $0.add($1) }
         var seen = Set(all.events)
         for trace in traces {
-            // A copy with nothing to add may merely have missed a resend.
+            // Trust only copies with additional events: a lagging copy may show the message as delivered despite a later resend.
             if trace.events.contains(where: { $0.recipient == nil && !seen.contains($0) }) {
                 all.delivered = max(all.delivered, trace.delivered)
                 all.finished = all.finished || trace.finished

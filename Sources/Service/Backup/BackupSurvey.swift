@@ -13,7 +13,7 @@ struct BackupSurvey: Sendable {
         var nextMessageId: String
         var store: BackupStore.State?
         var history: BackupHistoryDays
-        /// The kinds of data that the node has, in words.
+        /// Names of the kinds of data that the node has, such as "queued mail".
         var contents: [String]
     }
 

@@ -33,7 +33,8 @@ package struct BackupManifest: Codable, Hashable, Sendable {
 package enum BackupPartKind: String, Codable, Sendable, CaseIterable {
     /// A page of the store's log.
     case store
-    /// JSON: `[BackupRecord]`, `[Erasures.Entry]`, `SegmentRows`, `[SegmentTotals]`, `[AuditAnswer.Entry]`, `[BackupMessage]`.
+    /// JSON. `records`: `[BackupRecord]`; `erasures`: `[Erasures.Entry]`; `rows`: `SegmentRows`; `totals`: `[SegmentTotals]`;
+    /// `audit`: `[AuditAnswer.Entry]`; `messages`: `[BackupMessage]`.
     case records, erasures, rows, totals, audit, messages
     /// JSON: `[AuditedMessages]`.
     case auditedMessages

@@ -14,9 +14,9 @@ internal import SMTP
 package struct OfflineQueue: Sendable {
     package struct Entry: Sendable {
         package var status: MessageStatus
-        /// Its last attempt has no outcome.
+        /// The message's last delivery attempt has no recorded outcome.
         package var isUncertain: Bool
-        /// Without the content.
+        /// The message in backup form, without its content.
         package var stored: BackupMessage?
     }
 

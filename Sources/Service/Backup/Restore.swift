@@ -116,7 +116,7 @@ extension BackupService {
         return DoneAnswer(done: true, text: "restored \(manifest.summary)", silent: silent)
     }
 
-    /// A record that was written or removed here after the backup's version stays as it is.
+    /// Restores cluster records, except those that were written or removed here more recently than in the backup.
     private func restore(records: [BackupRecord], _ store: BackupStore) async throws(ServiceError) {
         let nobody = ReplicaID(node: "", disk: DiskID(.zero))
         let suppressions = records.filter(\.isSuppression).map { $0.record(writer: nobody) }
@@ -160,7 +160,7 @@ extension BackupService {
         }
     }
 
-    /// Before cluster version 3 it sends the entries to every node, because nodes then fetch only recent ones from each other.
+    /// Restores audit entries. Before cluster version 3 they are sent to every node, because peers fetch only recent entries.
     private func restore(audit listed: [AuditEntry]) async throws(ServiceError) {
         let entries = listed.compactMap(\.validated)
         guard entries.count == listed.count else { throw ServiceError("an audit entry has a malformed id") }

@@ -9,7 +9,7 @@ internal import SQLiteDatabase
 enum BackupFile {
     struct Part: Hashable {
         var kind: BackupPartKind
-        /// The history day of a part with rows or totals.
+        /// For a part with history rows or totals: the day that they belong to.
         var day: Int?
         var body: [UInt8]
     }

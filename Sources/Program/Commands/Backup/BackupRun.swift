@@ -27,8 +27,9 @@ struct BackupRun {
         (manifest, queueEnd) = (start.manifest, start.queueEnd)
     }
 
-    /// The order matters: the history follows the queue, so that it counts every saved message; the store follows the records, as
-    /// suppressions move from records to store; erasures follow the history, so that one made meanwhile applies to saved rows.
+    /// The order matters. The history is saved after the queue, so that it covers every saved message. The store is saved after
+    /// the records, because suppressions move from records to the store. Erasures are saved after the history, so that one made
+    /// during the backup applies to the saved rows.
     mutating func run() throws {
         if request.queue == true { manifest.contents.messages = try saveQueue(through: queueEnd) }
         try saveRecords()

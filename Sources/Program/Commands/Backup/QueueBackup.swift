@@ -30,7 +30,7 @@ extension BackupRun {
         return count
     }
 
-    /// Saves as much of the range as one listing covers, and returns where that ends.
+    /// Saves as much of the id range as one listing covers, and returns the id at which that listing ends.
     private mutating func saveRange(after: String, through last: String, _ saved: inout Set<String>) throws -> String {
         var end = last
         var deadline: Instant?

@@ -70,7 +70,6 @@ private struct WaitAnswer: Codable {
     var waitedSeconds: Double
 }
 
-/// What `baton wait` waits for.
 enum WaitGoal: String, CaseIterable {
     case ready
     case canLoseOne = "can-lose-one"

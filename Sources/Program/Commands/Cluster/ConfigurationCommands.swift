@@ -61,7 +61,7 @@ private func apply(_ arguments: Arguments) async throws -> Int32 {
 }
 
 private func change(_ verb: String, _ request: ConfigurationRequest, _ arguments: Arguments) throws -> Int32 {
-    // The node refuses too, but the secrets would have crossed the network by then.
+    // The node would also reject the request, but only after the secrets had crossed the network.
     guard arguments.text("node") == nil else {
         throw UsageError("config \(verb) works only over the local admin socket; run it on a node, without --node")
     }

@@ -2,7 +2,6 @@ internal import AdminTypes
 internal import ClusterStatus
 internal import Primitives
 
-/// Formats nodes as tables.
 enum NodesText {
     /// The node table of `baton status`. With a single node it omits the columns about peers.
     static func statusTable(_ nodes: [StatusAnswer.NodeAnswer]) -> [String] {
@@ -85,7 +84,6 @@ enum TakeoverText {
     }
 }
 
-/// Formats journals and leases as tables.
 enum JournalsText {
     static func leases(_ answer: LeasesAnswer) -> String {
         guard !answer.leases.isEmpty else { return "no journal is open\n" }

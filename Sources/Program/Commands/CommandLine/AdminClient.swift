@@ -31,7 +31,6 @@ struct AdminClient: Sendable {
 
     init(_ target: Target) { self.target = target }
 
-    /// Sends a GET request and decodes the response.
     func get<Answer: Decodable>(_ path: String, as type: Answer.Type = Answer.self) throws -> Answer {
         try decode(try ask("GET", path))
     }

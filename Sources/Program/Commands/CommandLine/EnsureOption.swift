@@ -2,7 +2,7 @@ internal import NodeServices
 
 extension CommandSpec {
     private static let ensuredVerbs = ["add", "import", "title", "remove", "delete", "lift", "forget"]
-    /// These add or remove a rule only with `--to-domain`.
+    /// These commands add or remove a rule only when `--to-domain` is given.
     private static let destinationRules = ["queue hold", "queue release", "queue redirect"]
 
     /// Adds `--ensure`, the idempotent form for scripts, to a command that adds or removes something other than mail.
@@ -31,7 +31,7 @@ extension CommandSpec {
                     Output.line(answer.absent)
                 }
             }
-            // Not on standard output, which a script may save as the new secret.
+            // Print to standard error, because a script may save standard output as the new secret.
             if !arguments.has("json") { Output.error(ensure.hasChanged ? "changed" : "unchanged", level: .info) }
             return status
         }

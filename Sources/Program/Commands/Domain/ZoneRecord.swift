@@ -21,7 +21,7 @@ struct ZoneRecord: Codable, Equatable, Sendable {
         return "\(name). IN \(type) \(strings.joined(separator: " "))"
     }
 
-    /// The zone file's line, and the same for a DNS provider's web form.
+    /// The record in zone file syntax, followed by instructions for a DNS provider's web form.
     var instructions: String {
         "\(zoneLine)\n\nIn a DNS provider's web form, enter the name \(name), the type \(type), and the value\n\(value)\n"
     }

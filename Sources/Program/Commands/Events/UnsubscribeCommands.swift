@@ -102,7 +102,7 @@ private struct Summary: Encodable {
     var changed = 0
     var unchanged = 0
     var refused: [Refused] = []
-    /// Only for imports: the rows without an opt-out, and how the file was read.
+    /// Only for imports: the number of rows skipped for lack of an opt-out, and how the file was interpreted.
     var leftOut: Int?
     var columns: [ImportFile.Mapping]?
 

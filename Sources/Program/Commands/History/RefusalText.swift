@@ -43,7 +43,7 @@ extension RefusalAnswer {
             + rows.map { $0.map { CSV.field($0 ?? "") }.joined(separator: ",") + "\r\n" }.joined()
     }
 
-    /// For standard error, beside the CSV of accepted mail.
+    /// The notes to print on standard error when accepted mail is written as CSV.
     var csvNotes: String { noteLines + (refused == nil ? "" : "refused mail matches too: add --state refused\n") }
 
     func totalsText(limit: Int) -> String {

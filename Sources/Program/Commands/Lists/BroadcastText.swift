@@ -1,7 +1,6 @@
 internal import Campaigns
 internal import Primitives
 
-/// Broadcasts as the commands print them.
 enum BroadcastText {
     static func warn(_ warnings: [String]? = nil, missing: [String]? = nil) {
         // Earlier versions name the missing values only in `missing`.

@@ -12,7 +12,7 @@ let importFileOptions = [
 ]
 
 extension ImportFile {
-    /// Reads the file, and prints how it is understood.
+    /// Reads the file, and prints how each column is interpreted.
     init(path: String, of content: Content, _ arguments: Arguments) throws {
         var options = try ImportOptions(
             columns: arguments.texts("column"), values: arguments.texts("value"),

@@ -32,7 +32,7 @@ private struct ListChange: Encodable {
         return try client.decode(client.ask("POST", path, body: JSON.members(members).bytes))
     }
 
-    /// An empty dry run, which shows the list's key and whether the node knows the origins of opt-outs.
+    /// Sends an empty dry run to learn the list's API key, whether the list exists, and whether the node supports `origin`.
     func probe(_ path: String, _ client: AdminClient) throws -> (key: String, exists: Bool, hasOrigins: Bool) {
         var request = self
         request.dryRun = true

@@ -27,7 +27,7 @@ struct ExportedMessage: Codable {
 
 /// Writes messages into a directory: `ID.json`, the envelope and its state, and `ID.eml`, the content.
 final class ExportWriter {
-    /// The keys of `--json`.
+    /// The output of `--json`.
     private struct Answer: Codable {
         var directory: String
         var remaining: Int

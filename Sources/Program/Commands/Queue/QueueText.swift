@@ -1,7 +1,6 @@
 internal import Primitives
 internal import QueueControl
 
-/// Formats the queue as text.
 enum QueueText {
     static func list(_ answer: QueueListAnswer) -> String {
         guard answer.matched > 0 else { return "no message matches\n" + silence(answer.silent) }

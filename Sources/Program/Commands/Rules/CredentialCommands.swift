@@ -2,7 +2,7 @@ internal import Accounts
 internal import Configuration
 internal import Primitives
 
-/// What `baton key` and `baton user` have in common.
+/// The implementation that `baton key` and `baton user` share.
 enum CredentialCommands: String {
     case key, user
 

@@ -245,7 +245,7 @@ private struct ChangeTotals: Codable {
     var changed = 0
     var removed = 0
     var refused: [Refused] = []
-    /// Only for imports: the rows without an opt-out, and how the file was read.
+    /// Only for imports: the number of rows skipped for lack of an opt-out, and how the file was interpreted.
     var leftOut: Int?
     var columns: [ImportFile.Mapping]?
 }
@@ -317,7 +317,7 @@ private struct Batches {
 }
 
 enum SuppressionText {
-    /// Addresses in one request.
+    /// The maximum number of addresses per request.
     static let batch = 5000
     /// An import sorts this many entries at a time in memory.
     static let sortedAtOnce = 500_000

@@ -16,7 +16,7 @@ struct ClusterPlan: Equatable {
     var hosts: [String] = []
     var upstreams: [UpstreamPlan] = []
     var relayFrom: [String] = []
-    /// Addresses, separated by commas.
+    /// The load balancers' addresses, separated by commas.
     var balancer = ""
     var senderPolicy: String? = "hold"
     var bounceFrom = ""
@@ -26,7 +26,7 @@ struct ClusterPlan: Equatable {
 
     var hasFeedback: Bool { upstreams.contains { $0.feedback != nil } }
 
-    /// No setting holds the name, so a comment does.
+    /// Reads the public name from a comment in the configuration file, because no setting stores it.
     static func publicName(in text: String) -> String? {
         text.firstMatch(of: /public name: ([A-Za-z0-9.-]+)/).map { String($0.1) }
     }

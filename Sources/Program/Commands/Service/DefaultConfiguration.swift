@@ -2,7 +2,7 @@ internal import Configuration
 internal import Glibc
 internal import Logging
 
-/// The configuration of a command that names none: the `BATON_…` variables, or else the packages' file.
+/// The configuration to use if the command line names none: the `BATON_…` variables, or else the packaged file.
 enum DefaultConfiguration {
     private static let file = "/etc/baton/baton.json5"
 
@@ -15,7 +15,7 @@ enum DefaultConfiguration {
         return Configuration.environmentPath
     }
 
-    /// - Parameter usage: How the command names a file.
+    /// - Parameter usage: The command's syntax for naming a configuration file, for the error message.
     static func require(or usage: String) throws(UsageError) -> String {
         if let path = find() { return path }
         throw UsageError("no configuration: add \(usage), create \(file), or set BATON_UPSTREAM=HOST:PORT")

@@ -3,7 +3,7 @@ internal import EventLoop
 internal import Primitives
 internal import Routing
 
-/// What a configuration needs outside the nodes: a balancer, open ports, and URLs to enter elsewhere.
+/// The external setup that a configuration needs: a load balancer, open ports, and URLs to enter in other services.
 struct Deployment {
     private let configuration: Configuration
     private let publicName: String
@@ -133,7 +133,7 @@ struct Deployment {
         checks("ready", "/readyz", health.port)
         checks("alive", "/healthz", health.port)
         for (name, address) in balanced.map({ (name: "smtp", address: $0) }) + services {
-            // Links work without a majority, so their listener has its own check.
+            // Tracking links work without a majority, so their listener has its own health check.
             if name == "tracking" {
                 let tls = configuration.tracking.certificateFile == nil ? "" : " check-ssl verify none"
                 checks("links", "/healthz", address.port, "check" + tls)
@@ -141,7 +141,7 @@ struct Deployment {
             text += "\nlisten \(name)-\(address.port)\n  bind :\(address.port)\n  http-check disable-on-404\n"
             let proxy = name == "smtp" ? " send-proxy-v2" : ""
             servers(address.port) { "track \(name == "tracking" ? "links" : "ready")/\($0)\(proxy)" }
-            // While no node is ready, clients still get a temporary error, and operators the dashboard.
+            // If no node is ready, fall back to live ones: clients then get a temporary error, and the dashboard works.
             servers(address.port, suffix: "-alive") { "backup track alive/\($0)\(proxy)" }
         }
         return text

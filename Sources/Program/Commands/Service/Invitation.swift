@@ -5,12 +5,12 @@ struct Invitation: Codable, Equatable {
     var hosts: [String]
     var secret: String
     var cluster: String?
-    // A plain relay's settings, so that its hosts can be set up before any node runs. Earlier versions need them.
+    // The settings of a basic relay, so that its hosts can be set up before any node runs. Earlier versions require them.
     private var upstream: String?, user: String?, passwordFile: String?
     private var provider: MailProvider?, oauth: MailProvider.OAuth?
     private var relayFrom: [String]?, balancer: String?, senderPolicy: String?
 
-    /// Includes the plan's settings only if it can hold them all.
+    /// Includes the plan's settings only if an invitation can represent all of them.
     init(hosts: [String], secret: String, cluster: String? = nil, plan: ClusterPlan? = nil) {
         (self.hosts, self.secret, self.cluster) = (hosts, secret, cluster)
         guard let plan else { return }

@@ -6,7 +6,7 @@ internal import Platform
 internal import Primitives
 internal import Relay
 
-/// What a node gives to a joining host: its configuration, and the files in that directory that it names.
+/// The data that a node sends to a joining host: its configuration, and the referenced files in the same directory.
 package struct JoinSettings: Codable, Sendable {
     private var text = Data()
     private var files: [String: Data] = [:]
@@ -24,7 +24,7 @@ package struct JoinSettings: Codable, Sendable {
     }
 
     private init(_ path: String) {
-        // Base64 and its escaping need the other half.
+        // Use only half of the size limit, to leave room for base64 encoding and JSON escaping.
         var room = Joining.maximumSize / 2
         func read(_ path: String) throws -> Data {
             let file = try OpenFile(path, .read)
@@ -79,7 +79,7 @@ package struct JoinSettings: Codable, Sendable {
                 + "baton setup --print invitation")
     }
 
-    /// Where the other node listens on one address of its machine, this host listens on `address`.
+    /// Builds this host's local settings. A listener that the other node binds to its own address is bound to `address`.
     private func localSections(_ hostname: String, _ address: String) -> [String] {
         func moved(_ theirs: HostPort) -> HostPort {
             theirs.isUnspecified || theirs.isLoopback ? theirs : HostPort(host: address, port: theirs.port)

@@ -151,7 +151,7 @@ private func setUp(_ arguments: Arguments) async throws -> Int32 {
             mail is accepted once \(min(3, plan.hosts.count)) nodes are connected; to wait for all nodes, run: baton wait
             """)
     } else if ["relay-from", "balancer", "certificate-file"].contains(where: arguments.has) {
-        // `config apply` leaves each node its certificate and its listeners' addresses.
+        // `config apply` would not help here, because it does not copy certificates or listener addresses.
         Output.line("only this host was changed: run the same command on the others")
     } else {
         Output.line("only this host was changed; to change the shared settings on all: baton config apply \(path)")
@@ -184,7 +184,8 @@ private func startNode(_ files: SetupFiles, replacing former: String?) async thr
                     + "queue is empty, or give up that mail: systemctl stop baton; mv \(data) \(data).before")
         }
         try systemctl("stop")
-        // Inside, because the directory may be a mount point. `node.json` goes last, as it marks what remains.
+        // Move the files into a subdirectory, because the data directory may be a mount point. Move `node.json` last, because it
+        // identifies the owner of any files that remain after an interruption.
         let (entries, kept) = (try directoryEntries(data), "\(data)/before-\(time(nil))")
         guard mkdir(kept, 0o700) == 0 else { throw SetupFiles.failure(kept) }
         for name in entries.filter({ !["lost+found", "node.json"].contains($0) }) + ["node.json"] {

@@ -55,7 +55,7 @@ struct SetupOptions {
         return (provider, try provider.address(region: arguments.text("region")))
     }
 
-    /// An upstream is identified by its host. Without `--role`, another host replaces the only upstream.
+    /// Upstreams are identified by host. Without `--role`, a new host replaces the existing upstream if there is only one.
     private mutating func applyUpstream() throws {
         let (provider, address) = try destination()
         let (role, host) = (arguments.text("role"), address.map(ClusterPlan.host))
@@ -80,7 +80,7 @@ struct SetupOptions {
                     "--upstream: \(host) would receive the password for \(upstream.host); "
                         + "give --user and --password-file, or --user '' for no login")
             }
-            // A provider never receives the former host's credentials.
+            // Reset the login, so that a provider never receives the credentials of the upstream that it replaces.
             upstream = UpstreamPlan(
                 user: provider == .sendgrid ? "apikey" : "", passwordFile: provider == nil ? upstream.passwordFile : "")
         }
@@ -138,7 +138,7 @@ struct SetupOptions {
         }
     }
 
-    /// The path for the configuration. `-` reads the secret from standard input, and stores it.
+    /// Returns the secret file's path for the configuration. `-` reads the secret from standard input into a new file.
     private mutating func secretFile(_ given: String, _ kind: String, of upstream: String) throws -> String {
         guard given == "-" else { return given }
         let secret = try readSecret("\(kind.replacing("-", with: " ")) for \(upstream)")
@@ -157,7 +157,7 @@ struct SetupOptions {
         guard plan.publicName.wholeMatch(of: /[A-Za-z0-9.-]*/) != nil else {
             throw UsageError("--public-name: expected a host name such as mail.example.com, got \(plan.publicName)")
         }
-        // Copied, because the node's user can rarely read the originals.
+        // Copy the certificate and key, because the node's user usually cannot read the originals.
         for (option, name) in [("certificate-file", "tls.pem"), ("key-file", "tls.key")] {
             files[name] = try arguments.text(option).map(FileContent.require)
             let needsName = files[name] != nil || plan.hasFeedback || !plan.services.isEmpty

@@ -1,6 +1,6 @@
 internal import Primitives
 
-/// What the first pass over a file learns about one column, and what that suggests.
+/// Statistics about one column from the first pass over a file, and heuristics that infer its meaning from them.
 struct ColumnSurvey {
     private static let sampleSize = 500
 
@@ -38,7 +38,7 @@ struct ColumnSurvey {
         if Words.otherChannels.hasAny(of: heading.words) {
             return !("mail newsletter" as Words).occurs(in: heading.name)
         }
-        // A list of bounces has the reply's code as its status.
+        // In a bounce export, `status` holds the SMTP reply code.
         return heading.name == "status"
             && sample.allSatisfy { $0.utf8.count > 2 && "45".utf8.contains($0.utf8.first ?? 0) }
     }
@@ -54,9 +54,9 @@ struct ColumnSurvey {
         return isStatus && sample.allSatisfy { rule.consent($0) != nil } ? rule : nil
     }
 
-    /// Whether a column without a rule might be about consent.
+    /// Whether a column without a `ConsentRule` might still be about consent.
     ///
-    /// - Parameter isConsentKnown: Whether another column has a rule. This one may then give its time or reason.
+    /// - Parameter isConsentKnown: Whether another column states consent. This one may then hold just a time or a reason.
     func mayExpressConsent(isConsentKnown: Bool) -> Bool {
         let (name, words) = (heading.name, Array(words))
         guard !words.isEmpty, !isUnrelated, !hasAddresses else { return false }
@@ -68,7 +68,7 @@ struct ColumnSurvey {
         let isHarmless = Words.harmless.hasAny(of: heading.words) && !Words.mailStems.occurs(in: name)
         let isAboutConsent = Words.consentStems.occurs(in: name) || Words.leavingStems.occurs(in: name)
         let isDetail = Words.details.hasAny(of: heading.words) || isConsentKnown && heading.words.contains("reason")
-        // Yes and no reveal a switch whatever the heading's language. A constant such as 1 or x does not.
+        // Yes and no values indicate a Boolean column in any heading language. A constant value such as 1 or x does not.
         let answers = words.count {
             Words.yes.has($0) || Words.no.has($0) || $0.count == 1 && $0.allSatisfy(\.isSymbol)
         }

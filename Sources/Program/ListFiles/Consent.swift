@@ -32,12 +32,12 @@ struct ConsentRule {
     /// What "active" means. Under a bare `Status` it may describe a customer's account, which is no opt-in.
     private var active = Consent.subscribed
     private var blank: Consent? = .unstated
-    /// The meanings that the user has given, by `word`.
+    /// The meanings given with `--value`, keyed by the value as `word` normalises it.
     private var meanings: [String: Consent] = [:]
 
     init(_ kind: Kind) { self.kind = kind }
 
-    /// Nil unless every word of the heading is understood, because one more could reverse its meaning.
+    /// Nil unless every word of the heading is recognised, because an unknown word could reverse its meaning.
     init?(_ heading: Heading) {
         switch heading.name {
         case "emaildisabled", "cleantime", "deletedat", "invalidemailaddress", "emailaddressquarantined": kind = .optOut
@@ -56,12 +56,12 @@ struct ConsentRule {
         }
     }
 
-    /// Settles what depends on the column's other values: a blank among ticks means no, but among noes it is unclear.
+    /// Adapts the rule to the column's values. A blank cell means no if other cells say yes, but is ambiguous if they say no.
     ///
     /// - Parameter isAlone: Whether no other column is about consent, so that `given` must be meant for this one.
     mutating func adapt(to values: [String], meanings given: [String: Consent], isAlone: Bool) {
         for (word, meaning) in given {
-            // The codes of a status, such as 1, must not reverse another column's yes and no.
+            // A `--value` meant for a status code, such as 1, must not reverse yes and no in a Boolean column.
             let isAnswer = Words.yes.has(word) || Words.no.has(word) || word.isEmpty && kind != .optIn
             if kind != .status, isAnswer, let own = consent(word) {
                 guard meaning > own, isAlone || own == .neverSubscribed else { continue }
@@ -90,7 +90,7 @@ struct ConsentRule {
         case Words.active where kind != .optOut: return active
         case Words.ended where kind != .optOut: return .unsubscribed
         case Words.pending where kind != .optOut: return .neverSubscribed
-        // Services number their statuses differently.
+        // A numeric status is ambiguous, because each service uses its own numbers.
         case _ where kind == .status && word.allSatisfy(\.isNumber): return nil
         case Words.yes: isYes = true
         case Words.no: isYes = false
@@ -108,13 +108,13 @@ struct ConsentRule {
         return isYes ? active : refusal
     }
 
-    /// Whether a value that means never-subscribed is a no, unlike `pending` or a missing status.
+    /// Whether a never-subscribed value is an explicit no, as opposed to `pending` or a missing status.
     func isRefusal(_ value: String) -> Bool {
         let word = Self.word(value)
         return word.isEmpty ? kind == .optIn : !Words.pending.has(word)
     }
 
-    /// A value without case and punctuation; empty if it stands for no value. Symbols stay, so that a tick is not a blank.
+    /// Lowercases a value and strips punctuation; empty for a null value. Symbols are kept, so a check mark is not blank.
     static func word(_ value: String) -> String {
         if ["", "-", "[]", "\\N"].contains(value) || value.hasPrefix("0000-00-00") { return "" }
         if let number = Double(value), number.isFinite { return number == 0 ? "0" : number == 1 ? "1" : value }

@@ -36,7 +36,7 @@ extension Words {
         désabonné désabonnée désinscrit désinscrite desuscrito disiscritto descadastrado uitgeschreven afgemeld
         """
     static let neverSubscribed: Words = "neversubscribed nonsubscribed notsubscribed"
-    /// The next three are states of orders and accounts too, so they count only under a heading about consent.
+    /// `active`, `ended` and `pending` also describe orders and accounts, so they count only under a consent heading.
     static let active: Words = """
         active confirmed enabled cold regular premium gifted trialed churning churned unpaid pastdue aktiv actif activo
         attivo ativo actief
@@ -59,9 +59,9 @@ extension Words {
         status subscriptionstatus subscriberstatus subscribertype consentstatus optinstatus statut
         """
     static let otherChannels: Words = "sms whatsapp push phone call calls fax text cookie cookies"
-    /// Words of columns that describe a consent without stating it, such as `OPTIN_IP`.
+    /// Heading words of columns that hold only metadata about consent, such as `OPTIN_IP`.
     static let details: Words = "ip url link token id source method campaign country tier name count rate"
-    /// Words of yes-or-no columns and statuses that are about something else.
+    /// Heading words of Boolean and status columns that are unrelated to consent.
     static let harmless: Words = """
         is has vip test tax paid premium free plan tier trial customer member staff employee admin wholesale business
         company b2b student loyalty order orders purchases payment shipping lead marital total count number n id score
@@ -69,7 +69,7 @@ extension Words {
         note notes remarks comment comments
         region gender sex name size gmtoff dstoff kunde stammkunde land stadt ort anrede pays país ville город пол 性別 性别
         """
-    /// Stems that make a yes-or-no column suspect in spite of a harmless word.
+    /// Stems that suggest that a Boolean column is about consent, even if its heading has a `harmless` word.
     static let mailStems: Words = """
         mail contact kontakt market news promo offer send receiv activ abled valid confirm verif delet remov agree accept
         allow left cancel stop ban mute exclu dnc dnd paus archiv reach
@@ -84,14 +84,14 @@ extension Words {
         leiratkoz dezabon odjav отпис відпис απεγγρ 配信停止 配信解除 購読解除 退订 退訂 取消订阅 取消訂閱 수신거부
         ausgetragen werbeverbot 退会
         """
-    /// Stems and words that suggest an opt-out in the heading of dates, or in a file's title.
+    /// Stems and words that suggest an opt-out in a date column's heading, or in a file's title.
     static let endingStems: Words = """
         remov withdr revok revoc cancel archiv delet deactiv disabl inactiv terminat exclu churn suppress bounce complain
         kündig kuendig gelöscht austritt verbot sperr résili supprim retrait annul elimin opgezegd verwijderd удал отказ
         解約 解除 停止 削除 注销 탈퇴 해지
         """
     static let endings: Words = "dnc dnd dne dnm stop stopped left leave leaving quit banned blocked cleaned objected"
-    /// Stems of dates that are no opt-outs.
+    /// Heading stems of date columns that do not record opt-outs.
     static let ordinaryDates: Words = """
         birth geburt creat added join sign regist confirm optin consent subscri updat chang modif order purchas open click
         """

@@ -32,7 +32,7 @@ package struct ContactTable: Sendable {
                 size += row.range.count
                 return size <= 1 << 20
             }
-            // Keep a contact's rows together, because an opt-out wins only among those of one request.
+            // Keep a contact's rows in one batch, because an opt-out overrides other rows only within the same request.
             if let next = rest.dropFirst(batch.count).first, let last = batch.lastIndex(where: { $0.id != next.id }) {
                 batch = batch[...last]
             }
@@ -46,7 +46,7 @@ package struct ContactTable: Sendable {
         .list(rows.map { .literal(String(decoding: json[$0.range], as: UTF8.self)) })
     }
 
-    /// Nil for each column that is no attribute.
+    /// Returns each column's attribute name; nil for a column that is not imported as an attribute.
     private mutating func attributeNames(of file: ImportFile) throws -> [String?] {
         try file.columns.enumerated().map { index, column in
             guard column.isAttribute else { return nil }

@@ -1,6 +1,6 @@
 internal import Primitives
 
-/// One column of an imported file, with the use that its heading, its content and the options give it.
+/// One column of an imported file, and its meaning as inferred from its heading, its content and the options.
 struct ImportColumn {
     typealias Malformed = SeparatedTable.Malformed
 
@@ -67,7 +67,7 @@ struct ImportColumn {
             let index = open(names).first { field != .origin || surveys[$0].sample.allSatisfy(origins.has) }
             if let index { columns[index].field = field }
         }
-        // Baton's own export has the present consent in one column. Attributes keep what earlier imports said.
+        // In Baton's own export, only `unsubscribed` is current. Other consent columns are left over from earlier imports.
         if ["unsubscribed", ContactExport.originHeading].allSatisfy(surveys.map(\.heading.text).contains) {
             for (index, survey) in surveys.enumerated()
             where columns[index].isOpen && survey.heading.name != "unsubscribed" {
@@ -79,11 +79,11 @@ struct ImportColumn {
         let isAlone = columns.count { $0.rule != nil } == 1
         for index in columns.indices { columns[index].adaptRule(options.meanings, isAlone: isAlone) }
         try requireCertainty(columns, line: line)
-        // Among subscribers, a time of creation is that of the sign-up.
+        // If the file also lists subscribers, a creation time is the time of the sign-up, not of an opt-out.
         let isMixed = columns.contains { $0.known.contains { !$0.isEmpty && $1 < .unsubscribed } }
         for index in columns.indices {
             if isMixed, columns[index].field == .at, surveys[index].heading.name != "at" { columns[index].field = nil }
-            // An unsubscribe stores no reason. The column was claimed so that it is not mistaken for a status.
+            // Unsubscribes store no reason. The column was mapped to `reason` only to avoid mistaking it for a status.
             if content == .unsubscribes, columns[index].field == .reason { columns[index].field = nil }
             try columns[index].chooseFormat(of: content, options.dateOrder)
         }

@@ -80,7 +80,7 @@ package struct ImportFile {
 
     package func has(_ field: Field) -> Bool { columns.contains { $0.field == field } }
 
-    /// The heading of the field's column, if that has other values than this one.
+    /// The heading of the field's column, if that column contains any value other than `value`.
     package func column(_ field: Field, contradicting value: String) -> String? {
         columns.first { $0.field == field && $0.survey.sample.contains { $0 != value } }?.survey.heading.text
     }
@@ -90,7 +90,7 @@ package struct ImportFile {
     /// Whether some cell states this consent.
     package func states(_ consent: Consent) -> Bool { mapping.contains { $0.consent?[consent.name] != nil } }
 
-    /// A file of those who have left may say so only above its rows.
+    /// Throws if a title or the address heading suggests a list of opt-outs, although no cell states one.
     private func checkTitles() throws(Malformed) {
         guard !states(.unsubscribed) else { return }
         let heading = columns.filter { $0.field == .address }.map(\.survey.heading.text)
@@ -103,7 +103,7 @@ package struct ImportFile {
         }
     }
 
-    /// In a row of the wrong width, a column's cell may have moved by the difference.
+    /// Looks for an opt-out in a row with too many or too few cells, which may be shifted by that difference.
     private func hasOptOut(misaligned cells: [String]) -> Bool {
         guard cells.contains(where: SeparatedTable.isAddress) else { return false }
         return Words.unsubscribed.hasAny(of: cells.map(ConsentRule.word))
@@ -123,7 +123,7 @@ package struct ImportFile {
         }
     }
 
-    /// Empty cells at the end may be left out, unless they would state consent.
+    /// A row may omit trailing empty cells, unless they belong to a consent column or the address column.
     private func isComplete(_ row: SeparatedTable.Row) -> Bool {
         row.fields.count == columns.count
             || row.fields.count < columns.count && row.fields.contains(where: SeparatedTable.isAddress)

@@ -1,7 +1,7 @@
 package import CommandSupport
 internal import Primitives
 
-/// What the user says about a file that is to be imported.
+/// The command-line options that control how an imported file is read.
 package struct ImportOptions {
     enum Use {
         case ignore, text

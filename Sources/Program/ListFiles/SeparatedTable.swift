@@ -70,7 +70,7 @@ package struct SeparatedTable {
                     !row.fields[0].hasPrefix(bytes: "# ") && !row.fields.contains { $0.contains(bytes: "@") }
                     && data.first { $0.fields.count >= width }?.line ?? 0 > row.line
                     && (width > 1 || !row.fields[0].contains(where: "#.".contains) && data.allSatisfy { $0.width == 1 })
-                // A known heading wins, unless it is alone in its row, like a title.
+                // Prefer a row with a known heading, unless it has only one cell and so may be a title.
                 let score = isHeader(names) ? (width > 1 ? 1 << 40 : 1) + 2 * width : precedesData ? 2 * width : 0
                 if score > best?.score ?? 0 { best = (separator, index, names, score) }
             }

@@ -1,20 +1,20 @@
 internal import Contacts
 
-/// The contacts of a list whose attributes show an opt-in. A no from one of them is an unsubscribe: as never-subscribed, it would end
-/// when the older file is imported again.
+/// The contacts of a list whose attributes show an opt-in. If one of them now says no, that is stored as an unsubscribe, because
+/// reimporting the older file would undo a never-subscribed state.
 package struct Subscribers {
     /// By the attribute's name in lower case; nil for one that is not about consent.
     private var rules: [String: ConsentRule?] = [:]
     private var ids: Set<String> = []
 
-    /// - Parameter file: Its columns say how to read the attributes with their names.
+    /// - Parameter file: Each attribute is read with the consent rule of this file's column of the same name.
     package init(readLike file: ImportFile? = nil) {
         for column in file?.columns ?? [] {
             rules[Contact.attributeName(forHeading: column.survey.heading.text).lowercased()] = .some(column.rule)
         }
     }
 
-    /// Examines a contact who gets the list's mail.
+    /// Adds a contact that currently gets the list's mail, if its attributes show an opt-in.
     package mutating func add(_ address: String, _ attributes: [String: String]) {
         for (name, value) in attributes {
             let key = name.lowercased()

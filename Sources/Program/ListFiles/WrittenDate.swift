@@ -21,10 +21,10 @@ struct WrittenDate {
         "gmt": "z", "est": "-05", "edt": "-04", "cst": "-06", "cdt": "-05", "mst": "-07", "mdt": "-06", "pst": "-08",
         "pdt": "-07", "cet": "+01", "cest": "+02",
     ]
-    /// A year of two digits is at most this one.
+    /// The latest year that a two-digit year can mean. Higher ones are read as 19xx.
     private static let latestYear = 2039
 
-    /// The date in ISO 8601, for each order in which it is valid. A date that shows its order is the same in all three.
+    /// The date in ISO 8601 for each field order in which it is valid. If the format fixes the order, all readings are equal.
     private(set) var readings: [Order: String] = [:]
     private(set) var hasShortYear = false
     private(set) var hasDots = false
@@ -42,7 +42,7 @@ struct WrittenDate {
             }
             return
         }
-        // Most cells end here: a date has at least two numbers.
+        // Fast path for most cells: a date contains at least two numbers.
         guard text.utf8.drop(while: { !$0.isDigit }).drop(while: \.isDigit).contains(where: \.isDigit) else {
             return nil
         }
@@ -74,7 +74,7 @@ struct WrittenDate {
             shown = shown ?? .dmy
         } else {
             hasDots = date.contains(".")
-            // Such as the version 1.2.10.
+            // Reject text that is more likely a version number, such as 1.2.10.
             if hasShortYear, !date.contains("/"), parts.contains(where: { $0.count != 2 }) { return nil }
         }
         for order in Order.allCases { readings[order] = Self.iso(parts, shown ?? order, clock) }
@@ -98,7 +98,7 @@ struct WrittenDate {
             hour = hour % 12 + (zone.hasPrefix("pm") ? 12 : 0)
             zone.removeFirst(2)
         }
-        // The offset suffices in `+0100 CET` and `GMT+0100`.
+        // Ignore the zone's name if there is a numeric offset, as in `+0100 CET` and `GMT+0100`.
         if zone.contains(where: \.isNumber) { zone.removeAll(where: \.isLetter) }
         return " \(padded("\(hour)"))\(digits.drop(while: \.isNumber))\((zones[zone] ?? zone).uppercased())"
     }
@@ -117,7 +117,7 @@ struct DateSurvey {
     private(set) var count = 0
     /// The number of values such as `NULL`.
     private(set) var placeholders = 0
-    /// The first value that is no date.
+    /// The first value that is not a date.
     private(set) var unreadable: (line: Int, text: String)?
     private var misfits: [WrittenDate.Order: Cell] = [:]
     private var ambiguous, shortYear: Cell?

@@ -80,7 +80,6 @@ package enum SendCommand {
         """
 }
 
-/// The parsed options of `baton send`.
 struct SendOptions {
     enum Pipelining: String { case off, envelope, ahead }
     enum TLS { case off, implicit(TLSClientContext), starttls(TLSClientContext) }

@@ -5,7 +5,7 @@ internal import SMTP
 
 /// Turns header_checks(5) into `rewrite` rules. Each has `continue`, so that later rules apply too.
 struct HeaderChecks {
-    /// A message has one of each, so a PREPEND at one of them is Postfix's way to add a field to all mail.
+    /// Messages have each of these fields once, so a PREPEND on one of them is the Postfix idiom for adding a field to all mail.
     private static let usualFields = ["from", "to", "subject", "date", "message-id", "content-type", "mime-version"]
 
     private let converter: Converter
@@ -37,7 +37,7 @@ struct HeaderChecks {
                         entry.origin, "not converted: see the rewrite section for what Baton can change in a header")
                 }
             }
-            // A table does not see the fields that it adds, so the removals come first.
+            // Postfix does not apply a table to the fields that it adds, so the removals come first.
             if !removed.isEmpty { changes.insert([.init("remove", removed.unique)], at: 0) }
             rules += changes.unique.map { .object($0 + [.init("continue", .flag(true))]) }
         }

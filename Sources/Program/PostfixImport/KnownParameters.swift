@@ -1,6 +1,6 @@
 internal import Routing
 
-/// What to say about Postfix settings that are not converted.
+/// Explanations for the Postfix settings that are not converted.
 enum KnownParameters {
     /// Settings for paths, caches, logging and appearance. None changes which mail is accepted or where it goes.
     private static let internals = [

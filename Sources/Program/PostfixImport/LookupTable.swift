@@ -153,7 +153,7 @@ extension Converter {
     private func read(_ type: String, _ source: String, name: String) throws(ImportFailure) -> LookupTable {
         switch type {
         case "regexp" where name.contains(bytes: "header_checks "), "pcre" where name.contains(bytes: "header_checks "):
-            // Baton matches a field with single spaces between its words.
+            // Normalise white space in the pattern, because Baton matches header fields with single spaces between words.
             let spaces = [
                 ("[[:space:]]", "\\s"), ("^\\s*", "^"), (":\\s*", ": "), (": */", ":/"), ("\\s+", " "), ("\\s", " "),
             ]

@@ -2,7 +2,7 @@ internal import Configuration
 internal import Primitives
 
 extension Converter {
-    /// Adds an access(5) table to `smtp.rejectSenders`. Returns false if that cannot reject all that the table rejects.
+    /// Adds an access(5) table to `smtp.rejectSenders`. Returns false if the setting cannot express all of its rejections.
     func rejectSenders(in table: LookupTable) -> Bool {
         var ranked: [(rank: Int, item: String)] = []
         for entry in table.entries {
@@ -21,7 +21,7 @@ extension Converter {
         }
         let items = ranked.sorted { $0.rank < $1.rank }.map(\.item)
         guard table.isComplete, !rejectedSenders.contains(items) else { return table.isComplete }
-        // An exception would also override the tables after its own, so only the last one may have any.
+        // An exception would also override all later tables, so only the last table may have exceptions.
         func hasExceptions(_ items: [String]) -> Bool { items.contains { $0.hasPrefix(bytes: "!") } }
         if hasExceptions(items), rejectedSenders.contains(where: hasExceptions) { return false }
         rejectedSenders.insert(items, at: hasExceptions(items) ? rejectedSenders.count : 0)
@@ -33,7 +33,7 @@ extension Converter {
         let key = entry.key
         var found: [(rank: Int, pattern: String)] = []
         if entry.isPattern {
-            // Without an `@`, any of the wildcards may match it.
+            // If the pattern has no `@`, any of its wildcards may match the address's `@`.
             let forms = key.indices.filter { key[$0] == "*" }.map { "\(key[...$0])@\(key[$0...])" }
             found = (key.contains(bytes: "@") ? [key] : forms).filter { !$0.hasPrefix(bytes: "@") }.map { (0, $0) }
         } else if !key.contains(bytes: "@") {

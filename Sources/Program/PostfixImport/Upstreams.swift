@@ -13,7 +13,7 @@ final class Upstreams {
     private var parameters: [String: Parameters] = [:]
     private var all: [(name: String, upstream: Upstream)] = []
     private var knownNames: [Upstream: String] = [:]
-    /// How many upstreams have a host that starts with these characters.
+    /// The number of upstreams for each host name prefix.
     private var hostCounts: [Substring: Int] = [:]
     /// The entries of the password and TLS policy tables, and whether a next hop has used each.
     private var isUsed: [String: Bool] = [:]

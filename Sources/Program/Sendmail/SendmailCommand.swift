@@ -68,7 +68,7 @@ package enum SendmailCommand {
             for address in outcome.waiting { Output.line(printable(address)) }
             return outcome.rejected.isEmpty ? 0 : EX_NOUSER
         case .checkAliases:
-            // Only warnings: the installation of other packages fails if `newaliases` does.
+            // Report problems only as warnings, because installing other packages fails if `newaliases` fails.
             if let error = settings.error { warn(error) }
             _ = verify(settings.aliases.names, mailer)
         }

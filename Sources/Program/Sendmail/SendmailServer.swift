@@ -4,7 +4,7 @@ internal import SMTP
 
 /// `sendmail -bs`: an SMTP server on standard input and output, as Symfony Mailer and Laravel use it.
 ///
-/// It is no proxy for a node: its messages go through the aliases and the spool like any other.
+/// It does not proxy the session to a node: its messages go through the aliases and the spool like any other.
 struct SendmailServer {
     let mailer: SendmailMailer
     let options: SendmailOptions

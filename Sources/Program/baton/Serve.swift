@@ -23,7 +23,7 @@ func serve(configurationFile path: String) async throws -> Int32 {
         for error in reading.errors { Output.error("baton: \(path): \(error)") }
         return configurationError
     }
-    // SQLite needs temporary files also on a read-only root. No other thread reads the environment yet.
+    // SQLite needs a temporary directory even if / is read-only. `setenv` is safe: no other thread reads the environment yet.
     if access("/tmp", W_OK) != 0 { setenv("SQLITE_TMPDIR", configuration.node.dataDirectory, 0) }
     let runner: NodeRunner
     var options = NodeRunner.Options()
@@ -53,7 +53,7 @@ func serve(configurationFile path: String) async throws -> Int32 {
             idempotencyLog: services.idempotencyLog, cluster: features.sending)
         tracking = try TrackingServer(configuration, broadcasts: features.broadcasts, services: services)
         await JoinSettings.offer(path, services)
-        // Last, because it serves `/readyz`: a node that reports ready must have bound all its listeners.
+        // Start the admin server last: it serves `/readyz`, and a ready node must have bound all its listeners.
         admin = try await AdminServer(configuration, features: features)
     } catch {
         runner.kill()
@@ -75,7 +75,6 @@ func serve(configurationFile path: String) async throws -> Int32 {
     return 0
 }
 
-/// The node's HTTP servers.
 private struct Servers {
     let admin: AdminServer
     let feedback: FeedbackServer
@@ -110,7 +109,7 @@ private func waitForTheEnd(_ files: ConfigurationFiles, _ runner: NodeRunner, _ 
     }
 }
 
-/// Puts a configuration into effect. After a check or an error, nothing has changed.
+/// Applies a configuration. Nothing changes if `isCheck` is set or an error is thrown.
 private func activate(
     _ configuration: Configuration, isCheck: Bool, _ handle: RelayHandle, _ servers: Servers
 ) async throws -> ReloadOutcome {

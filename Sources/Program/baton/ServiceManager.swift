@@ -25,7 +25,7 @@ enum ServiceManager {
         guard path.utf8.count < MemoryLayout.size(ofValue: address.sun_path) else { return }
         withUnsafeMutableBytes(of: &address.sun_path) { place in
             place.copyBytes(from: path.utf8)
-            // The abstract namespace (unix(7)).
+            // A leading `@` means the abstract socket namespace (unix(7)).
             if path.hasPrefix("@") { place[0] = 0 }
         }
         let descriptor = socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
